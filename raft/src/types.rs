@@ -172,13 +172,6 @@ pub struct NodeStatus {
     pub description: Description,
 }
 
-impl NodeStatus {
-    /// For a caller of the first version.
-    pub(crate) fn in_first_form(self) -> Self {
-        Self { description: self.description.first_form(), ..self }
-    }
-}
-
 /// An answer of the replicated state, and the log index of the entry that it answers: for records, never for a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logged<T> {

@@ -70,7 +70,19 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Decodes what [`encode`] wrote.
+/// As [`encode`], with the names of all fields: a reader skips those that it does not know, so that the value may grow.
+///
+/// # Panics
+/// As [`encode`].
+#[must_use]
+#[expect(clippy::expect_used, reason = "writing plain data to memory cannot fail")]
+pub fn encode_named<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut bytes = vec![FORMAT_VERSION];
+    rmp_serde::encode::write_named(&mut bytes, value).expect("plain data encodes");
+    bytes
+}
+
+/// Decodes what [`encode`] or [`encode_named`] wrote.
 ///
 /// # Errors
 /// [`DecodeError`] on another version, a malformed body or trailing bytes; never a partial value.

@@ -141,11 +141,7 @@ impl PeerService {
             wire::BARRIER => answer(&cluster.confirm_together().await),
             wire::SETTLE => answer(&cluster.settle_for_peer(read(&body)?).await),
             wire::PING => answer(&cluster.pong()),
-            wire::STATUS => {
-                let status = cluster.status();
-                let reads_all = read::<u32>(&body).is_ok_and(|form| form >= wire::STATUS_FORM);
-                answer(&if reads_all { status } else { status.in_first_form() })
-            }
+            wire::STATUS => Ok(codec::encode_named(&cluster.status()).into()),
             wire::RECORDED => self.recorded(&body).await,
             wire::HELLO => match cluster.greet(from, read(&body)?).await {
                 Ok(greeting) => answer(&greeting),

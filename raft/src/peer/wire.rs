@@ -73,7 +73,7 @@ pub const BARRIER: &str = "/cluster/barrier";
 pub const SETTLE: &str = "/cluster/settle";
 /// Keeps a follower's serving lease alive.
 pub const PING: &str = "/cluster/ping";
-/// A node's own status. The question is the form that the caller reads, [`STATUS_FORM`]; 0.1 began with asking nothing.
+/// A node's own status. The question is [`STATUS_FORM`]; the answer names its fields, so that every version reads it.
 pub const STATUS: &str = "/cluster/status";
 /// Who a node is, asked before it becomes a member.
 pub const IDENTIFY: &str = "/cluster/identify";
@@ -103,7 +103,7 @@ pub struct Append {
     pub request: AppendRequest,
 }
 
-/// The newest form of a status. In the first one there are neither round trips nor what came after them.
+/// Some earlier versions leave their round trips out of a status unless they are asked with this.
 pub const STATUS_FORM: u32 = 2;
 
 /// Whether a path is only for starts that were let in, on both ends of the call.
