@@ -319,3 +319,26 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
         }
     }
 }
+
+#[tokio::test]
+async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
+    let pki = Pki::new();
+    let door = open(peer_door("far", &pki)).await;
+    let inside = door.host_port();
+    let outside = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel = pki.channel("node1", &outside.local_addr().unwrap().to_string());
+    tokio::spawn(async move {
+        while let Ok((mut caller, _)) = outside.accept().await {
+            let inside = inside.clone();
+            tokio::spawn(async move {
+                // Longer than a greeting may usually take.
+                tokio::time::sleep(Duration::from_millis(2_500)).await;
+                let mut door = tokio::net::TcpStream::connect(inside).await?;
+                tokio::io::copy_bidirectional(&mut caller, &mut door).await
+            });
+        }
+    });
+    let answered = async { while call(&channel, b"").await.is_err() {} };
+    tokio::time::timeout(LONG, answered).await.unwrap();
+    assert!(channel.is_connected(), "a quick attempt that fails afterwards leaves the connection alone");
+}

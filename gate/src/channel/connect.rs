@@ -33,6 +33,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// TLS and HTTP/2 greeting together: three round trips even between continents, on a busy machine.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Replaces both timeouts in [`connect_patiently`].
+const PATIENT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A dead TCP connection is noticed within interval + timeout, in use or not.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// See [`PING_INTERVAL`]; long enough for a machine that is busy, not dead.
@@ -90,11 +93,7 @@ pub(super) struct Target {
 
 /// Connects, by the detour if the address does not answer, or refuses again: whoever dies is to be noticed at once.
 pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected, ChannelError> {
-    let tcp = async {
-        let dialled = timeout(CONNECT_TIMEOUT, dial::tcp(&target.addr)).await;
-        dialled.unwrap_or_else(|_| Err(timed_out("TCP connect"))).map(Either::Left)
-    };
-    let mut direct = pin!(connect_over(target, tcp));
+    let mut direct = pin!(connect_over(target, tcp(target, CONNECT_TIMEOUT), GREETING_TIMEOUT));
     let Some(detour) = &target.detour else { return direct.await };
     let early = match timeout(HEAD_START, &mut direct).await {
         Ok(Ok(connected)) => return Ok(connected),
@@ -103,7 +102,7 @@ pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected
         Err(_) => None,
     };
     let tunnel = async { detour().await.map(Either::Right) };
-    let mut through = pin!(connect_over(target, tunnel));
+    let mut through = pin!(connect_over(target, tunnel, GREETING_TIMEOUT));
     if let Some(error) = early {
         return through.await.map_err(|_| error);
     }
@@ -123,12 +122,23 @@ pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected
     }
 }
 
+/// Connects directly, over a link that is too long or too lossy for [`connect`].
+pub(super) async fn connect_patiently(target: &Target) -> Result<Connected, ChannelError> {
+    connect_over(target, tcp(target, PATIENT_TIMEOUT), PATIENT_TIMEOUT).await
+}
+
+async fn tcp(target: &Target, limit: Duration) -> io::Result<Either<TcpStream, Tunnel>> {
+    let dialled = timeout(limit, dial::tcp(&target.addr)).await;
+    dialled.unwrap_or_else(|_| Err(timed_out("TCP connect"))).map(Either::Left)
+}
+
 /// Returns only after the server's first HTTP/2 frame arrived. In TLS 1.3 a client's handshake is over before the server
 /// has looked at the client's certificate: without waiting, a refusal would look like a connection that broke under a
 /// request, and the caller could not know that the request was not processed.
 async fn connect_over(
     target: &Target,
     stream: impl Future<Output = io::Result<Either<TcpStream, Tunnel>>>,
+    greeting_timeout: Duration,
 ) -> Result<Connected, ChannelError> {
     let Target { addr, server_name, tls, .. } = target.clone();
     let began = Instant::now();
@@ -143,7 +153,7 @@ async fn connect_over(
         let server = leaf.and_then(|leaf| PeerCertificate::parse(leaf).ok()).map(Arc::new);
         Ok(Connected { sender: greet(stream, &addr, proof).await?, server, took: began.elapsed(), is_detour })
     };
-    timeout(GREETING_TIMEOUT, greeting)
+    timeout(greeting_timeout, greeting)
         .await
         .unwrap_or_else(|_| Err(timed_out("TLS and HTTP/2 greeting")))
         .map_err(|error| connect_error(target, error))

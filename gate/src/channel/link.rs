@@ -1,4 +1,4 @@
-//! Keeps at most one connection to one node, and at most one attempt to make one.
+//! Keeps at most one connection to one node, and at most one attempt to make one that callers wait for.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::ChannelError;
-use super::connect::{Connected, Sender, Target, connect};
+use super::connect::{Connected, Sender, Target, connect, connect_patiently};
 use crate::peer::PeerCertificate;
 
 /// The pause after the first failed attempt; doubled with each further one ...
@@ -88,6 +88,8 @@ struct State {
 pub(super) struct Link {
     target: Target,
     state: Mutex<State>,
+    /// Held by the one patient attempt.
+    patient: tokio::sync::Mutex<()>,
 }
 
 enum Step {
@@ -99,7 +101,7 @@ enum Step {
 impl Link {
     pub(super) fn new(target: Target) -> Arc<Self> {
         let state = State { phase: Phase::Down, next_id: 0, failures: 0, failed: None };
-        Arc::new(Self { target, state: Mutex::new(state) })
+        Arc::new(Self { target, state: Mutex::new(state), patient: tokio::sync::Mutex::default() })
     }
 
     pub(super) const fn target(&self) -> &Target {
@@ -165,17 +167,29 @@ impl Link {
         let (done, attempt) = watch::channel(None);
         state.phase = Phase::Connecting(attempt.clone());
         let link = self.clone();
-        let id = state.next_id;
         let is_retry = state.failures > 0;
-        state.next_id += 1;
         drop(state);
         // A task of its own: a caller that gives up must not take the attempt of the others with it.
         tokio::spawn(async move {
             let result = connect(&link.target, is_retry).await;
-            let result = link.finished(id, result);
+            let result = link.finished(result);
+            let is_timeout = result.as_ref().is_err_and(timed_out);
             done.send_replace(Some(result));
+            if is_timeout {
+                link.try_patiently().await;
+            }
         });
         Step::Await(attempt)
+    }
+
+    /// Attempts give up early, to find a healed network soon. One that runs beside them reaches a node that is just far.
+    async fn try_patiently(&self) {
+        let Ok(_only_one) = self.patient.try_lock() else { return };
+        if let Ok(connected) = connect_patiently(&self.target).await
+            && !self.is_up()
+        {
+            let _far = self.finished(Ok(connected));
+        }
     }
 
     /// Goes back to the direct way once there is one.
@@ -191,27 +205,27 @@ impl Link {
         tokio::spawn(async move {
             let direct = Target { detour: None, ..link.target.clone() };
             if let Ok(connected) = connect(&direct, false).await {
-                let mut state = lock(&link.state);
-                let id = state.next_id;
-                state.next_id += 1;
-                drop(state);
                 // What is under way on the other connection ends there.
-                let _direct = link.finished(id, Ok(connected));
+                let _direct = link.finished(Ok(connected));
             }
         });
     }
 
-    fn finished(&self, id: u64, result: Result<Connected, ChannelError>) -> Result<Arc<Conn>, ChannelError> {
+    fn finished(&self, result: Result<Connected, ChannelError>) -> Result<Arc<Conn>, ChannelError> {
         let mut state = lock(&self.state);
         match result {
             Ok(Connected { sender, server, took, is_detour }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
                 let waiting = Mutex::new(Waiting { since: None, usual: took });
-                let conn = Arc::new(Conn { id, sender, server, waiting, direct_due });
+                let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, direct_due });
+                state.next_id += 1;
                 (state.phase, state.failures, state.failed) = (Phase::Up(conn.clone()), 0, None);
                 Ok(conn)
             }
             Err(failure) => {
+                if let Phase::Up(made_meanwhile) = &state.phase {
+                    return Ok(made_meanwhile.clone());
+                }
                 let backoff = BACKOFF_MIN.saturating_mul(1 << state.failures.min(8)).min(BACKOFF_MAX);
                 state.failures = state.failures.saturating_add(1);
                 state.failed = Some((failure.clone(), Instant::now() + backoff));
@@ -227,6 +241,10 @@ impl Link {
         let source = Arc::new(io::Error::other("the attempt to connect was abandoned"));
         ChannelError::Connect { addr: self.addr().clone(), source }
     }
+}
+
+fn timed_out(error: &ChannelError) -> bool {
+    matches!(error, ChannelError::Connect { source, .. } if source.kind() == io::ErrorKind::TimedOut)
 }
 
 /// No code panics while it holds one of these locks, and every state they guard is whole at every step.
