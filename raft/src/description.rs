@@ -31,12 +31,21 @@ pub struct Description {
     /// Microseconds that a write to the disk takes.
     #[serde(default)]
     pub disk_write_us: Option<u64>,
-    /// Microseconds to each other member and back, by node id.
+    /// Microseconds to each other member and back, by node id; lossy links are left out.
     #[serde(default)]
     pub round_trips_us: BTreeMap<u64, u64>,
     /// Whether it is to lead whenever it can.
     #[serde(default)]
     pub prefers_to_lead: bool,
+    /// Microseconds of its serving lease.
+    #[serde(default)]
+    pub lease_us: Option<u64>,
+    /// Microseconds that it gives each other member for an append or a vote, by node id.
+    #[serde(default)]
+    pub timeouts_us: BTreeMap<u64, u64>,
+    /// Links that are too long or lossy, and a disk that is too slow, with their figures.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// A sealer and whether it opens what it should.

@@ -26,6 +26,7 @@
 //! | `rounds` | callers that ask the same question share one answer |
 //! | `recover` | what a start must find before anything is served |
 //! | `versions` | rules are raised once every member knows them, and used only then |
+//! | `warnings` | links and disks that are too bad to serve on |
 //! | `runtime` | tokio for openraft, with deadlines that suit distance and slow disks |
 //! | `peer` | the channel between nodes |
 
@@ -70,6 +71,7 @@ mod suite_tests;
 mod typ;
 mod types;
 mod versions;
+mod warnings;
 
 pub use archive::{
     AdvanceError, Healing, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, Retention, Salvaged,

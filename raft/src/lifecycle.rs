@@ -173,6 +173,7 @@ impl Cluster {
     fn spawn_tasks(&self, electorate: Electorate) {
         self.spawn_task("entry", hello::introduce(self.clone(), electorate));
         self.spawn_task("tunnels", tunnel::lend_tunnels(self.clone()));
+        self.spawn_task("probes", self.clone().probe_links());
         self.spawn_task("voters", witness::watch_voters(self.clone()));
         self.spawn_task("due floor", due_floor::raise_due_floor(self.clone()));
         self.spawn_task("positions", notes::note_positions(self.clone()));
@@ -368,45 +369,15 @@ async fn renew_lease(cluster: &Cluster) {
 async fn publish_metrics(cluster: Cluster) {
     let mut tick = tokio::time::interval(PUBLISH_EVERY);
     let mut stuck = Stuck::default();
-    let mut warned = None;
     loop {
         tick.tick().await;
         let status = cluster.status();
         crate::observe::publish(&status, &cluster.inner.wal.stats());
-        if warned.is_none_or(|warned: Instant| warned.elapsed() >= WARN_EVERY) && warn_of_distance(&status) {
-            warned = Some(Instant::now());
-        }
         if stuck.look(&status, Instant::now()) > STUCK_MAX && !cluster.inner.stopping.load(Ordering::Relaxed) {
             (cluster.inner.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
         }
     }
 }
-
-/// Whether a member is too far away, or a disk too slow, for requests to be answered in time; told with the figures.
-fn warn_of_distance(status: &NodeStatus) -> bool {
-    let far = status.description.round_trips_us.iter().filter(|(_, micros)| Duration::from_micros(**micros) > FAR);
-    let far: Vec<String> = far.map(|(node, micros)| format!("node {node}: {} ms", micros / 1_000)).collect();
-    if !far.is_empty() {
-        tracing::warn!(round_trips = far.join(", "), "members are farther away than {FAR:?}: requests may fail");
-    }
-    let slow = status.description.disk_write_us.filter(|micros| Duration::from_micros(*micros) > SLOW);
-    if let Some(micros) = slow {
-        tracing::warn!(
-            milliseconds = micros / 1_000,
-            "a write to this disk takes longer than {SLOW:?}: requests may fail"
-        );
-    }
-    !far.is_empty() || slow.is_some()
-}
-
-/// The longest round trip that the cluster serves well.
-const FAR: Duration = Duration::from_millis(300);
-
-/// The longest write to a disk that it serves well: an entry is written twice, one after the other.
-const SLOW: Duration = Duration::from_millis(300);
-
-/// How often it is told that something is slower.
-const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// How long a leader that hears its quorum may fail to commit what is in its log. openraft's replication tasks can end
 /// without a word; another leader starts with new ones.

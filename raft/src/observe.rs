@@ -1,10 +1,12 @@
 //! What the outside sees of changes and of Raft: counters and gauges.
 
+use crate::peer::probe::Quality;
 use crate::types::{NodeStatus, Role};
 use consigner_rules::Change;
 use consigner_rules::command::RefusedRecord;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_storage::log::{FSYNC_BUCKETS_US, WalStats};
+use std::collections::BTreeMap;
 
 /// Counts what a batch changed.
 pub fn changes(changes: &[Change]) {
@@ -70,9 +72,6 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
         let value = if status.role == role { 1.0 } else { 0.0 };
         metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase()).set(value);
     }
-    for (node, micros) in &status.description.round_trips_us {
-        metrics::gauge!("consigner_peer_round_trip_seconds", "node" => node.to_string()).set(*micros as f64 / 1e6);
-    }
     metrics::counter!("consigner_log_fsyncs_total").absolute(wal.fsyncs);
     metrics::counter!("consigner_log_frames_total").absolute(wal.frames);
     metrics::counter!("consigner_log_entries_total").absolute(wal.entries);
@@ -81,6 +80,15 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
     gauge("consigner_log_fsync_max_microseconds", Some(wal.fsync_max_us));
     for (bound, count) in cumulative(wal) {
         metrics::counter!("consigner_log_fsync_bucket_total", "le_microseconds" => bound).absolute(count);
+    }
+}
+
+/// Publishes the links to the other members.
+pub fn links(links: &BTreeMap<u64, Quality>) {
+    for (node, quality) in links {
+        let labels = [("node", node.to_string())];
+        metrics::gauge!("consigner_peer_round_trip_seconds", &labels).set(quality.round_trip.unwrap_or_default());
+        metrics::gauge!("consigner_peer_probe_loss_ratio", &labels).set(f64::from(quality.loss_percent) / 100.0);
     }
 }
 

@@ -32,15 +32,16 @@ const LISTEN_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Copy)]
 struct Place {
     is_preferred: bool,
-    /// `None` while it does not know how far all the others are: then it may be far from them.
+    /// `None` while it has no sound links to a quorum.
     distance: Option<Duration>,
 }
 
 impl Place {
     fn of(status: &NodeStatus, voters: &BTreeSet<u64>) -> Self {
         let trip = |node| status.description.round_trips_us.get(&node).copied().map(Duration::from_micros);
-        let knows_all = voters.iter().all(|node| *node == status.id || trip(*node).is_some());
-        let distance = knows_all.then(|| distance(std::slice::from_ref(voters), status.id, trip));
+        let sets = std::slice::from_ref(voters);
+        let reached = status.description.round_trips_us.keys().copied().chain([status.id]).collect();
+        let distance = is_quorum(sets, &reached).then(|| distance(sets, status.id, trip));
         Self { is_preferred: status.description.prefers_to_lead, distance }
     }
 
@@ -48,7 +49,9 @@ impl Place {
         match (self.is_preferred, other.is_preferred) {
             (true, false) => true,
             (false, true) => false,
-            _ => self.distance.zip(other.distance).is_some_and(|(here, there)| here + GAIN_MIN.max(there / 4) < there),
+            _ => self
+                .distance
+                .is_some_and(|here| other.distance.is_none_or(|there| here + GAIN_MIN.max(there / 4) < there)),
         }
     }
 }
@@ -184,6 +187,9 @@ mod tests {
         assert_eq!(better_leader(2, &all), Some(3), "although node 2 may be down for it");
         all.extend([said(1, &[(2, 5)], false), said(3, &[(1, 90), (2, 80)], false)]);
         all.get_mut(&2).unwrap().ready = false;
-        assert_eq!(better_leader(3, &all), None, "nobody knows how far node 1 is from node 3");
+        assert_eq!(better_leader(3, &all), Some(1), "it knows how far its nearest quorum is");
+        all.extend([said(1, &[], false)]);
+        assert_eq!(better_leader(3, &all), None, "nobody knows how far node 1 is from a quorum");
+        assert_eq!(better_leader(1, &all), Some(3), "far is better than lossy");
     }
 }

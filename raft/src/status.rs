@@ -4,6 +4,7 @@
 
 use crate::cluster::Cluster;
 use crate::description::{Description, DiskUse};
+use crate::peer::network::PATIENCE_MIN;
 use crate::peer::pace::Work;
 use crate::peer::wire;
 use crate::typ::Metrics;
@@ -24,10 +25,16 @@ impl Cluster {
         let disk = Some(DiskUse { free_bytes: disk.free_bytes, total_bytes: disk.total_bytes });
         let paces = &self.inner.links.paces;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let links = self.link_qualities();
+        let sound = links.iter().filter(|(_, link)| !link.is_lossy());
+        let timeout = |node| micros(paces.patience(node, Work::Write, PATIENCE_MIN));
         let description = Description {
             disk,
             disk_write_us: paces.usual(self.node_id(), Work::Write).map(micros),
-            round_trips_us: paces.round_trips().into_iter().map(|(node, trip)| (node, micros(trip))).collect(),
+            round_trips_us: sound.filter_map(|(node, link)| Some((*node, micros(link.round_trip?)))).collect(),
+            lease_us: Some(micros(self.inner.lease.length())),
+            timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
+            warnings: self.warnings().into_values().collect(),
             ..(self.inner.describe)()
         };
         let (digest, keys, rules, applied) = self.inner.shared.read_standing(|state, standing| {

@@ -60,3 +60,14 @@ async fn a_leader_that_cannot_be_called_is_reached_all_the_same() {
     lab.road(other).close(false);
     all_sign(&lab, 30).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_too_far_to_serve_is_named_with_its_round_trip() {
+    let lab = lab_with_roads().await;
+    lab.road(3).delay(Duration::from_millis(350));
+    let said = || lab.cluster(1).status().description;
+    until("a warning", || said().warnings.iter().any(|warning| warning.contains("round trip to node 3"))).await;
+    until("the distance, not a deadline that was missed", || said().round_trips_us.get(&3) >= Some(&700_000)).await;
+    lab.road(3).delay(Duration::ZERO);
+    until("the warnings to end", || said().warnings.is_empty()).await;
+}

@@ -9,6 +9,7 @@ use crate::entry_gate::boots::{BootRefusal, Boots};
 use crate::peer::error::CallError;
 use crate::peer::moved::Moved;
 use crate::peer::pace::{Paces, Work};
+use crate::peer::probe::Probes;
 use crate::peer::tunnel::{Tunnels, detour};
 use crate::peer::wire;
 use crate::types::Member;
@@ -77,17 +78,6 @@ pub fn channel_to(address: &str, tls: &Arc<ClientConfig>) -> Result<PeerChannel,
     PeerChannel::new(address.to_owned(), host, Arc::clone(tls))
 }
 
-/// What a peer does before it answers a call, of those that are measured. Appends are measured by who makes them: only
-/// some have something to write.
-fn work(path: &str) -> Option<Work> {
-    match path {
-        wire::PING | wire::PRE_VOTE | wire::VOTED => Some(Work::None),
-        wire::VOTE => Some(Work::Write),
-        wire::AUTHORIZE => Some(Work::Agree),
-        _ => None,
-    }
-}
-
 /// The connections to all peers.
 pub struct Links {
     me: Me,
@@ -104,6 +94,8 @@ pub struct Links {
     myself: Weak<Self>,
     /// How long the peers take to answer.
     pub paces: Paces,
+    /// How good the links to them are.
+    pub probes: Probes,
     /// Number of the next call.
     sequence: AtomicU64,
     /// The calls of each node.
@@ -170,6 +162,7 @@ impl Links {
             tunnels: Tunnels::default(),
             myself: myself.clone(),
             paces: Paces::default(),
+            probes: Probes::default(),
             sequence: AtomicU64::new(1),
             seen: Mutex::default(),
         })
@@ -334,7 +327,7 @@ impl Links {
         let asked = Instant::now();
         let called = channel.call_whole(path, &headers, body, deadline, wire::BODY_BYTES_MAX).await;
         let is_measured = matches!(&called, Ok(_) | Err(ChannelError::Deadline { sent: true, .. }));
-        if let Some(work) = work(path).filter(|_| is_measured) {
+        if let Some(work) = Work::of(path).filter(|_| is_measured) {
             self.paces.note(node, work, asked.elapsed());
         }
         called.map_err(|source| CallError::Channel { node, source })

@@ -5,6 +5,7 @@
 //! | [`wire`] | paths, headers and messages |
 //! | [`link`], [`error`] | outgoing calls, over one pooled connection per peer |
 //! | [`pace`] | how long peers take to answer; deadlines follow it |
+//! | [`probe`] | round trip and loss of each link |
 //! | [`moved`] | members that are reached otherwise than the membership says |
 //! | [`network`] | openraft's calls as outgoing calls |
 //! | [`tunnel`] | ways to a node that cannot be connected to |
@@ -17,6 +18,7 @@ pub mod link;
 pub mod moved;
 pub mod network;
 pub mod pace;
+pub mod probe;
 pub mod refusal;
 pub mod service;
 pub mod tunnel;

@@ -37,7 +37,7 @@ const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
 const HOLDINGS_DEADLINE: Duration = Duration::from_millis(200);
 
 /// How long an append or a vote may take at least: a busy machine is not a dead one.
-const PATIENCE_MIN: Duration = Duration::from_millis(250);
+pub const PATIENCE_MIN: Duration = Duration::from_millis(250);
 
 /// Appends on their way to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
 /// questions of the leader's lease come to them.

@@ -2,6 +2,7 @@
 //!
 //! Deadlines follow it, so that neither distance nor a slow disk is taken for a failure.
 
+use crate::peer::wire;
 use crate::quorum::distance;
 use crate::typ::Metrics;
 use std::collections::BTreeMap;
@@ -20,6 +21,18 @@ pub enum Work {
     Write,
     /// As the leader, it has a quorum write to theirs.
     Agree,
+}
+
+impl Work {
+    /// The work behind a call, if that call is measured. Appends are measured by their sender: only some write anything.
+    pub fn of(path: &str) -> Option<Self> {
+        match path {
+            wire::PING | wire::PRE_VOTE | wire::VOTED => Some(Self::None),
+            wire::VOTE => Some(Self::Write),
+            wire::AUTHORIZE => Some(Self::Agree),
+            _ => None,
+        }
+    }
 }
 
 /// How long something that travels keeps others from setting out. Side by side, what waits meanwhile travels together
@@ -77,12 +90,6 @@ impl Paces {
     pub fn to_quorum(&self, now: &Metrics) -> Duration {
         let voters = now.membership_config.membership().get_joint_config();
         distance(voters, now.id, |node| self.usual(node, Work::None))
-    }
-
-    /// The round trip to each peer that has answered.
-    pub fn round_trips(&self) -> Vec<(u64, Duration)> {
-        let paces = self.lock();
-        paces.iter().filter(|((_, work), _)| *work == Work::None).map(|((node, _), pace)| (*node, pace.mean)).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Work), Pace>> {

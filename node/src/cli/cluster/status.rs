@@ -6,6 +6,7 @@ use crate::client::admin::{self, ClusterStatus, Endpoint, MemberStatus};
 use crate::client::{CallError, ClusterClient};
 use clap::Args;
 use consigner_raft::{Description, NodeStatus};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -26,7 +27,8 @@ const EXAMPLES: &str = "Examples:
 
 LAG is the number of entries that a node has not applied yet; BOOT counts the starts of its data directory; ARCHIVE is what
 waits for the archive; SEALERS says whether every data key is open; CERTIFICATE is the one that ends first; WRITE is how long
-the disk takes for a write, ROUND TRIPS how far each other node is.
+the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
+LEASE is raft.lease. Warnings about links and disks follow the tables.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, or
 the endpoints belong to different clusters.";
 
@@ -95,18 +97,22 @@ fn now_unix() -> i64 {
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Two tables: what Raft says of each member, and what its process says.
+/// Three tables: what Raft says of each member, what its process says, and its timing.
 fn rendered(status: &ClusterStatus, now: i64) -> String {
     let raft =
         ["NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS", "DIGEST", "READY"];
-    let process =
-        ["NODE", "VERSION", "RULES", "BOOT", "SEALERS", "ARCHIVE", "CERTIFICATE", "DISK", "WRITE", "ROUND TRIPS"];
-    let newest = status.nodes.iter().filter_map(|node| node.status.as_ref()?.commit_index).max();
+    let process = ["NODE", "VERSION", "RULES", "BOOT", "SEALERS", "ARCHIVE", "CERTIFICATE", "DISK"];
+    let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
+    let answered: Vec<&NodeStatus> = status.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
+    let newest = answered.iter().filter_map(|node| node.commit_index).max();
     let mut parts = vec![
         output::table(&raft, &status.nodes.iter().map(|node| raft_row(node, newest)).collect::<Vec<_>>()),
         String::new(),
         output::table(&process, &status.nodes.iter().map(|node| process_row(node, now)).collect::<Vec<_>>()),
+        String::new(),
+        output::table(&timing, &answered.iter().map(|node| timing_row(node)).collect::<Vec<_>>()),
     ];
+    parts.extend(warnings(&answered));
     parts.extend(status.nodes.iter().filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))));
     parts.extend(clusters(&status.endpoints));
     parts.join("\n")
@@ -156,9 +162,7 @@ fn readiness(status: &NodeStatus) -> String {
 
 fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
     let Some(status) = &node.status else { return vec![node.id.to_string(), "no answer".to_owned()] };
-    let Description { certificate, disk, disk_write_us, round_trips_us, .. } = &status.description;
-    let ms = |micros: &u64| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100);
-    let trips: Vec<String> = round_trips_us.iter().map(|(node, trip)| format!("{node}: {}", ms(trip))).collect();
+    let Description { certificate, disk, .. } = &status.description;
     let certificate = certificate.as_ref().map(|end| format!("{} d ({})", (end.not_after - now) / 86_400, end.what));
     let disk = disk.filter(|disk| disk.total_bytes > 0).map(|disk| {
         let used = disk.total_bytes.saturating_sub(disk.free_bytes);
@@ -173,9 +177,31 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
         status.outbox_rows.to_string(),
         certificate.unwrap_or_else(|| "-".to_owned()),
         disk.unwrap_or_else(|| "-".to_owned()),
-        disk_write_us.as_ref().map_or_else(|| "-".to_owned(), ms),
-        if trips.is_empty() { "-".to_owned() } else { trips.join(", ") },
     ]
+}
+
+fn timing_row(status: &NodeStatus) -> Vec<String> {
+    let Description { lease_us, disk_write_us, round_trips_us, timeouts_us, .. } = &status.description;
+    let ms = |micros: u64| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100);
+    let by_node = |times: &BTreeMap<u64, u64>| {
+        let each: Vec<String> = times.iter().map(|(node, time)| format!("{node}: {}", ms(*time))).collect();
+        (!each.is_empty()).then(|| each.join(", "))
+    };
+    let id = Some(status.id.to_string());
+    let cells = [id, lease_us.map(ms), disk_write_us.map(ms), by_node(round_trips_us), by_node(timeouts_us)];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
+}
+
+fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for node in nodes {
+        lines.extend(node.description.warnings.iter().map(|warning| format!("warning: node {}: {warning}", node.id)));
+    }
+    let leases: BTreeSet<u64> = nodes.iter().filter_map(|node| node.description.lease_us).collect();
+    if leases.len() > 1 {
+        lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());
+    }
+    lines
 }
 
 fn sealers(description: &Description) -> String {
