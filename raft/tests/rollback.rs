@@ -9,6 +9,7 @@ use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use support::{CLUSTER, DEADLINE, Lab, Node, attestation, copy_dir, sign, try_sign, until};
 
 /// Signs attestations with these targets at a node.
@@ -195,6 +196,22 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
     sign_targets(&lab, leader, 9..=10).await;
     lab.start(copied).await;
     is_open(&lab, copied).await;
+    copy.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_waits_for_an_original_that_is_far_away() {
+    let mut lab = Lab::new(3, 1_000);
+    lab.timing = support::steady();
+    lab.build_roads().await;
+    lab.found().await;
+    let copied = lab.follower().await;
+    lab.road(copied).delay(Duration::from_millis(145));
+    let knows = |node: &Node| node.cluster.status().description.round_trips_us.get(&copied) >= Some(&290_000);
+    until("the distance to be known", || lab.nodes.values().filter(|node| knows(node)).count() == 2).await;
+    let copy = lab.start_elsewhere(copied, image(&lab, copied, "copy")).await;
+    until("the copy to be held back", || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
+    assert_eq!(lab.nodes[&copied].fatal(), "", "the original is not disturbed");
     copy.stop().await;
 }
 

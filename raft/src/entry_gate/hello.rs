@@ -23,7 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a member may take to answer: a look at the caller's address and a disk write.
+/// How long a member may take to answer: a look at the caller's address and a disk write. Distance comes on top,
+/// here and below.
 const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
 /// How long whoever serves at a member's address may take to say which start it is.
@@ -239,7 +240,8 @@ impl Cluster {
     async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
         let (last, term_asked) = self.disk_position();
         let question = Hello { last, term: term_asked, register };
-        let called = self.inner.links.call((node, member), wire::HELLO, &question, HELLO_DEADLINE).await;
+        let deadline = HELLO_DEADLINE + self.inner.links.probes.round_trip(node) * 2;
+        let called = self.inner.links.call((node, member), wire::HELLO, &question, deadline).await;
         match called {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
             Ok(Greeting::Behind { floor, term, reason }) => {
@@ -408,7 +410,8 @@ impl Cluster {
             return Ok(Greeting::Welcome(self.welcome()));
         }
         if !hello.register {
-            let serving = self.inner.links.who((node, &member), WHO_DEADLINE).await;
+            let deadline = WHO_DEADLINE + self.inner.links.probes.round_trip(node);
+            let serving = self.inner.links.who((node, &member), deadline).await;
             return match serving.filter(|serving| *serving != from.boot) {
                 Some(_) => Err(Refusal::TwoStarts { node, address: member.peer_addr }),
                 None => Ok(Greeting::Welcome(self.welcome())),

@@ -194,7 +194,7 @@ impl Lab {
             on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
         };
         let (cluster, service) = Cluster::open(options).await?;
-        let behind = self.roads.get(&id).map(|(_, door)| *door);
+        let behind = self.roads.get(&id).filter(|_| member == self.members[&id]).map(|(_, door)| *door);
         let addr = behind.unwrap_or_else(|| member.peer_addr.parse().unwrap());
         let server = ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap();
         let config = DoorConfig {
