@@ -130,7 +130,9 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
 
     let (before, long) = (door.counters.accepted(), Duration::from_millis(300));
     channel.call("/never", &[], Bytes::new(), long, LIMIT).await.expect_err("no answer");
+    assert!(channel.fell_silent());
     call(&channel, b"fresh").await.unwrap();
+    assert!(!channel.fell_silent());
     assert_eq!(door.counters.accepted(), before + 1, "a connection without any answer is given up");
 }
 
@@ -285,6 +287,7 @@ async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
     assert!(matches!(error, ChannelError::Closed { .. }), "{error:?}");
     assert!(!error.is_unreachable(), "it may have been processed");
     until("the end to be noticed", || !channel.is_connected()).await;
+    assert!(!channel.fell_silent());
 }
 
 #[test]

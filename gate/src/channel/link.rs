@@ -76,8 +76,17 @@ enum Phase {
     Up(Arc<Conn>),
 }
 
+/// Why a connection is of no more use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Closed,
+    Silent,
+}
+
 struct State {
     phase: Phase,
+    /// Why the newest connection was retired, if it was.
+    end: Option<End>,
     next_id: u64,
     failures: u32,
     /// The last failure, and when the next attempt may begin.
@@ -100,7 +109,7 @@ enum Step {
 
 impl Link {
     pub(super) fn new(target: Target) -> Arc<Self> {
-        let state = State { phase: Phase::Down, next_id: 0, failures: 0, failed: None };
+        let state = State { phase: Phase::Down, end: None, next_id: 0, failures: 0, failed: None };
         Arc::new(Self { target, state: Mutex::new(state), patient: tokio::sync::Mutex::default() })
     }
 
@@ -114,6 +123,10 @@ impl Link {
 
     pub(super) fn is_up(&self) -> bool {
         matches!(&lock(&self.state).phase, Phase::Up(conn) if !conn.sender.is_closed())
+    }
+
+    pub(super) fn fell_silent(&self) -> bool {
+        lock(&self.state).end == Some(End::Silent)
     }
 
     /// The connection, made if there is none. One attempt serves all who wait; each waits no longer than `until`, and
@@ -142,9 +155,10 @@ impl Link {
     }
 
     /// Forgets a connection that is of no more use; calls that still run on it end by themselves.
-    pub(super) fn retire(&self, conn: &Conn) {
+    pub(super) fn retire(&self, conn: &Conn, end: End) {
         let mut state = lock(&self.state);
         if matches!(&state.phase, Phase::Up(current) if current.id == conn.id) {
+            state.end = Some(end);
             state.phase = Phase::Down;
         }
     }
@@ -219,6 +233,7 @@ impl Link {
                 let waiting = Mutex::new(Waiting { since: None, usual: took });
                 let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, direct_due });
                 state.next_id += 1;
+                state.end = None;
                 (state.phase, state.failures, state.failed) = (Phase::Up(conn.clone()), 0, None);
                 Ok(conn)
             }

@@ -31,7 +31,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::dial;
 use crate::peer::PeerCertificate;
 use connect::Target;
-use link::{Conn, Link};
+use link::{Conn, End, Link};
 
 /// A client for one other node. Clones share the connection.
 #[derive(Clone)]
@@ -101,6 +101,11 @@ impl PeerChannel {
         self.link.is_up()
     }
 
+    /// Whether the last connection was given up because no answers came, rather than closed by the other side.
+    pub fn fell_silent(&self) -> bool {
+        self.link.fell_silent()
+    }
+
     /// Sends `POST path` and returns status and body of the answer, whatever the status.
     ///
     /// Dropping the future resets just this request. Repeats the request by itself only if the connection did not
@@ -143,13 +148,13 @@ impl PeerChannel {
             match timeout_at(until, self.exchange(&conn, taken, max_response_bytes)).await {
                 Ok(Ok(answer)) => return Ok((answer, conn.server.clone())),
                 Ok(Err(Failure::NotTaken(returned))) => {
-                    self.link.retire(&conn);
+                    self.link.retire(&conn, End::Closed);
                     request = Some(*returned);
                 }
                 Ok(Err(Failure::Final(error))) => return Err(error),
                 Err(_elapsed) => {
                     if conn.is_silent(Instant::now()) {
-                        self.link.retire(&conn);
+                        self.link.retire(&conn, End::Silent);
                     }
                     return Err(late(true));
                 }
@@ -224,7 +229,7 @@ impl PeerChannel {
         if !conn.sender.is_closed() && !is_io(&error) {
             return self.http(error);
         }
-        self.link.retire(conn);
+        self.link.retire(conn, End::Closed);
         ChannelError::Closed { addr: self.link.addr().clone(), source: Arc::new(error) }
     }
 

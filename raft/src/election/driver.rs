@@ -77,7 +77,7 @@ pub struct Driver {
     accepted: Now,
     /// Nodes whose doors are closed, and since when that is known.
     gone: BTreeMap<u64, Now>,
-    /// A node whose connection dropped, and when.
+    /// A node that closed its connection, and when.
     dropped: Option<(u64, Now)>,
     looked: Option<Now>,
     excuses: u32,
@@ -149,10 +149,17 @@ impl Driver {
                 self.answers.insert(node, Answered { asked, received: now, answer });
                 return self.act(now);
             }
+            // Only until answers can have come: a question does not prove that its sender hears this node.
+            Input::Asked { node, answer } if self.dropped.is_some_and(|(_, since)| now <= since + self.view.pace) => {
+                // Its lease need not be waited for: a peer that asks in this way holds a request for its vote until then.
+                let answer = Answer { lease_left_us: 0, ..answer };
+                self.answers.insert(node, Answered { asked: now, received: now, answer });
+            }
             Input::Stand if self.may_stand() && !self.view.leads => return self.stand(now),
-            Input::Stand => {}
+            Input::Asked { .. } | Input::Stand => {}
             Input::Heard { leader, term, arrived, accepted } => self.hear(now, (leader, term), arrived, accepted),
             Input::Dropped(node) => self.dropped = Some((node, now)),
+            Input::Reconnected => self.dropped = None,
             Input::Gone(node) => drop(self.gone.insert(node, now)),
             Input::Retire => self.is_retired = true,
             Input::Return => self.is_retired = false,
@@ -173,18 +180,22 @@ impl Driver {
     /// Answers a peer's question.
     pub fn answer(&self, now: Now) -> Answer {
         let is_late = self.looked.is_none_or(|looked| now.saturating_sub(looked) > LATE);
-        let lease_end = match self.view.leader {
-            Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
-            // A leader's own faith in itself ran out soon after its election, and a vote without a result binds nobody.
-            Some(_) => self.changed + self.settings.lease + LEASE_MARGIN,
-            None => now,
-        };
-        let left = lease_end.saturating_sub(now).as_micros();
+        let left = self.lease_end().saturating_sub(now).as_micros();
         Answer {
             agrees: self.view.may_vote && !is_late && (self.suspects(now) || self.doubts()),
             term: self.view.term,
             last: self.view.last,
             lease_left_us: u64::try_from(left).unwrap_or(u64::MAX),
+        }
+    }
+
+    /// From when openraft grants a vote here.
+    fn lease_end(&self) -> Now {
+        match self.view.leader {
+            Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
+            // A leader's own faith in itself ran out soon after its election, and a vote without a result binds nobody.
+            Some(_) => self.changed + self.settings.lease + LEASE_MARGIN,
+            None => Now::ZERO,
         }
     }
 
@@ -247,15 +258,19 @@ impl Driver {
     fn suspects(&self, now: Now) -> bool {
         match self.view.leader {
             Some(_) if self.view.leads => self.lacks_quorum(),
-            Some(leader) => self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > self.settings.silence,
+            Some(leader) => {
+                let patience = if self.doubts() { self.settings.lease } else { self.settings.silence };
+                self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > patience
+            }
             None => now.saturating_sub(self.changed) > self.patience || self.is_alone(),
         }
     }
 
-    /// Whether the leader's connection dropped and nothing has come since. Peers are asked at once, so that over a distance
-    /// their answers are there when the death is certain.
+    /// Whether the leader has closed its connection and sent nothing since. If a quorum sees that, nobody waits a round trip
+    /// for a refused connection to prove the death.
     fn doubts(&self) -> bool {
-        let is_dropped = |(node, since)| self.view.leader == Some(node) && since >= self.heard;
+        // Its last appends travel on another connection, and may arrive a little later.
+        let is_dropped = |(node, since)| self.view.leader == Some(node) && since + self.view.pace / 4 >= self.heard;
         !self.view.leads && self.dropped.is_some_and(is_dropped)
     }
 
@@ -356,7 +371,8 @@ impl Driver {
             .collect();
         willing.sort_unstable();
         let mut granted = BTreeSet::from([self.settings.me]);
-        let mut from = now;
+        // A leader that lives is heard again within the lease.
+        let mut from = self.lease_end();
         for (lease_end, node) in willing {
             if is_quorum(&self.view.voters, &granted) {
                 break;

@@ -34,6 +34,37 @@ fn a_killed_leader_is_replaced_after_its_lease_by_one_election() {
     }
 }
 
+/// The vote and the first entry take a round trip each, so that the next signature comes after three.
+#[test]
+fn a_distant_leader_that_is_killed_has_a_candidate_after_one_round_trip() {
+    for voters in [3, 5] {
+        for offset in (0..80).step_by(7) {
+            let (mut sim, leader, others) = led(voters);
+            sim.latency = ms(145);
+            sim.run(ms(1_000 + offset));
+            let killed = sim.now;
+            sim.kill(leader);
+            sim.until_led(&others);
+            let [(stood, _)] = sim.stood[..] else { panic!("{voters} voters, {offset} ms: {:?}", sim.stood) };
+            assert!(stood - killed <= ms(290 + 30), "{voters} voters, {offset} ms: {:?}", stood - killed);
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_closes_all_connections_and_goes_on_is_left_alone() {
+    for latency in [1, 20, 145] {
+        let (mut sim, leader, others) = led(3);
+        sim.latency = ms(latency);
+        for _ in 0..10 {
+            sim.run(ms(1_007));
+            others.iter().for_each(|other| sim.hang_up(*other, leader));
+        }
+        sim.run(ms(1_000));
+        assert_eq!(sim.stood, [], "{latency} ms");
+    }
+}
+
 #[test]
 fn a_silent_failure_takes_x_and_a_little() {
     for voters in [3, 5] {
@@ -381,7 +412,6 @@ fn an_append_from_before_the_death_proves_nothing() {
     assert!(!driver.answer(ms(15)).agrees, "it lives");
 }
 
-/// Over a distance the others have agreed before it is certain that the leader is gone.
 #[test]
 fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
     let settings = Settings { me: 3, silence: ms(750), lease: ms(80), campaigns: true, seed: 1 };
@@ -392,13 +422,14 @@ fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
         leader: Some(1),
         voters: vec![set(&[1, 2, 3])],
         may_vote: true,
+        pace: ms(180),
         ..View::default()
     };
     driver.step(ms(5), Input::Look(view.clone()));
     assert_eq!(driver.step(ms(100), Input::Dropped(1)), []);
     assert!(matches!(driver.step(ms(100), Input::Look(view.clone()))[..], [Action::Ask { .. }]));
     let answer = Answer { agrees: true, term: 5, last: None, lease_left_us: 0 };
-    assert!(!driver.step(ms(390), Input::Answered { node: 2, asked: ms(100), answer }).contains(&Action::Elect));
-    assert_eq!(driver.step(ms(391), Input::Gone(1)), []);
-    assert_eq!(driver.step(ms(391), Input::Look(view)), [Action::Elect]);
+    assert_eq!(driver.step(ms(190), Input::Asked { node: 2, answer }), []);
+    assert_eq!(driver.step(ms(191), Input::Gone(1)), []);
+    assert_eq!(driver.step(ms(191), Input::Look(view)), [Action::Elect]);
 }

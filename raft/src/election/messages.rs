@@ -66,8 +66,10 @@ pub enum Input {
         /// Whether openraft has accepted it: its lease runs from now on.
         accepted: bool,
     },
-    /// The connection to this node dropped. It may have died; whether a new one is refused takes a round trip to know.
+    /// This node closed its connection. It may have died; whether a new one is refused takes a round trip to know.
     Dropped(u64),
+    /// That node answers on a new connection, and still leads.
+    Reconnected,
     /// The connection to this node dropped and a new one is refused, or it said goodbye.
     Gone(u64),
     /// A peer answered a pre-vote.
@@ -77,6 +79,13 @@ pub enum Input {
         /// When it was asked.
         asked: Now,
         /// What it said.
+        answer: Answer,
+    },
+    /// A peer sent a pre-vote with its own answer in it, which spares this node half a round trip.
+    Asked {
+        /// The peer.
+        node: u64,
+        /// What it would say if it were asked.
         answer: Answer,
     },
     /// The leader asks this node to take over.

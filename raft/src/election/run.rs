@@ -127,8 +127,24 @@ impl Elections {
         self.note(Input::Heard { leader: leader.node_id, term: leader.term, arrived, accepted });
     }
 
-    /// The answer to a peer's pre-vote.
-    pub fn answer(&self) -> Answer {
+    /// The answer to a peer's pre-vote, which may bring that peer's own answer.
+    pub fn pre_vote(&self, node: u64, theirs: Option<Answer>) -> Answer {
+        if let Some(answer) = theirs {
+            self.note(Input::Asked { node, answer });
+            self.news.notify_one();
+        }
+        self.answer()
+    }
+
+    /// Holds a request for a vote while openraft would refuse it for the sake of a leader that this node has given up.
+    pub async fn outwait_lease(&self) {
+        let Answer { agrees, lease_left_us, .. } = self.answer();
+        if agrees && lease_left_us > 0 {
+            tokio::time::sleep(Duration::from_micros(lease_left_us)).await;
+        }
+    }
+
+    fn answer(&self) -> Answer {
         self.lock().answer(self.now())
     }
 
@@ -307,12 +323,13 @@ impl Cluster {
     fn ask_voters(&self, asked: Now, to: &[u64]) {
         let metrics = self.raft().metrics();
         let membership = metrics.borrow().membership_config.membership().clone();
+        let own = self.elections().answer();
         for node in to.iter().copied() {
             let Some(member) = membership.get_node(&node).cloned() else { continue };
             let cluster = self.clone();
             tokio::spawn(async move {
                 let deadline = cluster.inner.links.paces.patience(node, Work::None, ASK_MIN);
-                let call = cluster.inner.links.call((node, &member), wire::PRE_VOTE, &(), deadline);
+                let call = cluster.inner.links.call((node, &member), wire::PRE_VOTE, &own, deadline);
                 let answered: Result<Answer, _> = call.await;
                 if let Ok(answer) = answered {
                     let actions = cluster.elections().step(Input::Answered { node, asked, answer });
@@ -331,8 +348,11 @@ impl Cluster {
             return Some(id);
         }
         if linked == Some(id) && !self.elections().is_probing.swap(true, Ordering::Relaxed) {
-            self.elections().note(Input::Dropped(id));
-            self.elections().news.notify_one();
+            // A leader that is only slow keeps its whole time.
+            if !self.inner.links.fell_silent(id) {
+                self.elections().note(Input::Dropped(id));
+                self.elections().news.notify_one();
+            }
             let cluster = self.clone();
             tokio::spawn(async move {
                 cluster.probe(id, &member).await;
@@ -350,6 +370,7 @@ impl Cluster {
             let call = self.inner.links.call((id, member), wire::PING, &(), patience);
             let answered: Result<Pong, _> = call.await;
             match answered {
+                Ok(Pong { leads: true, .. }) => return self.elections().note(Input::Reconnected),
                 Ok(_) => return,
                 Err(error) if error.is_refused() => {
                     tracing::info!(node = id, "the leader's connection dropped and its door is closed");

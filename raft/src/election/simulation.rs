@@ -16,8 +16,6 @@ pub const LEASE: Duration = Duration::from_millis(100);
 const LOOK: Duration = Duration::from_millis(10);
 /// openraft's tick is 1.5 heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(75);
-/// From the death of a process until a connect is refused.
-const REFUSED: Duration = Duration::from_millis(4);
 
 pub const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -30,7 +28,7 @@ enum Message {
     HigherVote { term: u64, voted_for: u64 },
     Vote { term: u64, last: Option<LogPosition> },
     Voted { term: u64, granted: bool },
-    PreVote { asked: Now },
+    PreVote { asked: Now, own: Answer },
     PreVoted { asked: Now, answer: Answer },
 }
 
@@ -38,6 +36,7 @@ enum Message {
 enum Event {
     Look,
     Heartbeat,
+    Dropped(u64),
     Gone(u64),
     Deliver(u64, Message),
 }
@@ -186,7 +185,14 @@ impl Sim {
     }
 
     pub fn refuse_one(&mut self, at: u64, gone: u64) {
-        self.push(REFUSED, at, Event::Gone(gone));
+        self.hang_up(at, gone);
+        // The refusal of the next connection takes another round trip.
+        self.push(self.latency * 3, at, Event::Gone(gone));
+    }
+
+    /// `by` closes the connection that `at` has to it.
+    pub fn hang_up(&mut self, at: u64, by: u64) {
+        self.push(self.latency, at, Event::Dropped(by));
     }
 
     pub fn freeze(&mut self, id: u64, time: Duration) {
@@ -240,6 +246,7 @@ impl Sim {
                 let pause = if self.nodes[&id].heartbeats { HEARTBEAT } else { X / 5 };
                 self.push(pause, id, Event::Heartbeat);
             }
+            Event::Dropped(node) => self.step(id, Input::Dropped(node)),
             Event::Gone(node) => self.step(id, Input::Gone(node)),
             Event::Deliver(from, message) => self.deliver(id, from, message),
         }
@@ -278,8 +285,9 @@ impl Sim {
         for action in self.nodes.get_mut(&id).unwrap().driver.step(now, input) {
             match action {
                 Action::Ask { asked, to } => {
+                    let own = self.nodes[&id].driver.answer(now);
                     for peer in to {
-                        self.send(id, peer, Message::PreVote { asked });
+                        self.send(id, peer, Message::PreVote { asked, own });
                     }
                 }
                 Action::Elect => self.elect(id),
@@ -382,6 +390,9 @@ impl Sim {
                 }
             }
             Message::Vote { term, last } => {
+                if let Answer { agrees: true, lease_left_us: left @ 1.., .. } = node.driver.answer(now) {
+                    return self.push(Duration::from_micros(left), id, Event::Deliver(from, message));
+                }
                 let is_bound = node.is_committed && now <= node.touched + LEASE;
                 let granted =
                     !is_bound && last >= node.last && (term, from) >= (node.term, node.voted_for) && node.may_vote;
@@ -400,7 +411,8 @@ impl Sim {
                     (node.term, node.voted_for, node.is_committed, node.leads) = (term, 0, false, false);
                 }
             }
-            Message::PreVote { asked } => {
+            Message::PreVote { asked, own } => {
+                node.driver.step(now, Input::Asked { node: from, answer: own });
                 let answer = node.driver.answer(now);
                 self.send(id, from, Message::PreVoted { asked, answer });
             }

@@ -184,6 +184,12 @@ impl Links {
         channels.get(&node).is_some_and(|(_, channel)| channel.is_connected())
     }
 
+    /// Whether this node gave up its last connection to the peer because no answers came.
+    pub fn fell_silent(&self, node: u64) -> bool {
+        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        channels.get(&node).is_some_and(|(_, channel)| channel.fell_silent())
+    }
+
     /// The members to which a connection stands.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);

@@ -115,6 +115,10 @@ impl PeerService {
                 Refused(StatusCode::SERVICE_UNAVAILABLE, reason)
             })?;
         }
+        if path == wire::VOTE {
+            // Before the look at the gate, which may shut meanwhile.
+            self.cluster.elections().outwait_lease().await;
+        }
         match self.cluster.entry_waits_for() {
             Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
             Some(_) | None => self.dispatch(name, from, path, read_body(body).await?).await,
@@ -132,7 +136,7 @@ impl PeerService {
                 answer(&cluster.raft().install_snapshot(part).await)
             }
             wire::VOTED => answer(&cluster.voted()),
-            wire::PRE_VOTE => answer(&cluster.elections().answer()),
+            wire::PRE_VOTE => answer(&cluster.elections().pre_vote(from.node, read(&body).ok())),
             wire::GOODBYE => answer(&cluster.take_leave(from.node)),
             // An older leader does not say whether an operator wants it.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
