@@ -1,17 +1,60 @@
-//! Networks of three and five nodes in which links are missing for good: all of them up to renaming where links are
-//! missing both ways, and those that let something through one way only. Connections that lead through others are left out
-//! here: this is what elections do without them.
+//! Every directed graph of three and five nodes, with the leader in every place, played with the real driver.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::simulation::{Sim, ms};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-/// Networks of five nodes with links that work one way only.
-const SAMPLE: usize = 300;
+/// Of the networks of five nodes that lose single messages, every so many is played, unless `CONSIGNER_ALL_NETWORKS` is set.
+const STRIDE: usize = 151;
 
-/// From one node to another.
-type Links = BTreeSet<(u64, u64)>;
+/// The links that work, one bit for each direction.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Network {
+    nodes: u64,
+    links: usize,
+}
+
+impl Network {
+    fn ids(self) -> impl Iterator<Item = u64> {
+        1..=self.nodes
+    }
+
+    fn pairs(self) -> impl Iterator<Item = (u64, u64)> {
+        self.ids().flat_map(move |from| self.ids().filter(move |to| *to != from).map(move |to| (from, to)))
+    }
+
+    fn bit(self, from: u64, to: u64) -> usize {
+        1 << ((from - 1) * (self.nodes - 1) + (to - 1) - u64::from(to > from))
+    }
+
+    fn has(self, from: u64, to: u64) -> bool {
+        from == to || self.links & self.bit(from, to) != 0
+    }
+
+    fn with(self, works: impl Fn(u64, u64) -> bool) -> Self {
+        let links = self.pairs().filter(|(from, to)| works(*from, *to)).map(|(from, to)| self.bit(from, to)).sum();
+        Self { links, ..self }
+    }
+
+    /// Who can call whom if a missing link loses all packets: TCP needs both directions.
+    fn both_ways(self) -> Self {
+        self.with(|from, to| self.has(from, to) && self.has(to, from))
+    }
+
+    /// Who can call whom if a missing link is a closed port: the other side lends a connection.
+    fn either_way(self) -> Self {
+        self.with(|from, to| self.has(from, to) || self.has(to, from))
+    }
+
+    fn through_one_member(self) -> Self {
+        self.with(|from, to| self.ids().any(|between| self.has(from, between) && self.has(between, to)))
+    }
+
+    fn reaches_quorum(self, id: u64) -> bool {
+        self.ids().filter(|other| self.has(id, *other)).count() > self.ids().count() / 2
+    }
+}
 
 fn permutations(items: &[u64]) -> Vec<Vec<u64>> {
     if items.is_empty() {
@@ -24,19 +67,29 @@ fn permutations(items: &[u64]) -> Vec<Vec<u64>> {
     items.iter().flat_map(with_first).collect()
 }
 
-/// Every choice of `links`, but for those that differ from another one only in the names of nodes other than the leader.
-fn networks(all: &[u64], leader: u64, links: &[Vec<(u64, u64)>]) -> Vec<Links> {
-    let others: Vec<u64> = all.iter().copied().filter(|id| *id != leader).collect();
-    let renamings = permutations(&others);
-    let mut seen = BTreeSet::new();
+/// A cluster that is led, and its leader.
+fn led(nodes: u64) -> (Sim, u64) {
+    let all: Vec<u64> = (1..=nodes).collect();
+    let mut sim = Sim::new(nodes);
+    sim.until_led(&all);
+    sim.run(ms(300));
+    let leader = sim.leader_of(&all).unwrap();
+    (sim, leader)
+}
+
+/// All networks that differ by more than the names of the followers.
+fn networks(nodes: u64) -> Vec<Network> {
+    let (_, leader) = led(nodes);
+    let name = |renaming: &[u64], id: u64| renaming[usize::try_from(id - 1).unwrap()];
+    let mut renamings = permutations(&(1..=nodes).collect::<Vec<_>>());
+    renamings.retain(|renaming| name(renaming, leader) == leader);
+    let mut seen = vec![false; 1 << (nodes * (nodes - 1))];
     let mut found = Vec::new();
-    for choice in 0..1_u32 << links.len() {
-        let chosen = links.iter().enumerate().filter(|(bit, _)| choice >> bit & 1 == 1);
-        let network: Links = chosen.flat_map(|(_, pairs)| pairs.iter().copied()).collect();
-        if !seen.contains(&network) {
+    for links in 0..seen.len() {
+        if !seen[links] {
+            let network = Network { nodes, links };
             for renaming in &renamings {
-                let name = |id: u64| others.iter().position(|old| *old == id).map_or(id, |place| renaming[place]);
-                seen.insert(network.iter().map(|(from, to)| (name(*from), name(*to))).collect::<Links>());
+                seen[network.with(|from, to| network.has(name(renaming, from), name(renaming, to))).links] = true;
             }
             found.push(network);
         }
@@ -44,66 +97,52 @@ fn networks(all: &[u64], leader: u64, links: &[Vec<(u64, u64)>]) -> Vec<Links> {
     found
 }
 
-/// A cluster that is led loses all links but these. Answers whether somebody reaches a quorum, and leads then.
-fn play(all: &[u64], network: &Links) -> bool {
-    let mut sim = Sim::new(all.len() as u64);
-    sim.until_led(all);
-    sim.run(ms(300));
-    let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))).filter(|(from, to)| from != to);
-    sim.cut = pairs.filter(|pair| !network.contains(pair)).collect();
+/// A cluster that is led loses all links but these. If anybody reaches a quorum, one node leads then, and goes on leading.
+fn play(network: Network) -> Option<u64> {
+    let (mut sim, _) = led(network.nodes);
+    sim.cut = network.pairs().filter(|(from, to)| !network.has(*from, *to)).collect();
     sim.run(ms(4_000));
-    let talks = |one: u64, other: u64| network.contains(&(one, other)) && network.contains(&(other, one));
-    let reaches = |id: u64| all.iter().filter(|other| **other == id || talks(id, **other)).count() > all.len() / 2;
     let leads = |sim: &Sim, id: u64| sim.nodes[&id].leads && !sim.nodes[&id].driver.lacks_quorum();
-    let leaders: Vec<u64> = all.iter().copied().filter(|id| leads(&sim, *id)).collect();
-    if !all.iter().any(|id| reaches(*id)) {
-        assert!(leaders.is_empty(), "{network:?}: {leaders:?}");
-        return false;
-    }
-    assert_eq!(leaders.len(), 1, "{network:?}: {leaders:?}, stood: {:?}", sim.stood);
+    let leaders: Vec<u64> = network.ids().filter(|id| leads(&sim, *id)).collect();
+    let has_quorum = network.ids().any(|id| network.both_ways().reaches_quorum(id));
+    assert_eq!(leaders.len(), usize::from(has_quorum), "without {:?}: {leaders:?}, stood: {:?}", sim.cut, sim.stood);
+    let leader = *leaders.first()?;
     let elections = sim.stood.len();
     sim.run(ms(3_000));
-    assert!(leads(&sim, leaders[0]), "{network:?}: it leads on");
-    assert_eq!(sim.stood.len(), elections, "{network:?}: nobody stands against it");
-    true
-}
-
-fn check(nodes: u64, are_two_way: bool, led: usize, without_quorum: usize) {
-    let all: Vec<u64> = (1..=nodes).collect();
-    let mut sim = Sim::new(nodes);
-    sim.until_led(&all);
-    let leader = sim.leader_of(&all).unwrap();
-    let pairs = all.iter().flat_map(|one| all.iter().filter(move |other| *other > one).map(|other| (*one, *other)));
-    let links: Vec<_> = pairs
-        .flat_map(|(one, other)| {
-            let there = (one, other);
-            let back = (other, one);
-            if are_two_way { vec![vec![there, back]] } else { vec![vec![there], vec![back]] }
-        })
-        .collect();
-    let played: Vec<bool> = networks(&all, leader, &links).iter().map(|network| play(&all, network)).collect();
-    let are_led = played.iter().filter(|is_led| **is_led).count();
-    assert_eq!((are_led, played.len() - are_led), (led, without_quorum));
+    assert!(leads(&sim, leader), "without {:?}: it leads on", sim.cut);
+    assert_eq!(sim.stood.len(), elections, "without {:?}: nobody stands against it", sim.cut);
+    Some(leader)
 }
 
 #[test]
-fn whoever_reaches_a_quorum_can_lead_and_whoever_leads_is_left_alone() {
-    check(3, true, 5, 1);
-    check(5, true, 85, 5);
+fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
+    // Many networks come down to the same calls.
+    let mut played = BTreeMap::new();
+    let mut is_led = |direct: Network| {
+        // A tunnel may lead through other tunnels.
+        let tunnelled = direct.through_one_member().through_one_member();
+        let [before, leader] = [direct, tunnelled].map(|calls| *played.entry(calls).or_insert_with(|| play(calls)));
+        assert_eq!(before.is_some(), leader.is_some(), "no election waits for tunnels");
+        let near = direct.through_one_member();
+        for id in direct.ids().filter(|id| near.reaches_quorum(*id)) {
+            assert!(leader.is_some_and(|leader| tunnelled.has(id, leader)), "{:b}: node {id}", direct.links);
+        }
+        leader.is_some()
+    };
+    // The table in docs/SAFETY.md.
+    for (nodes, expected) in [(3, (36, 21, 35)), (5, (45_960, 30_381, 45_945))] {
+        let all = networks(nodes);
+        let led_without_packets = all.iter().filter(|network| is_led(network.both_ways())).count();
+        let led_with_closed_ports = all.iter().filter(|network| is_led(network.either_way())).count();
+        assert_eq!((all.len(), led_without_packets, led_with_closed_ports), expected);
+    }
 }
 
+/// Worse than TCP has it for long: a request arrives, and its answer never does.
 #[test]
-fn links_that_work_one_way_only_change_nothing() {
-    check(3, false, 21, 15);
-    // Of the million networks of five nodes, some.
-    let all = [1, 2, 3, 4, 5];
-    let pairs: Vec<_> = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))).collect();
-    let mut random = 0x9e37_79b9_7f4a_7c15_u64;
-    for _ in 0..SAMPLE {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        let chosen = pairs.iter().enumerate().filter(|(bit, (from, to))| from != to && random >> bit & 1 == 1);
-        play(&all, &chosen.map(|(_, pair)| *pair).collect());
+fn messages_that_pass_one_way_only_change_nothing() {
+    let stride = if std::env::var_os("CONSIGNER_ALL_NETWORKS").is_some() { 1 } else { STRIDE };
+    for network in networks(3).into_iter().chain(networks(5).into_iter().step_by(stride)) {
+        play(network);
     }
 }
