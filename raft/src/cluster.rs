@@ -282,10 +282,10 @@ impl Cluster {
     pub(crate) fn pong(&self) -> Pong {
         let metrics = self.raft().metrics();
         let now = metrics.borrow();
-        let leads = leadership(&now, self.elections().lacks_quorum()) == Leadership::This
-            && self.inner.lease.vouches_for(self.node_id());
+        let leads = leadership(&now, self.elections().lacks_quorum()) == Leadership::This;
+        let overdue = self.inner.lease.overdue(self.node_id()).filter(|_| leads);
         let commit_index = self.inner.wal.committed().map(|committed| committed.index);
-        Pong { leads, term: now.current_term, commit_index }
+        Pong::new(now.current_term, commit_index, overdue)
     }
 
     /// Stops the node: going on could lose a record.

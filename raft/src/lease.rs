@@ -57,14 +57,23 @@ impl Lease {
 
     /// Whether `leader` answered lately enough to send a client to it.
     pub fn vouches_for(&self, leader: u64) -> bool {
+        self.overdue(leader) == Some(Duration::ZERO)
+    }
+
+    /// By how much the last renewal under `leader` is older than X/2; `None` without one.
+    pub fn overdue(&self, leader: u64) -> Option<Duration> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.leader == Some(leader) && state.renewed.is_some_and(|renewed| renewed.age() < self.length / 2)
+        let renewed = state.renewed.filter(|_| state.leader == Some(leader))?;
+        Some(renewed.age().saturating_sub(self.length / 2))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
     use super::*;
+    use crate::peer::wire::Pong;
 
     #[test]
     fn a_late_answer_never_shortens_or_revives_a_lease() {
@@ -76,6 +85,20 @@ mod tests {
         lease.renew(1, Instant::now().before(Duration::from_secs(59)));
         assert!(lease.is_alive() && lease.vouches_for(2), "an older answer changes nothing");
         assert!(!lease.vouches_for(1));
+    }
+
+    #[test]
+    fn a_follower_outlasts_the_last_quorum_of_its_leader_by_one_and_a_half_leases_at_most() {
+        for (age, is_alive) in [(0, true), (40, true), (80, true), (91, false)] {
+            let leader = Lease::new(Duration::from_secs(60));
+            leader.renew(1, Instant::now().put_back(Duration::from_secs(age)));
+            let pong = Pong::new(7, None, leader.overdue(1));
+            assert_eq!(pong.leads, age < 30, "earlier versions read nothing else");
+            let follower = Lease::new(Duration::from_secs(60));
+            follower.renew(1, pong.renews_from(Instant::now()).unwrap());
+            assert_eq!(follower.is_alive(), is_alive, "{age} s");
+            assert!(Pong::new(7, None, leader.overdue(2)).renews_from(Instant::now()).is_none());
+        }
     }
 
     #[test]

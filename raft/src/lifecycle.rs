@@ -70,6 +70,9 @@ const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 /// Pings per lease length.
 const PINGS_PER_LEASE: u32 = 5;
 
+/// As [`PINGS_PER_LEASE`] where the round trip alone uses up a quarter of the lease.
+const PINGS_PER_FAR_LEASE: u32 = 10;
+
 /// As [`PINGS_PER_LEASE`] while the lease is not alive: signatures wait for it, after an election above all.
 const PINGS_PER_DEAD_LEASE: u32 = 50;
 
@@ -319,7 +322,14 @@ async fn keep_lease(cluster: Cluster) {
         }
         // A leader that hears nobody need not ask as often as somebody who waits for a leader.
         let is_urgent = !cluster.lease_is_alive() && !cluster.elections().lacks_quorum();
-        let pings = if is_urgent { PINGS_PER_DEAD_LEASE } else { PINGS_PER_LEASE };
+        let is_far = cluster.link_qualities().values().any(|link| link.round_trip > Some(lease / 4));
+        let pings = if is_urgent {
+            PINGS_PER_DEAD_LEASE
+        } else if is_far {
+            PINGS_PER_FAR_LEASE
+        } else {
+            PINGS_PER_LEASE
+        };
         next = Instant::now() + lease / pings;
     }
 }
@@ -328,10 +338,10 @@ async fn renew_lease(cluster: &Cluster) {
     let lease = cluster.inner.lease.length();
     let until = Instant::now() + lease;
     let sent = clock::Instant::now();
-    let renew = async |leader, index| {
+    let renew = async |leader, index, since| {
         if cluster.await_applied(index, until).await.is_ok() {
-            cluster.inner.lease.renew(leader, sent);
-            cluster.inner.witness.complete(sent);
+            cluster.inner.lease.renew(leader, since);
+            cluster.inner.witness.complete(since);
         }
     };
     match cluster.leadership_in_raft() {
@@ -342,12 +352,12 @@ async fn renew_lease(cluster: &Cluster) {
                 let confirmed = tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
                     cluster.elections().obeyed(sent);
-                    renew(cluster.node_id(), index).await;
+                    renew(cluster.node_id(), index, sent).await;
                 }
             };
             let by_votes = async {
                 if let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await {
-                    renew(cluster.node_id(), index).await;
+                    renew(cluster.node_id(), index, sent).await;
                 }
             };
             tokio::join!(by_appends, by_votes);
@@ -357,9 +367,11 @@ async fn renew_lease(cluster: &Cluster) {
             let call = cluster.inner.links.call((id, &member), wire::PING, &(), patience);
             let pong: Option<Result<Pong, _>> = cluster.unless_deposed(id, call).await;
             let term = cluster.raft().metrics().borrow().current_term;
-            let pong = pong.and_then(Result::ok).filter(|pong| pong.leads && pong.term == term);
-            if let Some(pong) = pong {
-                renew(id, pong.commit_index).await;
+            let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);
+            if let Some(pong) = pong
+                && let Some(since) = pong.renews_from(sent)
+            {
+                renew(id, pong.commit_index, since).await;
             }
         }
         Leadership::Unknown => {}

@@ -5,8 +5,8 @@
 //!
 //! Why a member that cannot be reached releases nothing after a strict settlement: it signs only under a live serving
 //! lease. A lease that was renewed by a ping sent after the deletion was agreed needed the deletion to be applied. Pings
-//! from before end with the lease X; and a leader that was deposed unnoticed vouches for X/2 after its last quorum, so
-//! that leases by its word end 1.5 X after the election of its successor, which lies before the barrier. Waiting 2 X
+//! from before end with the lease X; and the word of a leader that was deposed unnoticed counts from X/2 after its last
+//! quorum at the latest, so that it ends 1.5 X after its successor's election, which lies before the barrier. Waiting 2 X
 //! after the barrier leaves X/2 for clocks that do not run alike. X is the longest lease of all who have called this node.
 
 use crate::authorize::{AWAITING_FLOOR, Admit};

@@ -144,7 +144,7 @@ impl PeerService {
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
             wire::BARRIER => answer(&cluster.confirm_together().await),
             wire::SETTLE => answer(&cluster.settle_for_peer(read(&body)?).await),
-            wire::PING => answer(&cluster.pong()),
+            wire::PING => Ok(codec::encode_named(&cluster.pong()).into()),
             wire::STATUS => Ok(codec::encode_named(&cluster.status()).into()),
             wire::RECORDED => self.recorded(&body).await,
             wire::HELLO => match cluster.greet(from, read(&body)?).await {

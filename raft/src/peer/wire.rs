@@ -5,12 +5,14 @@
 //! | 1 | 0.1 before boots had counters; no longer read |
 //! | 2 | 0.1 |
 
+use crate::clock::Instant;
 use crate::typ::AppendRequest;
 use crate::types::{Logged, Member};
 use consigner_rules::{Command, Outcome, SignIntent, Verdict};
 use consigner_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Version of this protocol; a peer of another version is refused with both versions named.
 pub const PROTOCOL: &str = "2";
@@ -236,7 +238,7 @@ pub enum Settling {
     Busy,
 }
 
-/// The leader's answer to a ping.
+/// The leader's answer to a ping; it travels with the names of its fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
     /// Whether it leads with a quorum acknowledgement that is fresh enough to extend a lease.
@@ -245,6 +247,21 @@ pub struct Pong {
     pub term: u64,
     /// Its commit index.
     pub commit_index: Option<u64>,
+    /// If it leads: by how much its acknowledgement is too old for `leads`. One from a distant quorum nearly always is.
+    #[serde(default)]
+    pub overdue: Option<Duration>,
+}
+
+impl Pong {
+    /// `overdue` is `None` for a node that does not lead.
+    pub fn new(term: u64, commit_index: Option<u64>, overdue: Option<Duration>) -> Self {
+        Self { leads: overdue == Some(Duration::ZERO), term, commit_index, overdue }
+    }
+
+    /// From when the follower's lease counts, if at all: it is shorter by what the leader is overdue.
+    pub fn renews_from(&self, sent: Instant) -> Option<Instant> {
+        if self.leads { Some(sent) } else { self.overdue.map(|overdue| sent.before(overdue)) }
+    }
 }
 
 /// Asks for rows of the outbox.
