@@ -71,3 +71,12 @@ async fn a_member_too_far_to_serve_is_named_with_its_round_trip() {
     lab.road(3).delay(Duration::ZERO);
     until("the warnings to end", || said().warnings.is_empty()).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_on_another_continent_joins() {
+    let mut lab = lab_with_roads().await;
+    let new = lab.newcomer(4, true).await;
+    lab.road(4).delay(Duration::from_millis(145));
+    lab.cluster(lab.leader().await).add_member(new).await.unwrap();
+    all_sign(&lab, 2).await;
+}

@@ -43,8 +43,8 @@ pub const PATIENCE_MIN: Duration = Duration::from_millis(250);
 /// questions of the leader's lease come to them.
 const AHEAD_MAX: usize = 6;
 
-/// Most entries in an append that is sent ahead.
-const AHEAD_ENTRIES_MAX: u64 = 16;
+/// Most entries in an append that is sent ahead. A follower that catches up writes once for each append.
+const AHEAD_ENTRIES_MAX: u64 = 128;
 
 /// This node no longer leads under the vote of an append.
 #[derive(Debug, thiserror::Error)]

@@ -27,7 +27,7 @@ impl Work {
     /// The work behind a call, if that call is measured. Appends are measured by their sender: only some write anything.
     pub fn of(path: &str) -> Option<Self> {
         match path {
-            wire::PING | wire::PRE_VOTE | wire::VOTED => Some(Self::None),
+            wire::PING | wire::PRE_VOTE | wire::VOTED | wire::HOLDINGS => Some(Self::None),
             wire::VOTE => Some(Self::Write),
             wire::AUTHORIZE => Some(Self::Agree),
             _ => None,

@@ -211,9 +211,12 @@ impl Lab {
         Ok(Node { cluster, stop, door, fatal, mirror, rights })
     }
 
-    /// Puts a road before each node, before they start.
+    /// Puts a road before each node that has none, before it starts.
     pub async fn build_roads(&mut self) {
         for (id, member) in &self.members {
+            if self.roads.contains_key(id) {
+                continue;
+            }
             let door = format!("127.0.0.1:{}", free_port()).parse().unwrap();
             let road = Road::open(member.peer_addr.parse().unwrap(), door).await;
             self.roads.insert(*id, (road, door));
@@ -252,6 +255,9 @@ impl Lab {
             let (name, api_url) = (format!("node{id}"), format!("https://127.0.0.1:{id}"));
             self.members.insert(id, Member { name, peer_addr, api_url, ..Member::default() });
             self.issue(id);
+        }
+        if !self.roads.is_empty() {
+            self.build_roads().await;
         }
         self.start(id).await;
         let Member { peer_addr, api_url, .. } = self.members[&id].clone();
