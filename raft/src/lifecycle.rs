@@ -356,7 +356,9 @@ async fn renew_lease(cluster: &Cluster) {
                 }
             };
             let by_votes = async {
-                if let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await {
+                if !cluster.elections().lacks_quorum()
+                    && let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
+                {
                     renew(cluster.node_id(), index, sent).await;
                 }
             };

@@ -7,9 +7,8 @@ use crate::clock;
 use crate::cluster::{Cluster, Unavailable};
 use crate::log_store;
 use crate::peer::pace::Work;
-use crate::peer::wire::{self, Failure};
+use crate::peer::wire::{self, Failure, Voted};
 use crate::quorum::is_quorum;
-use crate::typ::Vote;
 use crate::types::{Leadership, Logged, Member};
 use consigner_rules::command::{COMMAND_BYTES_MAX, ClusterIdentity, Rejection};
 use consigner_rules::{Command, Outcome, codec};
@@ -367,24 +366,25 @@ impl Cluster {
             .map(async |node| {
                 let patience = self.inner.links.paces.patience(node, Work::None, self.inner.lease.length());
                 let to = (node, membership.get_node(&node)?);
-                let voted: Result<Option<Vote>, _> = self.inner.links.call(to, wire::VOTED, &(), patience).await;
+                let voted: Result<Option<Voted>, _> = self.inner.links.call(to, wire::VOTED, &(), patience).await;
                 Some((node, voted.ok().flatten()?))
             })
             .collect();
         let mut followers = BTreeSet::from([me]);
         while !is_quorum(membership.get_joint_config(), &followers) {
             if let Some((node, voted)) = answers.next().await?
-                && voted.leader_id() <= vote.leader_id()
+                && voted.backs(&Voted { vote, last: self.inner.wal.last() })
             {
                 followers.insert(node);
             }
         }
-        let is_mine = vote.leader_id().node_id == me && self.voted()?.leader_id() == vote.leader_id();
+        let is_mine = vote.leader_id().node_id == me && self.voted()?.vote.leader_id() == vote.leader_id();
         is_mine.then(|| self.inner.wal.committed().map(|committed| committed.index))
     }
 
     /// The newest vote of this node, which may still be on its way to the disk.
-    pub(crate) fn voted(&self) -> Option<Vote> {
-        log_store::read_vote(&self.inner.wal).ok().flatten()
+    pub(crate) fn voted(&self) -> Option<Voted> {
+        let vote = log_store::read_vote(&self.inner.wal).ok().flatten()?;
+        Some(Voted { vote, last: self.inner.wal.last() })
     }
 }

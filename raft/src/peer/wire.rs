@@ -6,7 +6,7 @@
 //! | 2 | 0.1 |
 
 use crate::clock::Instant;
-use crate::typ::AppendRequest;
+use crate::typ::{AppendRequest, Vote};
 use crate::types::{Logged, Member};
 use consigner_rules::{Command, Outcome, SignIntent, Verdict};
 use consigner_storage::LogPosition;
@@ -168,6 +168,22 @@ pub struct Holdings {
     pub clock_ms: u64,
 }
 
+/// The answer to [`VOTED`].
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Voted {
+    /// The node's newest vote.
+    pub vote: Vote,
+    /// The end of its log.
+    pub last: Option<LogPosition>,
+}
+
+impl Voted {
+    /// Whether this voter knows of nothing newer than `leader`. One that was put back has its votes, but lacks entries.
+    pub fn backs(&self, leader: &Self) -> bool {
+        self.vote.leader_id() <= leader.vote.leader_id() && self.last <= leader.last
+    }
+}
+
 /// Intents that arrived at a follower meanwhile.
 pub type Authorize = Vec<SignIntent>;
 /// One answer per intent, in order.
@@ -298,4 +314,18 @@ pub struct Row {
     /// Encoded time of the proposal and changes.
     #[serde(with = "serde_bytes")]
     pub content: Vec<u8>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_backs_no_leader_that_was_deposed_or_put_back() {
+        let at = |term, index| Voted { vote: Vote::new(term, 1), last: Some(LogPosition { term: 4, node: 1, index }) };
+        let leader = at(4, 10);
+        assert!(at(4, 9).backs(&leader) && at(4, 10).backs(&leader));
+        assert!(!at(5, 10).backs(&leader));
+        assert!(!at(4, 11).backs(&leader));
+    }
 }
