@@ -206,10 +206,12 @@ impl Driver {
             self.excuses += 1;
             (self.heard, self.changed) = (now, now);
         }
+        // Missed deadlines raise the pace: a leader that has fallen silent waits for an answer, not for more patience.
+        let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.follow(now, view);
         // On slow disks, or far away, a quorum answers late: one round is on its way, and the next one waits for it.
         let patience = self.settings.silence + (self.view.pace * 2).min(PATIENCE_MAX);
-        let wanted = self.view.quorum_silence.is_none_or(|silence| silence <= patience);
+        let wanted = self.view.quorum_silence.is_none_or(|silence| may_lead && silence <= patience);
         let mut actions = self.act(now);
         if wanted != self.heartbeats {
             self.heartbeats = wanted;

@@ -386,6 +386,18 @@ fn a_leader_gives_slow_disks_the_time_that_they_take() {
     assert_eq!(look(ms(1), X + ms(50)), [Action::Heartbeats(false)]);
 }
 
+#[test]
+fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
+    let mut driver = Driver::new(Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 }, ms(0));
+    let mut look = |pace, silence| {
+        let view = View { leader: Some(1), leads: true, pace, quorum_silence: Some(silence), ..View::default() };
+        driver.step(ms(10), Input::Look(view))
+    };
+    assert_eq!(look(ms(1), X + ms(50)), [Action::Heartbeats(false)]);
+    assert_eq!(look(ms(300), X + ms(60)), []);
+    assert_eq!(look(ms(300), ms(5)), [Action::Heartbeats(true)]);
+}
+
 /// Something that arrived before a death was noticed, but waited for the disk, is no sign of life.
 #[test]
 fn an_append_from_before_the_death_proves_nothing() {
