@@ -36,10 +36,11 @@ async fn a_vote_is_on_the_disk_when_save_vote_returns() {
 }
 
 #[tokio::test]
-async fn a_vote_for_oneself_is_renounced_before_the_start() {
+async fn a_vote_that_claims_leadership_is_renounced_before_the_start() {
     let nobody = Vote::new(5, 0);
+    let lost = Vote::new(4, 1);
     let other = Vote::new_committed(4, 2);
-    for (saved, kept) in [(Vote::new(4, 1), nobody), (Vote::new_committed(4, 1), nobody), (other, other)] {
+    for (saved, kept) in [(lost, lost), (Vote::new_committed(4, 1), nobody), (other, other)] {
         let wal = survives(async |mut store| {
             store.save_vote(&saved).await.unwrap();
             renounce_leadership(&store.wal, 1).await.unwrap();

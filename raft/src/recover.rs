@@ -250,9 +250,9 @@ fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, OpenEr
     Ok((state, standing))
 }
 
-/// Replaces, durably, a stored vote for this node by one for nobody in the next term.
+/// Replaces, durably, the vote under which this node led by one for nobody in the next term.
 ///
-/// The node may have led in that term, and openraft 0.9 would make it a leader again if the vote says that a quorum agreed.
+/// openraft 0.9 would make it a leader again at once, in the old term, if the vote says that a quorum agreed.
 /// After a disk rollback it would propose new entries at old indexes, which followers skip by log id and acknowledge: a
 /// "quorum" without the record. An election compares logs first (DESIGN 7a). The vote is for node 0, which no node is,
 /// so that it ranks below every real vote of that term: a successor elected meanwhile is not deposed by our return.
@@ -262,9 +262,12 @@ fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, OpenEr
 pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), OpenError> {
     let Some(vote) = log_store::read_vote(wal)? else { return Ok(()) };
     let leader = vote.leader_id();
-    if leader.node_id == node_id {
+    // A candidate that lost has written no entry, and must not depose the winner.
+    let has_led =
+        vote.is_committed() || wal.last().is_some_and(|last| (last.term, last.node) == (leader.term, node_id));
+    if leader.node_id == node_id && has_led {
         let nobody = Vote::new(leader.term + 1, NOBODY);
-        tracing::info!(old = %vote, new = %nobody, "this node may have led when it stopped; leading again needs an election");
+        tracing::info!(old = %vote, new = %nobody, "this node led when it stopped; leading again needs an election");
         log_store::save_vote(wal, &nobody).await?;
     }
     Ok(())
