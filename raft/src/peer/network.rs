@@ -39,12 +39,8 @@ const HOLDINGS_DEADLINE: Duration = Duration::from_millis(200);
 /// How long an append or a vote may take at least: a busy machine is not a dead one.
 pub const PATIENCE_MIN: Duration = Duration::from_millis(250);
 
-/// Appends on their way to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
-/// questions of the leader's lease come to them.
-const AHEAD_MAX: usize = 6;
-
-/// Most entries in an append that is sent ahead. A follower that catches up writes once for each append.
-const AHEAD_ENTRIES_MAX: u64 = 128;
+/// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a slow disk needs large ones.
+pub const APPEND_ENTRIES_MAX: u64 = 128;
 
 /// This node no longer leads under the vote of an append.
 #[derive(Debug, thiserror::Error)]
@@ -277,7 +273,7 @@ impl Peer {
     fn next_append(&self, vote: Vote, previous: LogId, flushed: Option<LogPosition>) -> Option<AppendRequest> {
         let first = previous.index + 1;
         // What cannot be read is openraft's to find out.
-        let written = self.wal.read(first..first + AHEAD_ENTRIES_MAX, APPEND_BYTES_MAX).ok()?;
+        let written = self.wal.read(first..first + APPEND_ENTRIES_MAX, APPEND_BYTES_MAX).ok()?;
         let entries: Vec<_> = written
             .iter()
             .take_while(|(at, _)| Some(*at) <= flushed)
@@ -294,6 +290,10 @@ impl Peer {
 impl PeerNetwork {
     fn held_under(&self, vote: Vote) -> Option<LogId> {
         self.held.filter(|(under, _)| *under == vote).map(|(_, last)| last)
+    }
+
+    fn has_room(&self) -> bool {
+        self.ahead.len() < self.peer.links.paces.appends_ahead(self.peer.target)
     }
 
     fn send(&self, request: AppendRequest, is_ahead: bool) -> Sent {
@@ -313,7 +313,7 @@ impl PeerNetwork {
         if held.is_none() && self.end_known != Some((vote, true)) {
             return;
         }
-        while self.ahead.len() < AHEAD_MAX {
+        while self.has_room() {
             let end = self.ahead.back().map_or(last.max(held), |sent| sent.last);
             let Some(next) = end.and_then(|end| self.peer.next_append(vote, end, flushed)) else { return };
             let sent = self.send(next, true);
@@ -339,7 +339,7 @@ impl PeerNetwork {
     async fn answer(&mut self, mut sent: Sent) -> Result<AppendResponse, RpcError> {
         let answer = loop {
             self.send_ahead(sent.vote, sent.last);
-            let has_room = self.ahead.len() < AHEAD_MAX;
+            let has_room = self.has_room();
             tokio::select! {
                 answer = &mut sent.answer => break answer,
                 Ok(()) = self.flushed.changed(), if has_room => {}

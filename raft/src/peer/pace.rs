@@ -12,6 +12,10 @@ use std::time::Duration;
 /// No answer is waited for longer, but where a caller has reason to: twice 300 ms of distance and as much of disk.
 pub const PATIENCE_MAX: Duration = Duration::from_millis(1_500);
 
+/// Appends on their way to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
+/// questions of the leader's lease come to them.
+const AHEAD_MAX: usize = 6;
+
 /// What a peer does before it answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
@@ -86,6 +90,16 @@ impl Paces {
         self.lock().get(&(node, work)).map(|pace| pace.mean)
     }
 
+    /// How many appends may follow one that has no answer yet: the more, the more of its time is distance. At a slow
+    /// disk they would queue up for a write each, where one larger append takes a single write.
+    pub fn appends_ahead(&self, node: u64) -> usize {
+        let Some((trip, write)) = self.usual(node, Work::None).zip(self.usual(node, Work::Write)) else {
+            return AHEAD_MAX;
+        };
+        let eighths = trip.as_micros() * 8 / write.as_micros().max(1);
+        usize::try_from(eighths).unwrap_or(AHEAD_MAX).min(AHEAD_MAX)
+    }
+
     /// The round trip to the nearest quorum, by the members that Raft goes by.
     pub fn to_quorum(&self, now: &Metrics) -> Duration {
         let voters = now.membership_config.membership().get_joint_config();
@@ -103,6 +117,16 @@ mod tests {
 
     const fn ms(millis: u64) -> Duration {
         Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn appends_are_sent_ahead_over_a_distance_but_not_to_a_slow_disk() {
+        let paces = Paces::default();
+        for (node, trip, write, ahead) in [(2, 290, 320, AHEAD_MAX), (3, 1, 70, 0), (4, 100, 400, 2)] {
+            paces.note(node, Work::None, ms(trip));
+            paces.note(node, Work::Write, ms(write));
+            assert_eq!(paces.appends_ahead(node), ahead, "node {node}");
+        }
     }
 
     #[test]
