@@ -67,9 +67,9 @@ pub const DEFAULT_SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 /// Least size of a segment: header, seal, checkpoint and some frames.
 pub const MIN_SEGMENT_BYTES: u64 = 8 * 1024;
 
-/// 8 MiB of recent payloads, as much as a segment: followers that lag by less are fed from memory, others from the system's
-/// cache of the file.
-pub const DEFAULT_CACHE_BYTES: usize = 8 * 1024 * 1024;
+/// As much as can be on its way at once: followers that keep up are fed from memory, others from the system's cache of the
+/// file.
+pub const DEFAULT_CACHE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Largest payload of one entry or vote. The cluster caps an append at 256 KiB; this leaves room and still bounds
 /// what recovery has to hold.
