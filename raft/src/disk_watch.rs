@@ -10,6 +10,7 @@ use crate::hand_over::HandOverError;
 use crate::types::Leadership;
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -56,7 +57,9 @@ impl Cluster {
             if self.inner.disk.is_stopped() {
                 self.give_up_the_lead().await;
             }
-            if !self.inner.disk.is_starved() {
+            if self.inner.disk.is_starved() {
+                self.check_store().await;
+            } else {
                 self.bound_log(&mut bound).await;
             }
         }
@@ -105,6 +108,16 @@ impl Cluster {
                 resumes_at_percent = options.stop_percent.saturating_sub(MARGIN),
                 "the disk is too full: this node takes no proposals, leads no longer and is not ready"
             ),
+        }
+    }
+
+    /// sled writes in the background, and reports a failure with the next write. A starved node makes none: it would end
+    /// just when the operator has made room.
+    async fn check_store(&self) {
+        let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else { return };
+        let flush = tokio::task::spawn_blocking(move || store.flush_durable());
+        if let Ok(Ok(Err(error))) = tokio::time::timeout(LOOK_DEADLINE, flush).await {
+            self.stop_for(&error);
         }
     }
 

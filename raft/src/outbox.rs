@@ -113,7 +113,8 @@ impl Cluster {
         position.flatten().map_or(0, |position| position.index)
     }
 
-    fn recovered<T>(&self, read: impl FnOnce(&Recovered) -> T) -> Option<T> {
+    /// Reads from the open storage; `None` once it is closed.
+    pub(crate) fn recovered<T>(&self, read: impl FnOnce(&Recovered) -> T) -> Option<T> {
         let recovered = self.inner.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         recovered.as_ref().map(read)
     }
