@@ -172,3 +172,15 @@ fn a_port_that_is_taken_ends_the_start_with_the_reason() {
     assert_eq!(code, 1, "{stderr}");
     assert!(stderr.contains(&format!("the api door cannot listen on 127.0.0.1:{port}")), "{stderr}");
 }
+
+#[test]
+fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
+    // The program waits for its configuration in the pipe, which opens for writing only once it has come that far.
+    let script = "mkfifo config; ulimit -Sn 256; ulimit -Hn 512; \"$0\" config check --config config & \
+                  timeout 60 sh -c \"exec 3>config; grep 'open files' /proc/$!/limits\"; wait";
+    let dir = tempfile::tempdir().unwrap();
+    let mut shell = std::process::Command::new("sh");
+    let output = shell.args(["-c", script, env!("CARGO_BIN_EXE_consigner")]).current_dir(&dir).output().unwrap();
+    let words: Vec<&str> = std::str::from_utf8(&output.stdout).unwrap().split_whitespace().take(5).collect();
+    assert_eq!(words, ["Max", "open", "files", "512", "512"], "{output:?}");
+}
