@@ -190,6 +190,28 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
+    let mut lab = Lab::up(3, 10_000).await;
+    let learner = lab.newcomer(4, false).await;
+    let new = AddMember { promote: true, ..learner.clone() };
+    let one = lab.cluster(1).clone();
+    assert_eq!(one.add_member(learner).await.unwrap().learners, [4]);
+    let elsewhere = refusal(one.replace_member(3, lab_member(4)).await);
+    assert!(matches!(elsewhere, MembershipRefusal::IsMember { node: 4, .. }), "{elsewhere}");
+
+    lab.stop(4).await;
+    let late = one.add_member(AddMember { catch_up: Duration::from_secs(1), ..new.clone() }).await;
+    assert!(
+        matches!(&late, Err(MembershipError::NotLevel { then, .. }) if then.contains("stays a learner")),
+        "{late:?}"
+    );
+
+    lab.start(4).await;
+    let made = one.replace_member(3, new).await.unwrap();
+    assert_eq!((made.voters, made.learners), (vec![1, 2, 4], vec![]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_would_lose_the_quorum_is_refused() {
     let mut lab = Lab::steady(3, 10_000).await;
     let leader = lab.leader().await;

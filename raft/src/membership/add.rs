@@ -12,17 +12,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
+const STAYS_A_LEARNER: &str = "it stays a learner: try again, or take it out with `consigner cluster remove`";
+
 impl Cluster {
     pub(super) async fn add_here(&self, new: &AddMember, warnings: &mut Vec<String>) -> Result<(), MembershipError> {
         let view = self.members_view();
         if new.promote && view.voters.len() >= VOTERS_MAX {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
-        let member = self.take_in(new, &view).await?;
         if !new.promote {
-            return Ok(());
+            return self.take_in(new, &view).await.map(drop);
         }
-        self.level_or_out(new, &member).await?;
+        let member = self.take_in_and_level(new, &view).await?;
         if let Err(error) = self.give_votes(BTreeSet::from([new.node])).await {
             warnings.clear();
             return Err(error);
@@ -51,11 +52,7 @@ impl Cluster {
         let is_second_half = view.voters == BTreeSet::from([old, new.node]);
         let member = match view.nodes.get(&new.node) {
             Some(member) if is_second_half && member.peer_addr == new.peer_addr => member.clone(),
-            Some(_) | None => {
-                let member = self.take_in(new, &view).await?;
-                self.level_or_out(new, &member).await?;
-                member
-            }
+            Some(_) | None => self.take_in_and_level(new, &view).await?,
         };
         if old == self.node_id() {
             // The only voter: the new one must vote before it can lead, and goes on as the leader.
@@ -87,8 +84,8 @@ impl Cluster {
         let until = Instant::now() + catch_up;
         for node in nodes.iter().copied() {
             let left = until.saturating_duration_since(Instant::now());
-            let level = self.await_level(node, view.member(node)?, left).await;
-            level.map_err(|at| at.not_level(node, catch_up, "it stays a learner".to_owned()))?;
+            let level = self.await_level(node, view.member(node)?, left).await?;
+            level.map_err(|at| at.not_level(node, catch_up, STAYS_A_LEARNER.to_owned()))?;
         }
         self.give_votes(nodes).await
     }
@@ -121,8 +118,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// From an address to a learner.
+    /// From an address to a learner. A change that was cut off goes on from the learner that it left.
     async fn take_in(&self, new: &AddMember, view: &View) -> Result<Member, MembershipError> {
+        if let Some(member) = view.nodes.get(&new.node).filter(|_| view.is_learner(new.node))
+            && member.peer_addr == new.peer_addr
+            && (new.api_url.is_empty() || member.api_url == new.api_url)
+        {
+            return Ok(member.clone());
+        }
         self.check_id_is_free(new.node)?;
         check_not_taken(view, "peer address", &new.peer_addr, |member| &member.peer_addr)?;
         let (identified, question) = self.ask_who(new.node, &new.peer_addr).await?;
@@ -163,10 +166,14 @@ impl Cluster {
         if outcome == Outcome::NodeAdmitted { Ok(()) } else { Err(unexpected(&outcome)) }
     }
 
-    /// Waits until the new learner is level; one that is not in time goes again.
-    async fn level_or_out(&self, new: &AddMember, member: &Member) -> Result<(), MembershipError> {
+    /// From an address to a learner that is level. One that is late goes again, unless it was a learner before.
+    async fn take_in_and_level(&self, new: &AddMember, view: &View) -> Result<Member, MembershipError> {
         let node = new.node;
-        let Err(at) = self.await_level(node, member, new.catch_up).await else { return Ok(()) };
+        let member = self.take_in(new, view).await?;
+        let Err(at) = self.await_level(node, &member, new.catch_up).await? else { return Ok(member) };
+        if view.is_learner(node) {
+            return Err(at.not_level(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
+        }
         self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
         let unnoted = self.retire(node).await.map(|why| format!(" ({why})")).unwrap_or_default();
         let then = format!(

@@ -3,7 +3,7 @@
 use super::MembershipError;
 use super::quorum::majority;
 use crate::cluster::Cluster;
-use crate::types::Member;
+use crate::types::{Leadership, Member};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,7 +37,15 @@ impl Standpoint {
 
 impl Cluster {
     /// Waits until the learner is level, at most for `catch_up`; else answers where it stood.
-    pub(super) async fn await_level(&self, node: u64, member: &Member, catch_up: Duration) -> Result<(), Standpoint> {
+    ///
+    /// # Errors
+    /// This node no longer leads: the change goes on at the next leader.
+    pub(super) async fn await_level(
+        &self,
+        node: u64,
+        member: &Member,
+        catch_up: Duration,
+    ) -> Result<Result<(), Standpoint>, MembershipError> {
         let until = Instant::now() + catch_up;
         let mut standpoint = Standpoint::default();
         let mut looks = 0;
@@ -49,10 +57,14 @@ impl Cluster {
                 looks = 0;
             }
             if looks == LOOKS {
-                return Ok(());
+                return Ok(Ok(()));
+            }
+            // By the word of Raft: a leader that misses its quorum for a moment goes on.
+            if self.leadership_in_raft() != Leadership::This {
+                return Err(MembershipError::NotLeader { node: self.node_id() });
             }
             if Instant::now() >= until {
-                return Err(standpoint);
+                return Ok(Err(standpoint));
             }
             tokio::time::sleep_until((begun + BETWEEN_LOOKS).min(until)).await;
         }
