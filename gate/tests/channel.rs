@@ -323,10 +323,8 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
     }
 }
 
-#[tokio::test]
-async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
-    let pki = Pki::new();
-    let door = open(peer_door("far", &pki)).await;
+/// A channel whose connections take `delay` to make.
+async fn slow_to_connect(pki: &Pki, door: &Open, delay: Duration) -> PeerChannel {
     let inside = door.host_port();
     let outside = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let channel = pki.channel("node1", &outside.local_addr().unwrap().to_string());
@@ -334,13 +332,35 @@ async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
         while let Ok((mut caller, _)) = outside.accept().await {
             let inside = inside.clone();
             tokio::spawn(async move {
-                // Longer than a greeting may usually take.
-                tokio::time::sleep(Duration::from_millis(2_500)).await;
+                tokio::time::sleep(delay).await;
                 let mut door = tokio::net::TcpStream::connect(inside).await?;
                 tokio::io::copy_bidirectional(&mut caller, &mut door).await
             });
         }
     });
+    channel
+}
+
+#[tokio::test]
+async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
+    let pki = Pki::new();
+    let door = open_with_silence(peer_door("stall", &pki)).await;
+    let channel = slow_to_connect(&pki, &door, Duration::from_millis(800)).await;
+    for _ in 0..100 {
+        call(&channel, b"busy").await.unwrap();
+    }
+    channel.call("/never", &[], Bytes::new(), SILENCE * 2, LIMIT).await.expect_err("no answer");
+    assert!(channel.is_connected());
+    channel.call("/never", &[], Bytes::new(), SILENCE * 8, LIMIT).await.expect_err("no answer");
+    assert!(channel.fell_silent());
+}
+
+#[tokio::test]
+async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
+    let pki = Pki::new();
+    let door = open(peer_door("far", &pki)).await;
+    // Longer than a greeting may usually take.
+    let channel = slow_to_connect(&pki, &door, Duration::from_millis(2_500)).await;
     let answered = async { while call(&channel, b"").await.is_err() {} };
     tokio::time::timeout(LONG, answered).await.unwrap();
     assert!(channel.is_connected(), "a quick attempt that fails afterwards leaves the connection alone");

@@ -25,7 +25,7 @@ const DETOUR_MIN: Duration = Duration::from_secs(2);
 /// machine, and a peer on another continent is always silent for a while.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
 /// See [`SILENCE_MIN`].
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
 /// A connection in use.
 pub(super) struct Conn {
@@ -34,6 +34,8 @@ pub(super) struct Conn {
     /// What the server showed on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
     waiting: Mutex<Waiting>,
+    /// How long it took to connect.
+    took: Duration,
     /// When a way without a detour is looked for again; `None` if there is no detour.
     direct_due: Option<Mutex<Instant>>,
 }
@@ -62,9 +64,10 @@ impl Conn {
     /// Whether requests have been sent for so long without any answer that none is to be expected.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         let waiting = lock(&self.waiting);
-        waiting
-            .since
-            .is_some_and(|since| now.duration_since(since) >= (waiting.usual * 2).clamp(SILENCE_MIN, SILENCE_MAX))
+        // A busy connection is never silent for long, however far it leads. But one lost packet stops it for a round trip or
+        // two, and a new connection takes longer than that.
+        let patience = (waiting.usual.max(self.took) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
+        waiting.since.is_some_and(|since| now.duration_since(since) >= patience)
     }
 }
 
@@ -230,8 +233,8 @@ impl Link {
         match result {
             Ok(Connected { sender, server, took, is_detour }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
-                let waiting = Mutex::new(Waiting { since: None, usual: took });
-                let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, direct_due });
+                let waiting = Mutex::new(Waiting { since: None, usual: Duration::ZERO });
+                let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, took, direct_due });
                 state.next_id += 1;
                 state.end = None;
                 (state.phase, state.failures, state.failed) = (Phase::Up(conn.clone()), 0, None);
