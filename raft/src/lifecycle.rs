@@ -377,14 +377,19 @@ async fn renew_lease(cluster: &Cluster) {
 }
 
 async fn publish_metrics(cluster: Cluster) {
-    let mut tick = tokio::time::interval(PUBLISH_EVERY);
     let mut stuck = Stuck::default();
     loop {
-        tick.tick().await;
         let status = cluster.status();
         crate::observe::publish(&status, &cluster.inner.wal.stats());
         if stuck.look(&status, Instant::now()) > STUCK_MAX && !cluster.inner.stopping.load(Ordering::Relaxed) {
             (cluster.inner.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
+        }
+        // A term that is published late looks like an election at a time when there was none.
+        let mut metrics = cluster.raft().metrics();
+        let elected = metrics.wait_for(|now| (now.current_term, now.current_leader) != (status.term, status.leader));
+        tokio::select! {
+            Ok(_) = elected => {}
+            () = tokio::time::sleep(PUBLISH_EVERY) => {}
         }
     }
 }
