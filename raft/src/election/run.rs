@@ -370,7 +370,9 @@ impl Cluster {
             let call = self.inner.links.call((id, member), wire::PING, &(), patience);
             let answered: Result<Pong, _> = call.await;
             match answered {
-                Ok(Pong { leads: true, .. }) => return self.elections().note(Input::Reconnected),
+                Ok(Pong { leads: true, .. } | Pong { overdue: Some(_), .. }) => {
+                    return self.elections().note(Input::Reconnected);
+                }
                 Ok(_) => return,
                 Err(error) if error.is_refused() => {
                     tracing::info!(node = id, "the leader's connection dropped and its door is closed");
