@@ -53,8 +53,8 @@ const LOG_KEPT_BEHIND_SNAPSHOT: u64 = 1_000;
 /// Snapshot bytes per call between nodes.
 const SNAPSHOT_CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// How long one snapshot chunk may take, installation included.
-const SNAPSHOT_CHUNK_DEADLINE: Duration = Duration::from_secs(10);
+/// How long one snapshot chunk may take over a far and lossy link, installation included. A dead connection ends sooner.
+const SNAPSHOT_CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Appends handed to openraft at once. The leader resends what it gave up on, and cancelling a call
 /// does not take the message back out of openraft's queue: a hung disk would fill the memory.

@@ -5,9 +5,9 @@
 mod support;
 
 use consigner_raft::Timing;
-use consigner_rules::Root;
+use consigner_rules::{PublicKey, Root};
 use std::time::Duration;
-use support::{DEADLINE, Lab, attestation, sign, until};
+use support::{DEADLINE, Lab, attestation, import, sign, until};
 
 async fn lab_with_roads() -> Lab {
     let mut lab = Lab::new(3, 1_000);
@@ -79,4 +79,19 @@ async fn a_node_on_another_continent_joins() {
     lab.road(4).delay(Duration::from_millis(145));
     lab.cluster(lab.leader().await).add_member(new).await.unwrap();
     all_sign(&lab, 2).await;
+}
+
+/// What the follower has missed fits into one append, which takes longer than openraft waits for any answer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_catches_up_over_a_thin_link() {
+    let mut lab = lab_with_roads().await;
+    let follower = lab.follower().await;
+    lab.stop(follower).await;
+    let leader = lab.cluster(lab.leader().await).clone();
+    leader.propose(vec![import(PublicKey([9; 48])); 1_400], DEADLINE).await.unwrap();
+    let missed = leader.status().applied_index;
+    lab.road(follower).delay(Duration::from_millis(50));
+    lab.road(follower).throttle(90);
+    lab.start(follower).await;
+    until("the follower to catch up", || lab.cluster(follower).status().applied_index >= missed).await;
 }

@@ -331,7 +331,8 @@ impl Links {
         let channel = self.channel(node, member)?;
         let headers = self.headers(number, node, member);
         let asked = Instant::now();
-        let called = channel.call_whole(path, &headers, body, deadline, wire::BODY_BYTES_MAX).await;
+        let transfer = if path == wire::APPEND { self.probes.transfer_time(node, body.len()) } else { Duration::ZERO };
+        let called = channel.call_whole(path, &headers, body, deadline + transfer, wire::BODY_BYTES_MAX).await;
         let is_measured = matches!(&called, Ok(_) | Err(ChannelError::Deadline { sent: true, .. }));
         if let Some(work) = Work::of(path).filter(|_| is_measured) {
             self.paces.note(node, work, asked.elapsed());

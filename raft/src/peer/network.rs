@@ -73,8 +73,9 @@ impl Network {
 pub struct PeerNetwork {
     peer: Arc<Peer>,
     flushed: Flushed,
-    /// Appends that openraft has not asked for yet, in log order without a gap.
-    ahead: VecDeque<Sent>,
+    /// Appends on their way, in log order. The first stays here while it is awaited: a large one outlives openraft's
+    /// deadline, and sending it again would only queue the same bytes behind it.
+    in_flight: VecDeque<Sent>,
     /// The newest entry that the peer is known to hold under this vote.
     held: Option<(Vote, LogId)>,
     /// Under which vote it was asked where its log ends, and whether that is known.
@@ -99,6 +100,12 @@ struct Sent {
     answer: JoinHandle<Result<AppendResponse, RpcError>>,
 }
 
+impl Sent {
+    fn is_heartbeat(&self) -> bool {
+        self.last == self.previous
+    }
+}
+
 impl Drop for Sent {
     fn drop(&mut self) {
         self.answer.abort();
@@ -120,7 +127,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             member: node.clone(),
         };
         let flushed = self.flushed.clone();
-        PeerNetwork { peer: Arc::new(peer), flushed, ahead: VecDeque::new(), held: None, end_known: None }
+        PeerNetwork { peer: Arc::new(peer), flushed, in_flight: VecDeque::new(), held: None, end_known: None }
     }
 }
 
@@ -131,23 +138,16 @@ impl Peer {
         self.floors.acknowledged(self.target, vote.leader_id().term, matched, committed);
     }
 
+    /// Whether the peer has acknowledged this entry under `vote`.
+    fn has_taken(&self, vote: &Vote, entry: Option<LogId>) -> bool {
+        self.floors.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(typ::position)
+    }
+
     /// Whether this node still leads under `vote`. Once deposed, its log is its successor's: a replication that has not
     /// ended yet would send the successor's entries, agreed or not, under the old vote.
     fn leads_under(&self, vote: &Vote) -> bool {
         log_store::read_vote(&self.wal)
             .is_ok_and(|stored| stored.is_some_and(|stored| stored.leader_id() == vote.leader_id()))
-    }
-
-    /// A follower that no longer holds what it had acknowledged was put back. openraft would stop this leader for it.
-    /// `matched` is what it had acknowledged when it was asked: an answer to a later append may come first.
-    fn has_lost(&self, request: &AppendRequest, matched: Option<LogPosition>) -> Option<BootRefusal> {
-        let previous = request.prev_log_id.as_ref().map(typ::position);
-        if previous.is_none() || matched < previous {
-            return None;
-        }
-        let source = BootRefusal::PutBack { node: self.target };
-        tracing::error!(node = self.target, reason = %source, "a follower is left alone");
-        Some(source)
     }
 
     /// The follower holds more of this leader's own entries than this leader: it was put back.
@@ -219,7 +219,8 @@ impl Peer {
         if !self.leads_under(&request.vote) {
             return Err(RPCError::Unreachable(Unreachable::new(&Deposed)));
         }
-        let matched = self.floors.matched(self.target, request.vote.leader_id().term);
+        // Before the call: the answer to a later append may come first.
+        let had_previous = request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
         let asked = Instant::now();
         let patience = self.links.paces.patience(self.target, Work::Write, PATIENCE_MIN);
         let to = (self.target, &self.member);
@@ -237,10 +238,11 @@ impl Peer {
         match &answer {
             AppendResponse::Success => self.acknowledged(&request.vote, sent, committed),
             AppendResponse::PartialSuccess(matched) => self.acknowledged(&request.vote, *matched, committed),
-            AppendResponse::Conflict if !is_ahead => {
-                if let Some(lost) = self.has_lost(request, matched) {
-                    return Err(RPCError::Unreachable(Unreachable::new(&lost)));
-                }
+            // A follower that no longer holds what it had acknowledged was put back. openraft would stop this leader for it.
+            AppendResponse::Conflict if had_previous && !is_ahead => {
+                let lost = BootRefusal::PutBack { node: self.target };
+                tracing::error!(node = self.target, reason = %lost, "a follower is left alone");
+                return Err(RPCError::Unreachable(Unreachable::new(&lost)));
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
         }
@@ -293,7 +295,7 @@ impl PeerNetwork {
     }
 
     fn has_room(&self) -> bool {
-        self.ahead.len() < self.peer.links.paces.appends_ahead(self.peer.target)
+        self.in_flight.len() <= self.peer.links.paces.appends_ahead(self.peer.target)
     }
 
     fn send(&self, request: AppendRequest, is_ahead: bool) -> Sent {
@@ -305,19 +307,18 @@ impl PeerNetwork {
         Sent { vote, previous, last, answer }
     }
 
-    /// Sends what was written since behind what is on its way, which ends at `last`; not before it is known where the
-    /// peer's log ends.
-    fn send_ahead(&mut self, vote: Vote, last: Option<LogId>) {
+    /// Sends what was written since behind what is on its way; not before it is known where the peer's log ends.
+    fn send_ahead(&mut self, vote: Vote) {
         let flushed = *self.flushed.borrow_and_update();
         let held = self.held_under(vote);
         if held.is_none() && self.end_known != Some((vote, true)) {
             return;
         }
         while self.has_room() {
-            let end = self.ahead.back().map_or(last.max(held), |sent| sent.last);
+            let end = self.in_flight.back().and_then(|sent| sent.last).max(held);
             let Some(next) = end.and_then(|end| self.peer.next_append(vote, end, flushed)) else { return };
             let sent = self.send(next, true);
-            self.ahead.push_back(sent);
+            self.in_flight.push_back(sent);
         }
     }
 
@@ -336,31 +337,37 @@ impl PeerNetwork {
     }
 
     /// The answer to an append, while further ones follow it.
-    async fn answer(&mut self, mut sent: Sent) -> Result<AppendResponse, RpcError> {
+    async fn answer(&mut self, sent: Sent) -> Result<AppendResponse, RpcError> {
+        let Sent { vote, last, .. } = sent;
+        let is_heartbeat = sent.is_heartbeat();
+        self.in_flight.push_front(sent);
         let answer = loop {
-            self.send_ahead(sent.vote, sent.last);
+            self.send_ahead(vote);
             let has_room = self.has_room();
             tokio::select! {
-                answer = &mut sent.answer => break answer,
+                answer = &mut self.in_flight[0].answer => break answer,
                 Ok(()) = self.flushed.changed(), if has_room => {}
             }
         };
+        self.in_flight.pop_front();
         let answer = match answer {
             Ok(answer) => answer,
             Err(ended) => Err(RPCError::Network(NetworkError::new(&ended))),
         };
         match &answer {
             Ok(AppendResponse::Success) => {
-                self.held = sent.last.max(self.held_under(sent.vote)).map(|last| (sent.vote, last));
+                self.held = last.max(self.held_under(vote)).map(|last| (vote, last));
             }
             Ok(AppendResponse::Conflict) => {
                 self.held = None;
-                self.end_known = Some((sent.vote, false));
+                self.end_known = Some((vote, false));
             }
+            // It may only have queued behind a large append.
+            Err(_) if is_heartbeat => return answer,
             Ok(AppendResponse::PartialSuccess(_) | AppendResponse::HigherVote(_)) | Err(_) => {}
         }
         if !matches!(answer, Ok(AppendResponse::Success)) {
-            self.ahead.clear();
+            self.in_flight.clear();
         }
         answer
     }
@@ -370,30 +377,26 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
     async fn append_entries(&mut self, request: AppendRequest, _: RPCOption) -> Result<AppendResponse, RpcError> {
         let vote = request.vote;
         let wanted = request.entries.last().map(|entry| entry.log_id);
+        self.in_flight.retain(|sent| sent.vote == vote && !sent.is_heartbeat());
         if wanted.is_some() && self.held_under(vote).is_none() && self.end_known.is_none_or(|(under, _)| under != vote)
         {
             self.find_log_end(vote).await?;
         }
-        match self.held_under(vote) {
-            held if wanted.is_some() && held >= wanted => return Ok(AppendResponse::Success),
-            held if wanted.is_some() && held > request.prev_log_id => return Ok(AppendResponse::PartialSuccess(held)),
-            _ => {}
-        }
-        if let Some(sent) = wanted.and_then(|_| self.ahead.pop_front()) {
-            let is_asked_for = sent.vote == vote && sent.previous == request.prev_log_id;
-            let answer = if is_asked_for { self.answer(sent).await.ok() } else { None };
-            match answer {
-                Some(AppendResponse::Success) => {
-                    let held = self.held_under(vote);
-                    return Ok(if held >= wanted {
-                        AppendResponse::Success
-                    } else {
-                        AppendResponse::PartialSuccess(held)
-                    });
+        while wanted.is_some() {
+            match self.held_under(vote) {
+                held if held >= wanted => return Ok(AppendResponse::Success),
+                held if held > request.prev_log_id => return Ok(AppendResponse::PartialSuccess(held)),
+                _ => {}
+            }
+            let Some(sent) = self.in_flight.pop_front() else { break };
+            let is_asked_for = sent.previous == request.prev_log_id;
+            match self.answer(sent).await {
+                higher @ Ok(AppendResponse::HigherVote(_)) => return higher,
+                // No conflict is real if the peer has taken the previous entry since: this append overtook that one.
+                Ok(AppendResponse::Conflict) if is_asked_for && !self.peer.has_taken(&vote, request.prev_log_id) => {
+                    return Ok(AppendResponse::Conflict);
                 }
-                Some(AppendResponse::HigherVote(higher)) => return Ok(AppendResponse::HigherVote(higher)),
-                // It may have overtaken the one before. Whatever it was, openraft's own request follows.
-                Some(AppendResponse::Conflict | AppendResponse::PartialSuccess(_)) | None => self.ahead.clear(),
+                Ok(_) | Err(_) => {}
             }
         }
         let sent = self.send(request, false);

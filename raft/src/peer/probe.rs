@@ -15,6 +15,9 @@ const RESEND: Duration = Duration::from_millis(200);
 /// A busy moment delays a probe or two; a link that loses 30 % of its packets delays more than half.
 const LOSS_PERCENT_MAX: u8 = 25;
 
+/// What a call can count on in each round trip when it shares a link that loses a few percent of its packets.
+const BYTES_PER_ROUND_TRIP: usize = 2_048;
+
 /// The round trips of the latest probes, by member; `None` for one without an answer.
 #[derive(Debug, Default)]
 pub struct Probes(Mutex<BTreeMap<u64, VecDeque<Option<Duration>>>>);
@@ -60,6 +63,11 @@ impl Probes {
     /// The round trip to one member; zero while it is not known.
     pub fn round_trip(&self, node: u64) -> Duration {
         self.quality(node).round_trip.unwrap_or_default()
+    }
+
+    /// How much longer than an empty call one with this many bytes may take.
+    pub fn transfer_time(&self, node: u64, bytes: usize) -> Duration {
+        self.round_trip(node) * u32::try_from(bytes / BYTES_PER_ROUND_TRIP).unwrap_or(u32::MAX)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, VecDeque<Option<Duration>>>> {

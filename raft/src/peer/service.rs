@@ -36,8 +36,8 @@ pub struct PeerService {
     lines: Arc<LogBudget>,
 }
 
-/// How long a body may take; the largest, a snapshot chunk, crosses a slow link in a fraction of it.
-const BODY_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a body may take: enough for the largest, a snapshot chunk, over a far and lossy link.
+const BODY_DEADLINE: Duration = Duration::from_secs(60);
 
 /// A refusal with its status.
 struct Refused(StatusCode, String);

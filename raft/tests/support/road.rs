@@ -1,4 +1,4 @@
-//! What lies between a node's peers and its door: distance, or a firewall.
+//! What lies between a node's peers and its door: distance, a thin link, or a firewall.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 #[derive(Clone)]
 pub struct Road {
     delay_ms: Arc<AtomicU64>,
+    /// Zero for no limit.
+    bytes_per_ms: Arc<AtomicU64>,
     closed: Arc<watch::Sender<bool>>,
 }
 
@@ -20,7 +22,8 @@ impl Road {
     /// Accepts at `outside` what is meant for `door`.
     pub async fn open(outside: SocketAddr, door: SocketAddr) -> Self {
         let listener = TcpListener::bind(outside).await.unwrap();
-        let road = Self { delay_ms: Arc::default(), closed: Arc::new(watch::channel(false).0) };
+        let road =
+            Self { delay_ms: Arc::default(), bytes_per_ms: Arc::default(), closed: Arc::new(watch::channel(false).0) };
         let served = road.clone();
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
@@ -33,6 +36,11 @@ impl Road {
     /// Everything takes so long from now on, each way.
     pub fn delay(&self, delay: Duration) {
         self.delay_ms.store(u64::try_from(delay.as_millis()).unwrap(), Ordering::Relaxed);
+    }
+
+    /// Each connection carries no more than this from now on, each way.
+    pub fn throttle(&self, bytes_per_ms: u64) {
+        self.bytes_per_ms.store(bytes_per_ms, Ordering::Relaxed);
     }
 
     /// Ends all connections and lets no new one through, or does again.
@@ -71,6 +79,9 @@ impl Road {
         let write = async {
             while let Some((due, bytes)) = receiver.recv().await {
                 tokio::time::sleep_until(due).await;
+                if let Some(millis) = (bytes.len() as u64).checked_div(self.bytes_per_ms.load(Ordering::Relaxed)) {
+                    tokio::time::sleep(Duration::from_millis(millis)).await;
+                }
                 if to.write_all(&bytes).await.is_err() {
                     return;
                 }
