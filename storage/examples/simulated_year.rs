@@ -29,7 +29,7 @@ const DAYS_PER_YEAR: u64 = 365;
 /// Validator clients of such an operator ask within some tens of milliseconds; two entries are on their way at once.
 const ENTRIES_PER_SLOT: u64 = 4;
 /// As `raft.snapshot-every`, and what openraft keeps behind one.
-const SNAPSHOT_EVERY: u64 = 10_000;
+const SNAPSHOT_EVERY: u64 = 2_000;
 const KEPT_BEHIND: u64 = 1_000;
 /// An archive that keeps up.
 const ARCHIVED_EVERY: u64 = 100;

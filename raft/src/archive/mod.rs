@@ -51,8 +51,8 @@ pub enum OutboxMode {
     Embedded(Retention),
 }
 
-/// Some hours of a thousand validators. Rows in the store fill its cache and are read at every start; segments are not.
-const SPILL: SpillLimits = SpillLimits { rows: 50_000, bytes: 4 * 1024 * 1024 };
+/// Two hours of a thousand validators. Rows in the store stay in memory and are read at every start; segments are not.
+const SPILL: SpillLimits = SpillLimits { rows: 50_000, bytes: 2 * 1024 * 1024 };
 
 /// A fifth of the file system: with the defaults of the disk's marks (80 and 95 %) there is room for the rest.
 const SHARE_PERCENT: u8 = 20;

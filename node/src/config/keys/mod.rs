@@ -141,7 +141,7 @@ const MACHINERY: &[Key] = &[
         "0",
         "Newest rules to which this node lets the cluster rise; 0: all that the members know",
     ),
-    defaulted("raft.snapshot-every", Form::Id, "10000", "Log entries between snapshots"),
+    defaulted("raft.snapshot-every", Form::Id, "2000", "Log entries between snapshots"),
     defaulted("raft.snapshot-bytes", Form::Bytes, "64MiB", "Log between snapshots, and behind the newest, at most"),
     defaulted("disk.warn-percent", Form::Id, "80", "Use of the data directory's file system that is warned of"),
     defaulted("disk.stop-percent", Form::Id, "95", "Use from which the node takes no proposals and does not lead"),
