@@ -28,11 +28,13 @@ async fn call(channel: &PeerChannel, body: &'static [u8]) -> Result<(StatusCode,
     channel.call("/raft", &[], Bytes::from_static(body), LONG, LIMIT).await
 }
 
-/// A door where `/never` gets no answer and everything else an echo.
+/// A door where `/never` gets no answer and everything else an echo, `/far` a late one.
 async fn open_with_silence(config: DoorConfig) -> Open {
     open_with(config, |request: Request<Incoming>| async move {
-        if request.uri().path() == "/never" {
-            std::future::pending::<()>().await;
+        match request.uri().path() {
+            "/never" => std::future::pending().await,
+            "/far" => tokio::time::sleep(Duration::from_millis(250)).await,
+            _ => {}
         }
         echo(request).await
     })
@@ -346,9 +348,13 @@ async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
     let pki = Pki::new();
     let door = open_with_silence(peer_door("stall", &pki)).await;
     let channel = slow_to_connect(&pki, &door, Duration::from_millis(800)).await;
-    for _ in 0..100 {
-        call(&channel, b"busy").await.unwrap();
+    let mut calls = tokio::task::JoinSet::new();
+    for _ in 0..200 {
+        let channel = channel.clone();
+        calls.spawn(async move { channel.call("/far", &[], Bytes::new(), LONG, LIMIT).await.unwrap() });
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    calls.join_all().await;
     channel.call("/never", &[], Bytes::new(), SILENCE * 2, LIMIT).await.expect_err("no answer");
     assert!(channel.is_connected());
     channel.call("/never", &[], Bytes::new(), SILENCE * 8, LIMIT).await.expect_err("no answer");

@@ -27,6 +27,9 @@ const SILENCE_MIN: Duration = Duration::from_millis(200);
 /// See [`SILENCE_MIN`].
 const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
+/// TCP, TLS and the HTTP/2 greeting.
+const CONNECT_ROUND_TRIPS: u32 = 3;
+
 /// A connection in use.
 pub(super) struct Conn {
     id: u64,
@@ -34,8 +37,6 @@ pub(super) struct Conn {
     /// What the server showed on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
     waiting: Mutex<Waiting>,
-    /// How long it took to connect.
-    took: Duration,
     /// When a way without a detour is looked for again; `None` if there is no detour.
     direct_due: Option<Mutex<Instant>>,
 }
@@ -46,6 +47,8 @@ struct Waiting {
     since: Option<Instant>,
     /// How long that lasted lately, at most.
     usual: Duration,
+    /// The quickest exchange so far.
+    round_trip: Duration,
 }
 
 impl Conn {
@@ -61,12 +64,18 @@ impl Conn {
         }
     }
 
+    pub(super) fn call_took(&self, took: Duration) {
+        let mut waiting = lock(&self.waiting);
+        waiting.round_trip = waiting.round_trip.min(took);
+    }
+
     /// Whether requests have been sent for so long without any answer that none is to be expected.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         let waiting = lock(&self.waiting);
         // A busy connection is never silent for long, however far it leads. But one lost packet stops it for a round trip or
         // two, and a new connection takes longer than that.
-        let patience = (waiting.usual.max(self.took) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
+        let patience =
+            (waiting.usual.max(waiting.round_trip * CONNECT_ROUND_TRIPS) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
         waiting.since.is_some_and(|since| now.duration_since(since) >= patience)
     }
 }
@@ -233,8 +242,8 @@ impl Link {
         match result {
             Ok(Connected { sender, server, took, is_detour }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
-                let waiting = Mutex::new(Waiting { since: None, usual: Duration::ZERO });
-                let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, took, direct_due });
+                let waiting = Mutex::new(Waiting { since: None, usual: took, round_trip: took / CONNECT_ROUND_TRIPS });
+                let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, direct_due });
                 state.next_id += 1;
                 state.end = None;
                 (state.phase, state.failures, state.failed) = (Phase::Up(conn.clone()), 0, None);

@@ -185,12 +185,14 @@ impl PeerChannel {
         request: Request<Full<Bytes>>,
         limit: usize,
     ) -> Result<Response<Bytes>, Failure> {
+        let began = Instant::now();
         let sent = conn.sender.clone().try_send_request(request).await;
         let response = sent.map_err(|mut error| match error.take_message() {
             Some(request) => Failure::NotTaken(Box::new(request)),
             None => Failure::Final(self.broken(conn, error.into_error())),
         })?;
         conn.answered();
+        conn.call_took(began.elapsed());
         let (head, body) = response.into_parts();
         let body = self.read(conn, body, limit).await.map_err(Failure::Final)?;
         Ok(Response::from_parts(head, body))
