@@ -381,7 +381,9 @@ async fn publish_metrics(cluster: Cluster) {
     loop {
         let status = cluster.status();
         crate::observe::publish(&status, &cluster.inner.wal.stats());
-        if stuck.look(&status, Instant::now()) > STUCK_MAX && !cluster.inner.stopping.load(Ordering::Relaxed) {
+        let transfer = |node: &u64| cluster.inner.links.probes.transfer_time(*node, APPEND_BYTES_MAX);
+        let patience = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
+        if stuck.look(&status, Instant::now()) > patience && !cluster.inner.stopping.load(Ordering::Relaxed) {
             (cluster.inner.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
         }
         // A term that is published late looks like an election at a time when there was none.

@@ -81,17 +81,20 @@ async fn a_node_on_another_continent_joins() {
     all_sign(&lab, 2).await;
 }
 
-/// What the follower has missed fits into one append, which takes longer than openraft waits for any answer.
+/// What the follower has missed fills several appends, and each takes longer than openraft waits for any answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_catches_up_over_a_thin_link() {
     let mut lab = lab_with_roads().await;
     let follower = lab.follower().await;
     lab.stop(follower).await;
     let leader = lab.cluster(lab.leader().await).clone();
-    leader.propose(vec![import(PublicKey([9; 48])); 1_400], DEADLINE).await.unwrap();
+    leader.propose(vec![import(PublicKey([9; 48])); 6_000], DEADLINE).await.unwrap();
     let missed = leader.status().applied_index;
-    lab.road(follower).delay(Duration::from_millis(50));
-    lab.road(follower).throttle(90);
+    // All of them, or it is reached by a connection that it opens itself.
+    for id in [1, 2, 3] {
+        lab.road(id).delay(Duration::from_millis(50));
+        lab.road(id).throttle(110);
+    }
     lab.start(follower).await;
     until("the follower to catch up", || lab.cluster(follower).status().applied_index >= missed).await;
 }

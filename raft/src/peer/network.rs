@@ -9,7 +9,7 @@ use crate::entry_gate::floors::Floors;
 use crate::log_store::{self, APPEND_BYTES_MAX};
 use crate::peer::error::CallError;
 use crate::peer::link::Links;
-use crate::peer::pace::Work;
+use crate::peer::pace::{PATIENCE_MAX, Work};
 use crate::peer::wire::{self, Holdings};
 use crate::typ::{
     self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote, VoteRequest,
@@ -41,6 +41,9 @@ pub const PATIENCE_MIN: Duration = Duration::from_millis(250);
 
 /// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a slow disk needs large ones.
 pub const APPEND_ENTRIES_MAX: u64 = 128;
+
+/// A larger append is not sent ahead: on a thin link a row of them would hold up every other call for many seconds.
+const AHEAD_BYTES_MAX: usize = APPEND_BYTES_MAX / 2;
 
 /// This node no longer leads under the vote of an append.
 #[derive(Debug, thiserror::Error)]
@@ -228,7 +231,7 @@ impl Peer {
         let called = called.map(|(answer, _server)| answer);
         let is_measured = matches!(&called, Ok(_) | Err(CallError::Channel { .. }));
         if !request.entries.is_empty() && is_measured && !called.as_ref().is_err_and(CallError::is_unreachable) {
-            self.links.paces.note(self.target, Work::Write, asked.elapsed());
+            self.links.paces.note(self.target, Work::Write, asked.elapsed().min(PATIENCE_MAX));
         }
         if let Err(CallError::Refused { status: StatusCode::CONFLICT, .. }) = &called {
             self.stop_if_put_back(&request.vote).await;
@@ -271,11 +274,14 @@ impl Peer {
         Ok(end.filter(is_here))
     }
 
-    /// An append of what the disk holds behind `previous`, if that is anything.
+    /// An append of what the disk holds behind `previous`, if that is anything, and small enough to be sent ahead.
     fn next_append(&self, vote: Vote, previous: LogId, flushed: Option<LogPosition>) -> Option<AppendRequest> {
         let first = previous.index + 1;
         // What cannot be read is openraft's to find out.
         let written = self.wal.read(first..first + APPEND_ENTRIES_MAX, APPEND_BYTES_MAX).ok()?;
+        if written.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > AHEAD_BYTES_MAX {
+            return None;
+        }
         let entries: Vec<_> = written
             .iter()
             .take_while(|(at, _)| Some(*at) <= flushed)
