@@ -402,8 +402,12 @@ impl Cluster {
         let behind = self.inner.floors.behind(node, noted, hello.term);
         if behind.holds(hello.last, hello.term) {
             let reason = Refusal::RolledBack { node, last: hello.last, term: hello.term, behind }.to_string();
-            metrics::counter!("consigner_peer_boot_refusals_total", "reason" => "rolled_back").increment(1);
-            tracing::error!(reason, "a node is not let in");
+            if known == Known::Same && hello.term >= behind.term {
+                // In a task of its own: the refusal must not wait for it.
+                tokio::spawn(self.clone().report_unless_overtaken((node, member), behind.floor, reason.clone()));
+            } else {
+                report_rollback(&reason);
+            }
             return Ok(Greeting::Behind { floor: behind.floor, term: behind.term, reason });
         }
         if known == Known::Same {
@@ -429,9 +433,21 @@ impl Cluster {
         Ok(Greeting::Welcome(self.welcome()))
     }
 
+    /// The hello of a running node may be overtaken by its next acknowledgement. That is no reason to call an operator.
+    async fn report_unless_overtaken(self, (node, member): (u64, Member), floor: Option<LogPosition>, reason: String) {
+        if self.ask_holdings(node, &member).await.is_none_or(|held| held.last < floor) {
+            report_rollback(&reason);
+        }
+    }
+
     fn welcome(&self) -> Welcome {
         Welcome { boots: self.inner.boots.all(), members: self.known_members() }
     }
+}
+
+fn report_rollback(reason: &str) {
+    metrics::counter!("consigner_peer_boot_refusals_total", "reason" => "rolled_back").increment(1);
+    tracing::error!(reason, "a node is not let in");
 }
 
 /// Who lives in another time may have been put back, and does not know what happened since: unless another member lives in
