@@ -342,6 +342,7 @@ async fn renew_lease(cluster: &Cluster) {
     };
     match cluster.leadership_in_raft() {
         // Its voters would go on hearing it, and elect nobody.
+        Leadership::This if cluster.elections().has_resigned() => {}
         Leadership::This if cluster.elections().lacks_quorum() && !cluster.inner.witness.sees_quorum() => {}
         Leadership::This => {
             let by_appends = async {

@@ -98,22 +98,23 @@ pub async fn place_leader(cluster: Cluster) {
 }
 
 impl Cluster {
-    /// Whether a quorum could call this leader, but does not.
+    /// Whether no quorum calls this leader, although enough voters are up to elect another.
     fn is_deaf(&self, led_for: Duration) -> bool {
         let links = &self.inner.links;
         let membership = self.raft().metrics().borrow().membership_config.membership().clone();
-        let quorum_with_me = |nodes: BTreeSet<u64>| {
-            is_quorum(membership.get_joint_config(), &nodes.into_iter().chain([self.node_id()]).collect())
-        };
+        let voters = membership.get_joint_config();
         // Followers ask for their lease several times in its length.
         let deaf = DEAF.max(self.inner.lease.length());
         let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
-        quorum_with_me(membership.voter_ids().filter(|node| links.is_connected(*node)).collect())
-            && !quorum_with_me(membership.voter_ids().filter(calls).collect())
+        let others = || membership.voter_ids().filter(|node| *node != self.node_id());
+        let up = others().filter(|node| links.is_connected(*node)).collect();
+        let calling = others().filter(calls).chain([self.node_id()]).collect();
+        is_quorum(voters, &up) && !is_quorum(voters, &calling)
     }
 }
 
-/// Lets another node lead if the others cannot call this one. Runs until it is cancelled.
+/// Resigns if the others cannot call this leader. A leader transfer would not do: it counts on this node's vote, which
+/// nobody can ask for. Runs until it is cancelled.
 pub async fn listen(cluster: Cluster) {
     let mut led_since = Instant::now();
     loop {
@@ -123,11 +124,17 @@ pub async fn listen(cluster: Cluster) {
             led_since = Instant::now();
         } else if cluster.is_deaf(led_since.elapsed()) {
             tracing::error!("the others cannot call this leader: look for what it refuses, and at its clock");
-            if let Err(error) = cluster.hand_over(None, MOVE).await {
-                tracing::warn!(%error, "nobody takes over from this leader");
-                // Signing pauses while leadership moves: not again at once.
+            let resigned = Instant::now();
+            cluster.elections().resign(true);
+            while cluster.is_deaf(led_since.elapsed()) && resigned.elapsed() < MOVE {
+                tokio::time::sleep(LISTEN_EVERY).await;
+            }
+            cluster.elections().resign(false);
+            if resigned.elapsed() >= MOVE {
+                // If nobody took over, this node is better than none for a while.
                 tokio::time::sleep(MOVE).await;
             }
+            led_since = Instant::now();
         }
     }
 }

@@ -61,6 +61,17 @@ async fn a_leader_that_cannot_be_called_is_reached_all_the_same() {
     all_sign(&lab, 30).await;
 }
 
+/// Its appends still arrive and its port still accepts, so the others have no reason to suspect it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_answers_no_call_resigns() {
+    let mut lab = lab_with_roads().await;
+    let leader = lab.leader().await;
+    lab.deafen(leader).await;
+    for follower in (1..=3).filter(|id| *id != leader) {
+        sign(lab.cluster(follower), &attestation(0, follower, 1)).await.unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_too_far_to_serve_is_named_with_its_round_trip() {
     let lab = lab_with_roads().await;

@@ -52,6 +52,7 @@ pub struct Elections {
     pub handing_over: AtomicBool,
     /// This node stops: it stands no more, whatever else it is told.
     is_leaving: AtomicBool,
+    has_resigned: AtomicBool,
     is_probing: AtomicBool,
     /// An operator wants this node to lead: it is not moved to a better place.
     pub is_wanted: AtomicBool,
@@ -82,6 +83,7 @@ impl Elections {
             without_quorum: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
+            has_resigned: AtomicBool::new(false),
             is_probing: AtomicBool::new(false),
             is_wanted: AtomicBool::new(false),
             stood: Mutex::default(),
@@ -108,6 +110,16 @@ impl Elections {
     /// Whether leadership is on its way to another node.
     pub fn is_handing_over(&self) -> bool {
         self.handing_over.load(Ordering::Relaxed)
+    }
+
+    /// While it has resigned, a leader falls silent as if it had no quorum, and does not stand again.
+    pub fn resign(&self, resigns: bool) {
+        self.has_resigned.store(resigns, Ordering::Relaxed);
+    }
+
+    /// See [`Elections::resign`].
+    pub fn has_resigned(&self) -> bool {
+        self.has_resigned.load(Ordering::Relaxed)
     }
 
     /// Changes whenever another node, or none, is known to lead and ready to.
@@ -261,7 +273,7 @@ impl Cluster {
             leads,
             voters: membership.get_joint_config().clone(),
             last: self.inner.wal.last(),
-            may_vote: self.may_vote(),
+            may_vote: self.may_vote() && !self.elections().has_resigned(),
             lags: self.inner.entry.lags(self.inner.wal.last()),
             quorum_silence: leads.then(|| self.quorum_silence()),
             pace,
@@ -282,6 +294,9 @@ impl Cluster {
     /// How long no quorum has taken an append of this leader. The lease does not say so: openraft may hang on a disk while
     /// voters name this node as their leader.
     fn quorum_silence(&self) -> Duration {
+        if self.elections().has_resigned() {
+            return Duration::MAX;
+        }
         let mut obeyed = self.elections().obeyed.lock().unwrap_or_else(PoisonError::into_inner);
         obeyed.get_or_insert_with(clock::Instant::now).age()
     }
