@@ -343,6 +343,8 @@ impl Driver {
             None => ROUND,
             Some(slow) => (ROUND * 2_u32.pow(slow.min(REST_DOUBLINGS))).min(ROUND_MAX),
         };
+        // Over a distance a row of questions fills TCP's window, and the request for votes waits behind them.
+        let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
         let due = self.asked.map_or(now, |asked| asked + pause);
         if due > now {
             self.wake_at(due);
