@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use support::{DEADLINE, GENESIS, Lab, attestation, disk_at, sign, steady, try_sign, until};
 
 /// One more vote; they must rise within a test.
@@ -24,6 +25,26 @@ async fn lab_with(disk: impl Fn(u64) -> DiskOptions, nodes: u64) -> Lab {
     lab.disks = (1..=nodes).map(|id| (id, disk(id))).collect();
     lab.found().await;
     lab
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_follower_that_cannot_catch_up_costs_the_others_nothing() {
+    let percent = Arc::new(AtomicU64::new(100));
+    let mut lab = Lab::new(3, 10_000);
+    lab.epoch = 100;
+    lab.found().await;
+    let slow = lab.follower().await;
+    lab.stop(slow).await;
+    let leader = lab.cluster(lab.leader().await).clone();
+    attest(&leader, 1).await.unwrap();
+    lab.disks.insert(slow, disk_at(Arc::clone(&percent)));
+    lab.start(slow).await;
+    // After 30 s without a leader it would take the missing records for lost, and have all histories raised.
+    tokio::time::sleep(Duration::from_secs(35)).await;
+    attest(&leader, 2).await.unwrap();
+    percent.store(50, Ordering::Relaxed);
+    until("it to be ready", || lab.cluster(slow).ready().is_ok()).await;
+    attest(lab.cluster(slow), 3).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

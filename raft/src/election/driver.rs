@@ -73,6 +73,8 @@ pub struct Driver {
     changed: Now,
     /// Last sign of life of the leader.
     heard: Now,
+    /// Last call of any leader, known or not.
+    called: Option<Now>,
     /// Last append of the leader that openraft accepted.
     accepted: Now,
     /// Nodes whose doors are closed, and since when that is known.
@@ -122,6 +124,7 @@ impl Driver {
             view: View::default(),
             changed: now,
             heard: now,
+            called: None,
             accepted: now,
             gone: BTreeMap::new(),
             dropped: None,
@@ -175,6 +178,11 @@ impl Driver {
     /// Whether this node leads, as openraft says, but no quorum has stood behind it for X.
     pub const fn lacks_quorum(&self) -> bool {
         !self.heartbeats
+    }
+
+    /// Whether any leader has called lately, even one whose appends this node has no room for.
+    pub fn hears_leader(&self, now: Now) -> bool {
+        self.called.is_some_and(|called| now <= called + self.settings.silence)
     }
 
     /// Answers a peer's question.
@@ -240,6 +248,7 @@ impl Driver {
     }
 
     fn hear(&mut self, now: Now, (leader, term): (u64, u64), arrived: Now, accepted: bool) {
+        self.called = Some(now);
         let is_ours = self.view.leader == Some(leader) && self.view.term == term;
         // openraft may know a newer leader than the last look.
         let is_newer = accepted && term >= self.view.term;

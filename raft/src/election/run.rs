@@ -107,6 +107,11 @@ impl Elections {
         self.without_quorum.load(Ordering::Relaxed)
     }
 
+    /// See [`Driver::hears_leader`].
+    pub fn hears_leader(&self) -> bool {
+        self.lock().hears_leader(self.now())
+    }
+
     /// Whether leadership is on its way to another node.
     pub fn is_handing_over(&self) -> bool {
         self.handing_over.load(Ordering::Relaxed)

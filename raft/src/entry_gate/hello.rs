@@ -356,7 +356,8 @@ impl Cluster {
         if self.inner.entry.reaches(self.inner.wal.last()) {
             self.entered();
         }
-        if !self.inner.entry.lags(self.inner.wal.last()) || self.lease_is_alive() {
+        // Catching up may take long, and there is no lease before it ends.
+        if !self.inner.entry.lags(self.inner.wal.last()) || self.elections().hears_leader() {
             return None;
         }
         let since = since.unwrap_or_else(Instant::now);
@@ -366,6 +367,10 @@ impl Cluster {
         let electorate =
             Electorate::from_membership(self.node_id(), self.raft().metrics().borrow().membership_config.membership());
         let (_, heard) = self.ask_to_enter(&electorate, &mut Said::new(), false).await;
+        if !electorate.is_enough(&heard.welcomed) {
+            // This node may be the one that is cut off.
+            return None;
+        }
         if self.demand_floor_with(&electorate, &heard).await {
             tracing::error!("the member with the newest log is gone: validators sign from the next epoch on");
             self.inner.entry.open(None);

@@ -47,6 +47,8 @@ pub struct Lab {
     members: BTreeMap<u64, Member>,
     snapshot_every: u64,
     pub timing: Timing,
+    /// The running epoch, to which histories are raised when records may be lost.
+    pub epoch: u64,
     /// Other than a disk with room, by node; taken at its next start.
     pub disks: BTreeMap<u64, DiskOptions>,
     /// Other than the default, by node; taken at its next start.
@@ -103,6 +105,7 @@ impl Lab {
             nodes: BTreeMap::new(),
             members,
             snapshot_every,
+            epoch: 0,
             disks: BTreeMap::new(),
             outboxes: BTreeMap::new(),
             roads: BTreeMap::new(),
@@ -173,6 +176,7 @@ impl Lab {
         let rights: Arc<Rights> = Arc::default();
         let told = Arc::clone(&rights);
         let (fed, settling) = (Arc::clone(&mirror), Arc::clone(&mirror));
+        let floor = consigner_rules::command::Floor { slot: self.epoch * 32, source: 0, target: self.epoch };
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER,
@@ -190,7 +194,7 @@ impl Lab {
             join_token: Arc::new(move || token),
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,
-            floor_at: Arc::new(|_| Some(consigner_rules::command::Floor { slot: 0, source: 0, target: 0 })),
+            floor_at: Arc::new(move |_| Some(floor)),
             on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
         };
         let (cluster, service) = Cluster::open(options).await?;
