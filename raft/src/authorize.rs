@@ -4,9 +4,11 @@
 //! cannot be slashed, or an error that says what the client can do. Deliberately absent: permits (minted in
 //! [`crate::cluster`] alone) and status codes.
 
+use crate::batcher::Batcher;
 use crate::clock;
 use crate::cluster::{Cluster, Unavailable};
 use crate::due_floor::FLOOR_IS_DUE;
+use crate::lease::Lease;
 use crate::peer::pace::Work;
 use crate::peer::wire::Failure;
 use crate::types::{Leadership, Logged};
@@ -278,11 +280,7 @@ impl Cluster {
             return Err(Failure::Unreachable(FLOOR_IS_DUE.to_owned()));
         }
         let handed = clock::Instant::now();
-        let Logged { index, answer } = self.batcher().submit(Command::Sign(intent)).await?;
-        // A quorum has acknowledged an entry that was proposed after `handed`, which says as much as a confirmation that
-        // was asked for then. On slow disks the entries come through while confirmations, which wait behind them, do
-        // not; what was agreed must not wait for those before it may leave.
-        self.inner.lease.renew(self.node_id(), handed);
+        let Logged { index, answer } = order(self.batcher(), &self.inner.lease, self.node_id(), intent).await?;
         self.elections().obeyed(handed);
         match answer {
             Outcome::Judged(answer) => Ok(Logged { index, answer }),
@@ -309,6 +307,17 @@ impl Cluster {
             | Outcome::Rejected(_) => Err(Failure::Unknown),
         }
     }
+}
+
+/// Has an intent agreed under the leader `me`. The agreement renews its lease; the lease never stands in for one.
+pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intent: SignIntent) -> Result<Logged<Outcome>, Failure> {
+    let handed = clock::Instant::now();
+    let agreed = batcher.submit(Command::Sign(intent)).await?;
+    // A quorum has acknowledged an entry that was proposed after `handed`, which says as much as a confirmation that
+    // was asked for then. On slow disks the entries come through while confirmations, which wait behind them, do
+    // not; what was agreed must not wait for those before it may leave.
+    lease.renew(me, handed);
+    Ok(agreed)
 }
 
 /// Why a restored cluster signs nothing yet, and the way out.

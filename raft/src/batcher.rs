@@ -65,15 +65,20 @@ impl Batcher {
     /// Starts the batcher.
     /// `lease` bounds how old a quorum's acknowledgement may be for a leader to propose at all.
     pub fn start(raft: Raft, shared: Arc<Shared>, links: Arc<Links>, lease: Duration, on_fatal: &OnFatal) -> Self {
+        let (batcher, queue) = Self::new();
+        crate::supervise("batcher", on_fatal, Worker { raft, shared, links, lease }.run(queue));
+        batcher
+    }
+
+    /// A batcher, and the end at which its batches come out.
+    pub fn new() -> (Self, Queue) {
         // Unbounded in form only: every job holds one of `waiting`.
-        let (jobs, queue) = mpsc::unbounded_channel();
+        let (jobs, arrivals) = mpsc::unbounded_channel();
         let slots = Arc::new(Semaphore::new(SLOTS));
         let line = Arc::new(Semaphore::new(LINE as usize));
-        let worker =
-            Worker { raft, shared, links, lease, line, slots: Arc::clone(&slots), queue, lanes: Lanes::default() };
-        crate::supervise("batcher", on_fatal, worker.run());
+        let queue = Queue { line, slots: Arc::clone(&slots), arrivals, lanes: Lanes::default() };
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
-        Self { jobs, waiting, others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)), slots }
+        (Self { jobs, waiting, others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)), slots }, queue)
     }
 
     /// Proposes one command and waits for its outcome.
@@ -152,35 +157,56 @@ fn encoded_bytes(command: &Command) -> usize {
     }
 }
 
+/// The commands of one entry.
+pub struct Batch {
+    pub commands: Vec<Command>,
+    pub replies: Replies,
+    /// One of [`LINE`].
+    pub place: OwnedSemaphorePermit,
+    /// One of [`SLOTS`].
+    pub slot: OwnedSemaphorePermit,
+}
+
+/// The commands that wait for an entry.
+pub struct Queue {
+    line: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
+    arrivals: mpsc::UnboundedReceiver<Job>,
+    lanes: Lanes,
+}
+
+impl Queue {
+    /// Waits for commands and for room; `None` once the batcher has stopped. Cancel safe.
+    pub async fn next(&mut self) -> Option<Batch> {
+        loop {
+            if self.lanes.is_empty() {
+                self.lanes.push(self.arrivals.recv().await?);
+            }
+            let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
+            let place = Arc::clone(&self.line).acquire_owned().await.ok()?;
+            while let Ok(job) = self.arrivals.try_recv() {
+                self.lanes.push(job);
+            }
+            let jobs = self.lanes.take();
+            if !jobs.is_empty() {
+                let (commands, replies) = jobs.into_iter().map(|job| (job.command, job.reply)).unzip();
+                return Some(Batch { commands, replies, place, slot });
+            }
+        }
+    }
+}
+
 struct Worker {
     raft: Raft,
     shared: Arc<Shared>,
     links: Arc<Links>,
     lease: Duration,
-    line: Arc<Semaphore>,
-    slots: Arc<Semaphore>,
-    queue: mpsc::UnboundedReceiver<Job>,
-    lanes: Lanes,
 }
 
 impl Worker {
-    async fn run(mut self) {
-        loop {
-            if self.lanes.is_empty() {
-                match self.queue.recv().await {
-                    Some(job) => self.lanes.push(job),
-                    None => return,
-                }
-            }
-            let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await else { return };
-            let Ok(place) = Arc::clone(&self.line).acquire_owned().await else { return };
-            while let Ok(job) = self.queue.try_recv() {
-                self.lanes.push(job);
-            }
-            let jobs = self.lanes.take();
-            if !jobs.is_empty() {
-                self.propose(jobs, (place, slot)).await;
-            }
+    async fn run(self, mut queue: Queue) {
+        while let Some(batch) = queue.next().await {
+            self.propose(batch).await;
         }
     }
 
@@ -202,8 +228,7 @@ impl Worker {
 
     /// Hands one entry to openraft, in this task so that entries keep the order of their commands, and awaits its
     /// answer in another.
-    async fn propose(&self, jobs: Vec<Job>, (place, slot): (OwnedSemaphorePermit, OwnedSemaphorePermit)) {
-        let (commands, replies): (Vec<_>, Vec<_>) = jobs.into_iter().map(|job| (job.command, job.reply)).unzip();
+    async fn propose(&self, Batch { commands, replies, place, slot }: Batch) {
         if self.lacks_quorum() {
             // The log of a leader that is cut off must not grow with intents that nobody waits for when it heals.
             return answer_all(replies, &Failure::Unknown);
@@ -265,9 +290,11 @@ async fn agree(
     }
 }
 
-type Replies = Vec<oneshot::Sender<Result<Logged<Outcome>, Failure>>>;
+/// Who waits for the commands of an entry, in their order.
+pub type Replies = Vec<oneshot::Sender<Result<Logged<Outcome>, Failure>>>;
 
-fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
+/// Hands out the outcomes of an agreed entry.
+pub fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
     let Logged { index, answer: outcomes } = outcomes;
     let mut outcomes = outcomes.into_iter().map(|answer| Logged { index, answer });
     for reply in replies {
