@@ -158,7 +158,8 @@ impl Boots {
     /// The disk's.
     pub fn learn(&self, told: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
-        let newer: Vec<_> = told.into_iter().filter(|(node, boot)| is_news(*node, boot, book.boots())).collect();
+        let newer: Vec<_> =
+            told.into_iter().filter(|(node, boot)| is_news(*node, boot, book.boots().get(node))).collect();
         book.record(newer).map_err(BootRefusal::Memory)?;
         self.publish(&book);
         Ok(())
@@ -175,7 +176,8 @@ impl Boots {
     }
 }
 
-fn judge(node: u64, told: &Boot, admitted: &str, known: Option<&Boot>) -> Result<Known, BootRefusal> {
+/// [`Boots::judge`] against any book.
+pub fn judge(node: u64, told: &Boot, admitted: &str, known: Option<&Boot>) -> Result<Known, BootRefusal> {
     let wiped = |known: String| BootRefusal::Wiped { node, told: told.incarnation_hex(), known };
     if !admitted.is_empty() && told.incarnation_hex() != admitted {
         return Err(wiped(admitted.to_owned()));
@@ -195,10 +197,15 @@ fn judge(node: u64, told: &Boot, admitted: &str, known: Option<&Boot>) -> Result
 }
 
 /// Whether it is later than what is known. Two starts of one number are both kept out by those who know the other.
-fn is_news(node: u64, told: &Boot, known: &BTreeMap<u64, Boot>) -> bool {
-    let Some(known) = known.get(&node) else { return true };
+pub fn is_news(node: u64, told: &Boot, known: Option<&Boot>) -> bool {
+    let Some(known) = known else { return true };
     if known.incarnation == told.incarnation && known.counter == told.counter && known.nonce != told.nonce {
         tracing::error!(node, counter = told.counter, "two starts of a node have one number: copies of one disk");
     }
     known.incarnation == told.incarnation && known.counter < told.counter
+}
+
+/// Whether a start was seen to make a call that it has yet to make: its machine was put back with its memory.
+pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
+    seen >= next && seen_start == start
 }

@@ -3,6 +3,7 @@
 //! Two rounds: the first only asks, so that a copy that somebody refuses has taken the original's place nowhere; the second
 //! is remembered. Afterwards members that were away are told as they come back. No leader is needed.
 
+use super::EntryGate;
 use super::admission::{Admission, Heard, Holdings, judge};
 use super::boots::{BootRefusal, Known};
 use super::electorate::Electorate;
@@ -16,6 +17,7 @@ use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
+use crate::typ::Vote;
 use crate::types::{Election, Member};
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
@@ -25,19 +27,19 @@ use tokio::time::Instant;
 
 /// How long a member may take to answer: a look at the caller's address and a disk write. Distance comes on top,
 /// here and below.
-const HELLO_DEADLINE: Duration = Duration::from_millis(600);
+pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
 /// How long whoever serves at a member's address may take to say which start it is.
 pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
 
 /// First pause between two rounds; doubled each time: nodes that start together find each other within milliseconds.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
+pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// Longest pause between two rounds.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+pub const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// How often members that were away are tried.
-pub(super) const TELL_EVERY: Duration = Duration::from_secs(1);
+pub const TELL_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a voter that knows of nobody else listens before it takes part: if its disk is from before the cluster grew,
 /// the present leader calls, every heartbeat (see [`Refusal::Outgrown`]).
@@ -57,7 +59,7 @@ const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 const HEARD_MAX: Duration = Duration::from_secs(10);
 
 /// What each member said of its disk, and when.
-type Said = BTreeMap<u64, (Instant, Holdings)>;
+pub type Said = BTreeMap<u64, (clock::Instant, Holdings)>;
 
 /// Asks to be let in, then keeps telling those who were away. Runs until it is cancelled.
 pub async fn introduce(cluster: Cluster, electorate: Electorate) {
@@ -128,18 +130,9 @@ impl Cluster {
                 (answer, _) => answer,
             };
             round.take(id, answer);
-            known.extend(held.map(|held| (id, (Instant::now(), held))));
+            known.extend(held.map(|held| (id, (clock::Instant::now(), held))));
         }
-        // Who asked and was refused may be gone by now; what its disk held is known all the same.
-        for (id, (at, last)) in &self.inner.entry.lock().heard {
-            known.entry(*id).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
-        }
-        // Later it may have taken part in what this node did not see.
-        known.retain(|_, (at, _)| at.elapsed() < HEARD_MAX);
-        let is_refused = round.is_expelled || !round.held_back.is_empty();
-        let mut holdings: BTreeMap<u64, Holdings> = known.iter().map(|(id, (_, held))| (*id, *held)).collect();
-        doubt_clocks(&mut holdings);
-        let heard = Heard { welcomed: round.welcomed.clone(), is_refused, holdings };
+        let heard = sum_up(&self.inner.entry, &round, known);
         (round, heard)
     }
 
@@ -246,19 +239,13 @@ impl Cluster {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
             Ok(Greeting::Behind { floor, term, reason }) => {
                 // What was asked may have been overtaken on its way; this disk as it is now decides.
-                let (last, here) = self.disk_position();
-                if here > term_asked {
-                    // Another leader may lawfully have taken back what was acknowledged in that term.
-                    return Answer::HeldBack(reason);
-                }
-                if self.followed_another(node, floor, here) {
-                    return Answer::Silent(reason);
-                }
-                if (Behind { floor, term }).holds(last, here) {
+                let last = self.disk_position().0;
+                let vote = log_store::read_vote(&self.inner.wal).ok().flatten().unwrap_or_default();
+                let answer = judge_behind((node, Behind { floor, term }), term_asked, (last, vote), reason.clone());
+                if matches!(answer, Answer::Expelled) {
                     self.inner.links.expelled(node, &reason);
-                    return Answer::Expelled;
                 }
-                Answer::HeldBack(reason)
+                answer
             }
             Err(CallError::Expelled { .. }) => Answer::Expelled,
             Err(CallError::Refused { reason, status: StatusCode::FORBIDDEN, .. }) => {
@@ -279,14 +266,6 @@ impl Cluster {
                 | CallError::Stranger { .. }),
             ) => Answer::Silent(crate::chain(&error)),
         }
-    }
-
-    /// Two nodes can lead in one term, one after the other: what this node had acknowledged to the first, the second may
-    /// lawfully have taken back.
-    fn followed_another(&self, leader: u64, floor: Option<LogPosition>, term: u64) -> bool {
-        let vote = log_store::read_vote(&self.inner.wal).ok().flatten();
-        floor.is_some_and(|floor| (floor.term, floor.node) == (term, leader))
-            && vote.is_some_and(|vote| vote.leader_id().term == term && vote.leader_id().node_id > leader)
     }
 
     /// Takes over the starts that a member knows.
@@ -448,6 +427,40 @@ impl Cluster {
     fn welcome(&self) -> Welcome {
         Welcome { boots: self.inner.boots.all(), members: self.known_members() }
     }
+}
+
+/// What a round found, with what was heard a moment before.
+pub fn sum_up(entry: &EntryGate, round: &Round, known: &mut Said) -> Heard {
+    // Who asked and was refused may be gone by now; what its disk held is known all the same.
+    for (id, (at, last)) in &entry.lock().heard {
+        known.entry(*id).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
+    }
+    // Later it may have taken part in what this node did not see.
+    known.retain(|_, (at, _)| at.elapsed() < HEARD_MAX);
+    let is_refused = round.is_expelled || !round.held_back.is_empty();
+    let mut holdings: BTreeMap<u64, Holdings> = known.iter().map(|(id, (_, held))| (*id, *held)).collect();
+    doubt_clocks(&mut holdings);
+    Heard { welcomed: round.welcomed.clone(), is_refused, holdings }
+}
+
+/// What follows when member `node` says that this disk is behind.
+pub fn judge_behind(
+    (node, behind): (u64, Behind),
+    term_asked: u64,
+    (last, vote): (Option<LogPosition>, Vote),
+    reason: String,
+) -> Answer {
+    let here = vote.leader_id();
+    if here.term > term_asked {
+        // Another leader may lawfully have taken back what was acknowledged in that term.
+        return Answer::HeldBack(reason);
+    }
+    // Two nodes can lead in one term, one after the other: what this node had acknowledged to the first, the second may
+    // lawfully have taken back.
+    if behind.floor.is_some_and(|floor| (floor.term, floor.node) == (here.term, node)) && here.node_id > node {
+        return Answer::Silent(reason);
+    }
+    if behind.holds(last, here.term) { Answer::Expelled } else { Answer::HeldBack(reason) }
 }
 
 fn report_rollback(reason: &str) {

@@ -45,7 +45,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 /// The gate of this node.
 #[derive(Debug, Default)]
@@ -71,7 +70,7 @@ struct Waiting {
     /// See [`EntryGate::tell_all_again`].
     tell_all: bool,
     /// The end of the log of each member that said hello, let in or not.
-    heard: BTreeMap<u64, (Instant, Option<LogPosition>)>,
+    heard: BTreeMap<u64, (clock::Instant, Option<LogPosition>)>,
     /// Who a stranger says that the members are.
     claim: Option<Claim>,
     /// Until this node's log reaches this, it votes only for one that does, and does not stand.
@@ -152,7 +151,7 @@ impl EntryGate {
     }
 
     /// Opens it, unless it is shut for good. See [`admission::Admission::Enter`] for `reach`.
-    fn open(&self, reach: Option<LogPosition>) {
+    pub fn open(&self, reach: Option<LogPosition>) {
         let mut waiting = self.lock();
         if waiting.expelled.is_none() {
             waiting.reach = reach;
@@ -198,8 +197,8 @@ impl EntryGate {
     }
 
     /// A member that has started says where its log ends.
-    fn hear(&self, node: u64, last: Option<LogPosition>) {
-        self.lock().heard.insert(node, (Instant::now(), last));
+    pub fn hear(&self, node: u64, last: Option<LogPosition>) {
+        self.lock().heard.insert(node, (clock::Instant::now(), last));
     }
 
     /// Whether this node's log, which ends at `last`, still lacks what it must reach.

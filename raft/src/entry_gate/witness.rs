@@ -20,7 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Looks at the others per lease length.
-const LOOKS_PER_LEASE: u32 = 3;
+pub const LOOKS_PER_LEASE: u32 = 3;
 
 /// Lease lengths without a sign after which a node no longer knows what the others have agreed on.
 const LEASES_UNSEEN: u32 = 2;

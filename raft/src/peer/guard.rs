@@ -15,6 +15,7 @@ use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{Boot, LogPosition};
 use http::HeaderMap;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Keeps what is known of callers.
@@ -24,8 +25,7 @@ pub struct Guard {
     shared: Arc<Shared>,
     boots: Arc<Boots>,
     moved: Arc<Moved>,
-    /// Per node the start that last sent an append, and the number of its newest.
-    appends: Mutex<BTreeMap<u64, (Boot, u64)>>,
+    appends: Appends,
     /// What each member last said who the members are. It may know of some that joined while this node was away.
     told: Mutex<BTreeMap<u64, BTreeMap<u64, Member>>>,
 }
@@ -46,7 +46,7 @@ pub struct Admitted {
 impl Guard {
     /// Knows nobody yet.
     pub fn new(me: Me, wal: Arc<Wal>, shared: Arc<Shared>, boots: Arc<Boots>, moved: Arc<Moved>) -> Self {
-        Self { me, wal, shared, boots, moved, appends: Mutex::default(), told: Mutex::default() }
+        Self { me, wal, shared, boots, moved, appends: Appends::default(), told: Mutex::default() }
     }
 
     /// Takes the word of a member for who the members are. It counts only for those whom this node does not know, and
@@ -195,6 +195,33 @@ impl Guard {
         // Read before the append is placed in order: a later append that is written in between is not held against
         // this one.
         let (last, committed) = (self.wal.last(), self.wal.committed());
+        self.appends.check(from, append, (last, committed), |indexes| self.held(indexes))
+    }
+
+    fn held(&self, indexes: RangeInclusive<u64>) -> Result<Held, WalError> {
+        let (first, end) = indexes.into_inner();
+        let Some(last) = self.wal.last().filter(|last| first <= last.index) else { return Ok(Held::new()) };
+        let held = self.wal.read(first..=end.min(last.index), usize::MAX)?;
+        Ok(held.into_iter().map(|(at, bytes)| (at, typ::decode_entry(&at, &bytes).ok())).collect())
+    }
+}
+
+/// Entries of this node's log; `None` for one that this binary cannot read.
+type Held = Vec<(LogPosition, Option<typ::Entry>)>;
+
+/// Per node the start that last sent an append, and the number of its newest.
+#[derive(Default)]
+pub struct Appends(Mutex<BTreeMap<u64, (Boot, u64)>>);
+
+impl Appends {
+    /// [`Guard::check_append`] against any log.
+    pub fn check(
+        &self,
+        from: Admitted,
+        append: &wire::Append,
+        (last, committed): (Option<LogPosition>, Option<LogPosition>),
+        read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
+    ) -> Result<Result<(), Refusal>, WalError> {
         let leader = append.request.vote.leader_id();
         if last.max(committed).is_some_and(|newest| (newest.term, newest.node) > (leader.term, leader.node_id)) {
             // It was deposed and has not heard so: openraft tells it.
@@ -207,13 +234,13 @@ impl Guard {
         if checked.is_err() {
             return Ok(checked);
         }
-        self.compare_held(&append.request, committed)
+        Self::compare_held(&append.request, committed, read)
     }
 
     /// Only the newest append of a process says where its log ends now. An older one, overtaken on its way, comes
     /// from the same process and thus from the same log; openraft knows what to do with it.
     fn is_newest(&self, from: Admitted) -> bool {
-        let mut appends = self.appends.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut appends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (boot, last) = appends.entry(from.node).or_insert((from.boot, 0));
         if *boot != from.boot {
             (*boot, *last) = (from.boot, 0);
@@ -227,9 +254,9 @@ impl Guard {
     /// them anew, and a quorum may count a record that is not the same on all its members (DESIGN 7a). And it stops a node
     /// of which a leader contradicts what was agreed.
     fn compare_held(
-        &self,
         request: &AppendRequest,
         committed: Option<LogPosition>,
+        read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
     ) -> Result<Result<(), Refusal>, WalError> {
         let sent = request.entries.iter().map(|entry| (typ::position(&entry.log_id), Some(entry)));
         let previous = request.prev_log_id.as_ref().map(typ::position).map(|position| (position, None));
@@ -237,17 +264,10 @@ impl Guard {
         let is_agreed = |position: &LogPosition| committed.is_some_and(|committed| position.index <= committed.index);
         let previous = previous.filter(|(position, _)| is_agreed(position) && Some(*position) != committed);
         let sent: Vec<_> = previous.into_iter().chain(sent).collect();
-        let (Some((first, _)), Some((end, _)), Some(last)) = (sent.first(), sent.last(), self.wal.last()) else {
-            return Ok(Ok(()));
-        };
-        if first.index > last.index {
-            return Ok(Ok(()));
-        }
-        let held = self.wal.read(first.index..=end.index.min(last.index), usize::MAX)?;
-        let held: BTreeMap<u64, _> =
-            held.into_iter().map(|(position, bytes)| (position.index, (position, bytes))).collect();
+        let (Some((first, _)), Some((end, _))) = (sent.first(), sent.last()) else { return Ok(Ok(())) };
+        let held = read(first.index..=end.index)?;
         for (position, entry) in sent {
-            let Some((here, bytes)) = held.get(&position.index) else { continue };
+            let Some((here, held)) = held.iter().find(|(here, _)| here.index == position.index) else { continue };
             if *here != position {
                 match committed.filter(|_| is_agreed(&position)) {
                     Some(committed) => return Ok(Err(Refusal::AgreedIsLost { committed })),
@@ -255,7 +275,7 @@ impl Guard {
                 }
             }
             // Compared as values: another version may have written the same entry in other bytes.
-            let differs = |entry: &typ::Entry| typ::decode_entry(here, bytes).is_ok_and(|held| held != *entry);
+            let differs = |entry: &typ::Entry| held.as_ref().is_some_and(|held| held != entry);
             if entry.is_some_and(differs) {
                 return Ok(Err(Refusal::Rewritten { position }));
             }

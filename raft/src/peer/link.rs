@@ -5,7 +5,7 @@
 
 use crate::cluster::OnFatal;
 use crate::entry_gate::EntryGate;
-use crate::entry_gate::boots::{BootRefusal, Boots};
+use crate::entry_gate::boots::{BootRefusal, Boots, is_put_back};
 use crate::peer::error::CallError;
 use crate::peer::moved::Moved;
 use crate::peer::pace::{Paces, Work};
@@ -430,8 +430,8 @@ impl Links {
     fn check_own_time(&self, headers: &HeaderMap) -> Result<(), String> {
         let said = headers.get(wire::HEADER_SEEN).and_then(|seen| seen.to_str().ok()?.split_once('/'));
         let Some((tag, number)) = said else { return Ok(()) };
-        let is_ahead = number.parse::<u64>().is_ok_and(|number| number >= self.sequence.load(Ordering::Relaxed));
-        if tag == self.me.boot.tag() && is_ahead {
+        let next = self.sequence.load(Ordering::Relaxed);
+        if number.parse().is_ok_and(|seen| is_put_back((tag, seen), (&self.me.boot.tag(), next))) {
             return Err(BootRefusal::PutBack { node: self.me.node_id }.to_string());
         }
         Ok(())
@@ -450,8 +450,8 @@ impl Links {
             return Err(CallError::Expelled { node, reason });
         }
         let number = headers.get(wire::HEADER_SEQUENCE).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
-        match (known, number) {
-            (Some((boot, seen)), Some(number)) if number <= seen && named(headers) == Some(boot) => {
+        match (known, named(headers).zip(number)) {
+            (Some(seen), Some(told)) if is_put_back(seen, told) => {
                 let source = BootRefusal::PutBack { node };
                 tracing::error!(node, name = member.name, reason = %source, "an answer is not used");
                 Err(CallError::Stranger { node, source })
