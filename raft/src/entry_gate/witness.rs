@@ -30,8 +30,12 @@ const LEASES_UNSEEN: u32 = 2;
 pub enum Sight {
     /// It follows or leads, or may do so.
     Active,
-    /// Its process is gone or has just started, or it hears no leader.
+    /// It hears no leader.
     Idle,
+    /// Its process is gone or has just started.
+    Closed,
+    /// It refuses this node, or this node refuses it; it may follow or lead others.
+    Refused,
     /// No answer.
     Silent,
 }
@@ -49,7 +53,7 @@ struct Seen {
     complete: Option<Instant>,
     /// When each voter last answered.
     answered: BTreeMap<u64, Instant>,
-    /// Whether a quorum gave a sign at the last look.
+    /// Whether a quorum that can take appends answered at the last look.
     sees_quorum: bool,
 }
 
@@ -79,17 +83,17 @@ impl Witness {
     /// Takes a look at all other voters that began at `asked`.
     pub fn look(&self, configs: &[BTreeSet<u64>], me: u64, asked: Instant, sights: &BTreeMap<u64, Sight>) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let answered = sights.iter().filter(|(_, sight)| **sight != Sight::Silent).map(|(node, _)| *node);
-        let heard: BTreeSet<u64> = answered.chain([me]).collect();
-        seen.sees_quorum = is_quorum(configs, &heard);
-        seen.answered.extend(heard.into_iter().map(|node| (node, asked)));
+        let reached = sights.iter().filter(|(_, sight)| matches!(sight, Sight::Active | Sight::Idle));
+        seen.sees_quorum = is_quorum(configs, &reached.map(|(node, _)| *node).chain([me]).collect());
+        let answered = sights.iter().filter(|(_, sight)| **sight != Sight::Silent);
+        seen.answered.extend(answered.map(|(node, _)| (*node, asked)));
         let Some(complete) = seen.complete.filter(|complete| complete.age() < self.unseen_max) else { return };
         // Who was silent long before this node last held everything is away, and must ask to come back.
         let gone = complete.before(self.unseen_max);
         let is_away = |node: &u64| seen.answered.get(node).is_none_or(|answered| *answered < gone);
         let may_agree = |node: &u64| match sights.get(node) {
-            Some(Sight::Idle) => false,
-            Some(Sight::Active) | None => true,
+            Some(Sight::Idle | Sight::Closed) => false,
+            Some(Sight::Active | Sight::Refused) | None => true,
             Some(Sight::Silent) => !is_away(node),
         };
         let can_agree = |voters: &BTreeSet<u64>| {
@@ -132,16 +136,16 @@ impl Cluster {
         match answered {
             Ok(answer) if answer.agrees => Sight::Idle,
             Ok(_) => Sight::Active,
-            Err(error) if error.is_refused() => Sight::Idle,
+            Err(error) if error.is_refused() => Sight::Closed,
             Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
-            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Idle,
+            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
             Err(CallError::Channel { .. }) => Sight::Silent,
             Err(
                 CallError::Refused { .. }
                 | CallError::Expelled { .. }
                 | CallError::Stranger { .. }
                 | CallError::Decode { .. },
-            ) => Sight::Active,
+            ) => Sight::Refused,
         }
     }
 
