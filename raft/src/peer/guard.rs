@@ -195,7 +195,7 @@ impl Guard {
         // Read before the append is placed in order: a later append that is written in between is not held against
         // this one.
         let (last, committed) = (self.wal.last(), self.wal.committed());
-        self.appends.check(from, append, (last, committed), |indexes| self.held(indexes))
+        self.appends.check(self.me.node_id, from, append, (last, committed), |indexes| self.held(indexes))
     }
 
     fn held(&self, indexes: RangeInclusive<u64>) -> Result<Held, WalError> {
@@ -217,6 +217,7 @@ impl Appends {
     /// [`Guard::check_append`] against any log.
     pub fn check(
         &self,
+        me: u64,
         from: Admitted,
         append: &wire::Append,
         (last, committed): (Option<LogPosition>, Option<LogPosition>),
@@ -234,7 +235,7 @@ impl Appends {
         if checked.is_err() {
             return Ok(checked);
         }
-        Self::compare_held(&append.request, committed, read)
+        Self::compare_held(me, &append.request, committed, read)
     }
 
     /// Only the newest append of a process says where its log ends now. An older one, overtaken on its way, comes
@@ -254,6 +255,7 @@ impl Appends {
     /// them anew, and a quorum may count a record that is not the same on all its members (DESIGN 7a). And it stops a node
     /// of which a leader contradicts what was agreed.
     fn compare_held(
+        me: u64,
         request: &AppendRequest,
         committed: Option<LogPosition>,
         read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
@@ -277,7 +279,7 @@ impl Appends {
             // Compared as values: another version may have written the same entry in other bytes.
             let differs = |entry: &typ::Entry| held.as_ref().is_some_and(|held| held != entry);
             if entry.is_some_and(differs) {
-                return Ok(Err(Refusal::Rewritten { position }));
+                return Ok(Err(Refusal::Rewritten { position, is_ours: position.node == me }));
             }
         }
         Ok(Ok(()))

@@ -3,6 +3,7 @@
 use super::*;
 use crate::entry_gate::boots::{BootRefusal, Known};
 use crate::machine::Standing;
+use crate::peer::overlap;
 use crate::typ::{Entry, Proposal, StoredMembership, Vote};
 use crate::types::Member;
 use bytes::Bytes;
@@ -298,11 +299,24 @@ fn an_entry_that_would_be_skipped_must_have_the_same_content() {
     assert!(guard.check_append(from, &same).unwrap().is_ok());
     let other = append((3, 2), last, vec![entry(3, 2, 1, proposal(2))]);
     let refusal = guard.check_append(from, &other).unwrap().unwrap_err();
-    assert!(matches!(refusal, Refusal::Rewritten { position } if position.index == 1), "{refusal}");
+    assert!(matches!(refusal, Refusal::Rewritten { position, .. } if position.index == 1), "{refusal}");
     assert_eq!((refusal.status(), refusal.is_our_end()), (StatusCode::GONE, false), "the leader is the one to stop");
     // Another log id at the same index is a lawful conflict: openraft truncates.
     let conflict = append((4, 2), last, vec![entry(4, 2, 1, proposal(2))]);
     assert!(guard.check_append(from, &conflict).unwrap().is_ok());
+}
+
+#[test]
+fn a_former_leader_that_wrote_an_entry_anew_stops_and_its_successor_does_not() {
+    let [former, successor] =
+        [2, 1].map(|content| guard(&[], &[entry(3, 1, 0, EntryPayload::Blank), entry(3, 1, 1, proposal(content))]));
+    let from = former.admit("node2", &headers(&[]), wire::APPEND).unwrap();
+    let mut first = append((4, 2), successor.wal.last(), Vec::new());
+    first.request.prev_log_id = successor.wal.last().as_ref().map(typ::log_id);
+    assert!(former.check_append(from, &first).unwrap().is_ok(), "the log ids are the same");
+    overlap::extend(&mut first.request, (1, 1), |indexes| overlap::read(&successor.wal, indexes));
+    let refusal = former.check_append(from, &first).unwrap().unwrap_err();
+    assert!(refusal.is_our_end() && refusal.status() != StatusCode::GONE, "{refusal}");
 }
 
 #[test]

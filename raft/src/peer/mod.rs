@@ -8,6 +8,7 @@
 //! | [`probe`] | round trip and loss of each link |
 //! | [`moved`] | members that are reached otherwise than the membership says |
 //! | [`network`] | openraft's calls as outgoing calls |
+//! | [`overlap`] | entries that are sent again to be compared |
 //! | [`tunnel`] | ways to a node that cannot be connected to |
 //! | [`service`] | incoming calls |
 //! | [`guard`], [`refusal`] | who may call, and what an append must satisfy before openraft sees it |
@@ -17,6 +18,7 @@ pub mod guard;
 pub mod link;
 pub mod moved;
 pub mod network;
+pub mod overlap;
 pub mod pace;
 pub mod probe;
 pub mod refusal;

@@ -9,6 +9,7 @@ use crate::entry_gate::floors::Floors;
 use crate::log_store::{self, APPEND_BYTES_MAX};
 use crate::peer::error::CallError;
 use crate::peer::link::Links;
+use crate::peer::overlap;
 use crate::peer::pace::{PATIENCE_MAX, Work};
 use crate::peer::wire::{self, Holdings};
 use crate::typ::{
@@ -24,6 +25,7 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -91,6 +93,8 @@ struct Peer {
     wal: Arc<Wal>,
     floors: Arc<Floors>,
     ends: Arc<Ends>,
+    /// The index at which its log ended when it was first asked.
+    end: AtomicU64,
     target: u64,
     member: Member,
 }
@@ -126,6 +130,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             wal: Arc::clone(&self.wal),
             floors: Arc::clone(&self.floors),
             ends: Arc::clone(&self.ends),
+            end: AtomicU64::new(0),
             target,
             member: node.clone(),
         };
@@ -211,9 +216,15 @@ fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
 
 impl Peer {
     /// `is_ahead`: what it follows may not have arrived yet.
-    async fn append(&self, request: AppendRequest, is_ahead: bool) -> Result<AppendResponse, RpcError> {
+    async fn append(&self, mut request: AppendRequest, is_ahead: bool) -> Result<AppendResponse, RpcError> {
         let kind = if request.entries.is_empty() { "heartbeat" } else { "entries" };
         metrics::counter!("consigner_raft_append_rpcs_total", "kind" => kind).increment(1);
+        // Before the call: the answer to a later append may come first.
+        let had_previous = request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
+        if !had_previous {
+            let follower = (self.target, self.end.load(Ordering::Relaxed));
+            overlap::extend(&mut request, follower, |indexes| overlap::read(&self.wal, indexes));
+        }
         let committed = self.wal.committed();
         // The follower holds the end of this log against its own if no append with a greater number has come.
         let number = self.links.next_number();
@@ -222,8 +233,6 @@ impl Peer {
         if !self.leads_under(&request.vote) {
             return Err(RPCError::Unreachable(Unreachable::new(&Deposed)));
         }
-        // Before the call: the answer to a later append may come first.
-        let had_previous = request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
         let asked = Instant::now();
         let patience = self.links.paces.patience(self.target, Work::Write, PATIENCE_MIN);
         let to = (self.target, &self.member);
@@ -267,6 +276,7 @@ impl Peer {
                 }
             }
         };
+        self.end.store(end.map_or(0, |end| end.index), Ordering::Relaxed);
         let is_here = |end: &LogId| {
             let here = self.wal.read(end.index..=end.index, APPEND_BYTES_MAX).unwrap_or_default();
             here.first().is_some_and(|(position, _)| typ::log_id(position) == *end)

@@ -122,7 +122,7 @@ pub enum Refusal {
         /// The newest entry that the append speaks of.
         last: LogPosition,
     },
-    /// The leader wrote another entry in the place of one that it had sent before.
+    /// A leader wrote another entry in the place of one that it had sent before.
     #[error(
         "node {} wrote entry {position:?} a second time, with another content: its disk or its machine was put back; {}",
         position.node, way_out(position.node)
@@ -130,6 +130,8 @@ pub enum Refusal {
     Rewritten {
         /// The entry.
         position: LogPosition,
+        /// Whether this node wrote it, when it led.
+        is_ours: bool,
     },
     /// The leader's log contradicts what was agreed.
     #[error(
@@ -157,9 +159,10 @@ impl Refusal {
     /// The status that tells the caller what to make of it. [`StatusCode::GONE`]: the caller must stop.
     pub fn status(&self) -> StatusCode {
         match self {
-            Self::Boot(BootRefusal::Memory(_)) | Self::OtherDisk { .. } | Self::Outgrown { .. } => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
+            Self::Boot(BootRefusal::Memory(_))
+            | Self::OtherDisk { .. }
+            | Self::Outgrown { .. }
+            | Self::Rewritten { is_ours: true, .. } => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Boot(BootRefusal::NotLetIn { .. }) => StatusCode::TOO_EARLY,
             Self::Boot(
                 BootRefusal::Wiped { .. }
@@ -167,7 +170,7 @@ impl Refusal {
                 | BootRefusal::Copied { .. }
                 | BootRefusal::PutBack { .. },
             )
-            | Self::Rewritten { .. }
+            | Self::Rewritten { is_ours: false, .. }
             | Self::RolledBack { .. } => StatusCode::GONE,
             Self::TwoStarts { .. } | Self::Starting(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::LostLog { .. } | Self::Deposed { .. } | Self::AgreedIsLost { .. } => StatusCode::CONFLICT,
@@ -185,7 +188,10 @@ impl Refusal {
     pub fn is_our_end(&self) -> bool {
         matches!(
             self,
-            Self::Boot(BootRefusal::Memory(_)) | Self::Outgrown { .. } | Self::OtherDisk { is_ours: true, .. }
+            Self::Boot(BootRefusal::Memory(_))
+                | Self::Outgrown { .. }
+                | Self::OtherDisk { is_ours: true, .. }
+                | Self::Rewritten { is_ours: true, .. }
         )
     }
 

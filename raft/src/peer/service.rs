@@ -229,8 +229,12 @@ impl PeerService {
         answer(&self.cluster.rows_for_peer(read(body)?).await.map_err(failed)?)
     }
 
-    /// Tells why a leader is not followed. None of the reasons ends this node.
+    /// Tells why a leader is not followed. This node ends only if it is the one that was put back.
     fn unfollowed(&self, from: Admitted, refusal: &Refusal) -> Refused {
+        if refusal.is_our_end() {
+            self.cluster.inner.entry.expel(&refusal.to_string());
+            self.cluster.stop_for(refusal);
+        }
         if let Refusal::LostLog { .. } = refusal {
             metrics::counter!("consigner_raft_lost_log_refusals_total").increment(1);
         }

@@ -1,0 +1,49 @@
+//! Entries that are sent although the follower seems to hold them, so that its guard compares their content.
+//!
+//! A leader that was put back with its memory may write other entries under log ids that it has used, before it is
+//! stopped. After its next start they pass for the agreed ones: Raft compares ids only.
+
+use crate::log_store::APPEND_BYTES_MAX;
+use crate::typ::{self, AppendRequest, Entry};
+use consigner_storage::log::Wal;
+use std::ops::RangeInclusive;
+
+/// More than are sent ahead: a follower may have taken those behind an entry that it refused.
+const ENTRIES: u64 = 8;
+
+/// Lets an append begin earlier if it follows an entry that its sender or `follower` wrote under an earlier vote.
+/// The log of the follower ended at index `end` when this leader first asked. `read` may leave out the first entries.
+pub fn extend(
+    request: &mut AppendRequest,
+    (follower, end): (u64, u64),
+    read: impl FnOnce(RangeInclusive<u64>) -> Vec<Entry>,
+) {
+    // Beyond that end the append must conflict: an earlier beginning may match an entry that nobody has compared.
+    let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else { return };
+    let (author, leader) = (previous.leader_id, request.vote.leader_id);
+    if author == leader || ![leader.node_id, follower].contains(&author.node_id) {
+        return;
+    }
+    let held = read(previous.index.saturating_sub(ENTRIES)..=previous.index);
+    if let [first, repeated @ ..] = &held[..]
+        && repeated.last().is_some_and(|last| last.log_id == previous)
+    {
+        request.prev_log_id = Some(first.log_id);
+        request.entries.splice(..0, repeated.iter().cloned());
+    }
+}
+
+/// The last of these entries that fit into one append, and the one before them.
+pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
+    let (mut entries, mut size) = (Vec::new(), 0);
+    // What cannot be read is openraft's to find out.
+    for (at, bytes) in wal.read(indexes, usize::MAX).unwrap_or_default().iter().rev() {
+        let Ok(entry) = typ::decode_entry(at, bytes) else { break };
+        entries.insert(0, entry);
+        size += bytes.len();
+        if size > APPEND_BYTES_MAX {
+            break;
+        }
+    }
+    entries
+}
