@@ -5,6 +5,7 @@
 //! off loses that certainty, and has it again with the next lease.
 
 use super::boots::BootRefusal;
+use super::floors::Floors;
 use crate::clock::Instant;
 use crate::cluster::Cluster;
 use crate::due_floor::now_ms;
@@ -38,6 +39,16 @@ pub enum Sight {
     Refused,
     /// No answer.
     Silent,
+}
+
+impl Sight {
+    /// Of a voter that answers. One that has lost what it acknowledged takes no more appends of this node.
+    pub fn of(node: u64, answer: &Answer, floors: &Floors) -> Self {
+        if answer.last.is_some() && answer.last < floors.matched(node, answer.term) {
+            return Self::Refused;
+        }
+        if answer.agrees { Self::Idle } else { Self::Active }
+    }
 }
 
 /// What this node saw of the others.
@@ -134,8 +145,7 @@ impl Cluster {
         let deadline = self.inner.links.paces.patience(node, Work::None, least).min(least * 2);
         let answered: Result<Answer, _> = self.inner.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
         match answered {
-            Ok(answer) if answer.agrees => Sight::Idle,
-            Ok(_) => Sight::Active,
+            Ok(answer) => Sight::of(node, &answer, &self.inner.floors),
             Err(error) if error.is_refused() => Sight::Closed,
             Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
             | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
