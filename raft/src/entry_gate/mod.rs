@@ -73,7 +73,7 @@ struct Waiting {
     heard: BTreeMap<u64, (clock::Instant, Option<LogPosition>)>,
     /// Who a stranger says that the members are.
     claim: Option<Claim>,
-    /// Until this node's log reaches this, it votes only for one that does, and does not stand.
+    /// Until this node's log reaches this, it votes for and follows only one that does, and does not stand.
     reach: Option<LogPosition>,
 }
 
@@ -206,8 +206,8 @@ impl EntryGate {
         self.lock().reach.is_some_and(|reach| last < Some(reach))
     }
 
-    /// Whether this node, whose log ends at `last`, may vote for a candidate whose log ends at `theirs`.
-    pub fn may_vote_for(&self, theirs: Option<LogPosition>, last: Option<LogPosition>) -> bool {
+    /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at `theirs`.
+    pub fn may_back(&self, theirs: Option<LogPosition>, last: Option<LogPosition>) -> bool {
         !self.lags(last) || !self.lags(theirs)
     }
 

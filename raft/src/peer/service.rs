@@ -170,7 +170,7 @@ impl PeerService {
 
     async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
         let theirs = request.last_log_id.as_ref().map(typ::position);
-        if !self.cluster.inner.entry.may_vote_for(theirs, self.cluster.inner.wal.last()) {
+        if !self.cluster.inner.entry.may_back(theirs, self.cluster.inner.wal.last()) {
             let reason = "this node has just started, and votes only for who holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
@@ -266,6 +266,10 @@ impl PeerService {
                 self.cluster.stop_for(&error);
                 return Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()));
             }
+        }
+        if !self.cluster.inner.entry.may_back(append.leader_last, self.cluster.inner.wal.last()) {
+            let reason = "this node has just started, and follows only who holds what it may have lost".to_owned();
+            return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
         let busy = || Refused(StatusCode::TOO_MANY_REQUESTS, "earlier appends are still being written".to_owned());
         let place = Arc::clone(&self.cluster.inner.appends).try_acquire_owned().map_err(|_| busy())?;
