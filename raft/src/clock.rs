@@ -40,7 +40,17 @@ impl Instant {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The monotonic and the wall clock of the simulated machine that runs on this thread.
+    pub static SIMULATED: std::cell::Cell<Option<(Duration, Duration)>> = const { std::cell::Cell::new(None) };
+}
+
 fn read(clock: ClockId) -> Duration {
+    #[cfg(test)]
+    if let Some((since_boot, wall)) = SIMULATED.get() {
+        return if clock == ClockId::Realtime { wall } else { since_boot };
+    }
     let now = clock_gettime(clock);
     Duration::new(u64::try_from(now.tv_sec).unwrap_or(0), u32::try_from(now.tv_nsec).unwrap_or(0))
 }

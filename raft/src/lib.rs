@@ -28,6 +28,7 @@
 //! | `versions` | rules are raised once every member knows them, and used only then |
 //! | `warnings` | links and disks that are too bad to serve on |
 //! | `runtime` | tokio for openraft, with deadlines that suit distance and slow disks |
+//! | `simulation` | tests only: whole clusters on a simulated network and clock |
 //! | `peer` | the channel between nodes |
 
 mod archive;
@@ -64,6 +65,8 @@ pub mod restore;
 mod rounds;
 mod runtime;
 mod settle;
+#[cfg(test)]
+mod simulation;
 mod snapshot_body;
 mod status;
 #[cfg(test)]

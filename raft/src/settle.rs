@@ -47,7 +47,7 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Lease lengths after which a member that was not reached releases nothing from before the barrier; see above.
-const LEASES_WAITED: u32 = 2;
+pub const LEASES_WAITED: u32 = 2;
 
 /// Until when a member that gives no answer is tried again, by the clock that leases run on.
 #[derive(Clone, Copy)]

@@ -9,13 +9,11 @@
 //! Timing here is liveness, never safety: votes, terms and logs are openraft's. With `raft.election: builtin` openraft's
 //! own timers decide when to stand; the rest stays.
 
-mod driver;
+pub mod driver;
 #[cfg(test)]
 mod links_tests;
-mod messages;
+pub mod messages;
 mod run;
-#[cfg(test)]
-mod simulation;
 
 pub use messages::Answer;
 pub use run::Elections;

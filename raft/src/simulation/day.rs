@@ -1,0 +1,262 @@
+//! The day of one seed: faults pile up while clients ask for rivals, and whenever a quorum is connected it must sign.
+
+use super::log::Disk;
+use super::node::{Event, Node, TICK};
+use super::{Random, Sim, X, ms};
+use crate::election::messages::Now;
+use consigner_rules::primitives::RequestId;
+use consigner_rules::slashing::AgreedDuty;
+use consigner_rules::{PublicKey, Root, SignIntent};
+use std::time::Duration;
+
+/// Faults drawn in a day.
+const DRAWS: usize = 12;
+
+/// From one duty to the next.
+const SLOT: Duration = ms(400);
+
+/// How long a connected quorum may take to sign, besides distance: to notice a silent leader, to tell a start to who
+/// was away, to lose an election, and to be asked.
+const SILENCE_MAX: Duration = ms(3_500);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    Isolate,
+    OneWay,
+    Partial,
+    Loss,
+    Delay,
+    Reorder,
+    Duplicate,
+    Freeze,
+    Kill,
+    PowerCut,
+    KillAll,
+    Restart,
+    Drift,
+    Wipe,
+    PutBack,
+    Revert,
+    Heal,
+}
+
+pub const FAULTS: [Fault; 17] = {
+    use Fault::*;
+    [
+        Isolate, OneWay, Partial, Loss, Delay, Reorder, Duplicate, Freeze, Kill, PowerCut, KillAll, Restart, Drift,
+        Wipe, PutBack, Revert, Heal,
+    ]
+};
+
+pub struct Day {
+    seed: u64,
+    pub sim: Sim,
+    pub played: Vec<Fault>,
+    /// The kinds of faults of this day: a few meet more often than all would.
+    kinds: Vec<Fault>,
+    /// All disks before each draw.
+    backups: Vec<Vec<Disk>>,
+    slot: u64,
+    next_slot: Now,
+}
+
+impl Day {
+    pub fn new(seed: u64) -> Self {
+        let mut random = Random(seed);
+        // The entry gate is tried hardest when several nodes are down, which chance alone seldom brings about.
+        let among = if random.below(6) == 0 { &[Fault::Kill, Fault::KillAll, Fault::PutBack] } else { &FAULTS[..] };
+        let kinds = (0..5).map(|_| random.pick(among)).collect();
+        let sim = Sim { look: TICK, ..Sim::seeded(random.pick(&[3, 3, 3, 5]), random) };
+        Self { seed, next_slot: sim.now + SLOT, sim, played: Vec::new(), kinds, backups: Vec::new(), slot: 0 }
+    }
+
+    pub fn play(&mut self) {
+        self.draw(DRAWS);
+        self.expect_signature();
+        self.sim.tell("the faults end".to_owned());
+        self.heal();
+        self.expect_signature();
+        let agreed = self.sim.nodes.values().map(|node| node.disk.applied).max().unwrap();
+        self.expect("bring every node up to date", |sim| {
+            sim.nodes.values().all(|node| node.disk.applied >= agreed || sim.oracle.went_back(node.id))
+        });
+    }
+
+    fn draw(&mut self, faults: usize) {
+        self.run(SLOT + ms(20));
+        for _ in 0..faults {
+            self.backups.push(self.sim.nodes.values().map(|node| node.disk.clone()).collect());
+            // The leader is hit more often than the others.
+            let leaders = self.sim.nodes.values().filter(|node| node.leads).map(|node| node.id);
+            let victims: Vec<u64> = self.sim.nodes.keys().copied().chain(leaders).collect();
+            let (fault, id) = (self.sim.random.pick(&self.kinds), self.sim.random.pick(&victims));
+            if let Some(what) = self.inject(fault, id) {
+                self.played.push(fault);
+                self.sim.tell(format!("{fault:?}: {what}"));
+            }
+            // A short pause ends in the middle of the agreement on this duty.
+            self.next_slot = self.sim.now;
+            let longest = self.sim.random.pick(&[5, 5, 30, 30, 200, 200, 500, 2_000]);
+            let pause = ms(self.sim.random.below(longest));
+            self.run(pause);
+            if self.sim.random.below(3) == 0 {
+                self.expect_signature();
+            }
+        }
+    }
+
+    /// Says what it did; `None` if the fault cannot be played now.
+    fn inject(&mut self, fault: Fault, id: u64) -> Option<String> {
+        let sim = &mut self.sim;
+        let others = sim.nodes[&id].others();
+        match fault {
+            Fault::Isolate => others.for_each(|other| sim.link(id, other, false)),
+            Fault::OneWay => {
+                let is_deaf = sim.random.below(2) == 0;
+                sim.cut.extend(others.map(|other| if is_deaf { (other, id) } else { (id, other) }));
+            }
+            Fault::Partial => {
+                for one in 1..=sim.nodes.len() as u64 {
+                    for other in 1..one {
+                        let is_up = sim.random.below(2) == 0;
+                        sim.link(one, other, is_up);
+                    }
+                }
+            }
+            Fault::Loss => sim.loss = sim.random.pick(&[20, 100, 400]),
+            Fault::Delay => sim.latency = ms(sim.random.pick(&[5, 30, 100])),
+            Fault::Reorder => sim.jitter = sim.random.pick(&[5, 30, 100]),
+            Fault::Duplicate => sim.duplicates = sim.random.pick(&[20, 200]),
+            Fault::Freeze => {
+                let time = ms(sim.random.below(2_000));
+                sim.freeze(id, time);
+                return Some(format!("node {id} for {time:?}"));
+            }
+            Fault::Kill => sim.kill(id),
+            Fault::PowerCut => sim.vanish(id),
+            Fault::KillAll => others.chain([id]).for_each(|node| sim.kill(node)),
+            Fault::Restart => {
+                sim.kill(id);
+                sim.restart(id);
+            }
+            Fault::Drift => sim.node(id).speed = sim.random.pick(&[90, 99, 101, 110]),
+            Fault::Wipe => self.replace_disk(id, Disk::wiped()),
+            Fault::PutBack | Fault::Revert => return self.go_back(id, fault == Fault::Revert),
+            Fault::Heal => self.heal(),
+        }
+        let Sim { cut, loss, latency, jitter, .. } = &self.sim;
+        Some(format!("node {id}; cut {cut:?}, loss {loss}‰, latency {latency:?} + {jitter}ms"))
+    }
+
+    fn heal(&mut self) {
+        let sim = &mut self.sim;
+        sim.cut.clear();
+        (sim.loss, sim.duplicates, sim.jitter, sim.latency) = (0, 0, 0, ms(1));
+        for id in 1..=self.sim.nodes.len() as u64 {
+            if !self.sim.nodes[&id].is_alive {
+                self.sim.restart(id);
+            }
+        }
+    }
+
+    /// Some who are down come back with it, and know no better.
+    fn replace_disk(&mut self, id: u64, disk: Disk) {
+        self.sim.kill(id);
+        let lost = std::mem::replace(&mut self.sim.node(id).disk, disk);
+        self.sim.oracle.lost.push((id, lost));
+        self.sim.restart(id);
+        for other in self.sim.nodes[&id].others() {
+            if !self.sim.nodes[&other].is_alive && self.sim.random.below(2) == 0 {
+                self.sim.restart(other);
+            }
+        }
+    }
+
+    fn go_back(&mut self, id: u64, with_memory: bool) -> Option<String> {
+        let draws = self.sim.random.below(self.backups.len() as u64) as usize;
+        if !self.can_be_noticed(id, with_memory) {
+            return None;
+        }
+        if with_memory {
+            // The same seed leads to the same memory, so that nothing of the product has to be cloned.
+            let mut past = Self::new(self.seed);
+            past.draw(draws);
+            self.sim.oracle.lost.push((id, self.sim.nodes[&id].disk.clone()));
+            self.sim.launch(past.sim.nodes.remove(&id).unwrap());
+        } else {
+            self.replace_disk(id, self.backups[draws][id as usize - 1].clone());
+        }
+        Some(format!("node {id} to a log of {} entries", self.sim.nodes[&id].disk.log.len()))
+    }
+
+    /// Keeps a day out of "What nobody can notice" in docs/SECURITY.md: another disk must know what this one forgets,
+    /// and no node that has missed it may take itself for up to date.
+    fn can_be_noticed(&self, id: u64, with_memory: bool) -> bool {
+        let victim = &self.sim.nodes[&id];
+        let disks = || self.sim.oracle.lost_by(id).chain([&victim.disk]);
+        let knows = |node: &Node| disks().all(|disk| disk.voted().backs(&node.disk.voted()));
+        let is_away = |node: &Node| !node.is_alive || node.frozen_until > node.stepped + X * 2;
+        let others = || victim.others().map(|other| &self.sim.nodes[&other]).filter(|node| !node.disk.is_wiped());
+        // A machine with its memory asks nobody: beside a node that has missed as much, it is not safe.
+        others().any(knows) && others().all(|node| knows(node) || is_away(node) && !with_memory)
+    }
+
+    fn run(&mut self, time: Duration) {
+        let until = self.sim.now + time;
+        while self.next_slot <= until {
+            self.sim.run(self.next_slot - self.sim.now);
+            (self.slot, self.next_slot) = (self.slot + 1, self.next_slot + SLOT);
+            for id in 1..=self.sim.nodes.len() as u64 {
+                self.ask(id, self.slot);
+            }
+            // One client is late.
+            let (id, slot) = (self.sim.random.below(self.sim.nodes.len() as u64), self.sim.random.below(self.slot));
+            self.ask(id + 1, slot + 1);
+        }
+        self.sim.run(until - self.sim.now);
+    }
+
+    /// Asks a node for one of two rivals.
+    fn ask(&mut self, id: u64, slot: u64) {
+        let attestation = AgreedDuty::Attestation { source_epoch: slot - 1, target_epoch: slot };
+        let intent = SignIntent {
+            request_id: RequestId::new(id, slot.to_le_bytes()),
+            public_key: PublicKey([1; 48]),
+            duty: if slot.is_multiple_of(2) { AgreedDuty::Block { slot } } else { attestation },
+            signing_root: Root([self.sim.random.pick(&[1, 2]); 32]),
+            peer: String::new(),
+            policy_version: 0,
+        };
+        self.sim.push(Duration::ZERO, id, None, Event::Request(Box::new(intent)));
+    }
+
+    fn expect_signature(&mut self) {
+        let before = self.sim.oracle.signed.len();
+        self.next_slot = self.sim.now;
+        self.expect("sign", |sim| sim.oracle.signed.len() > before);
+    }
+
+    /// Runs until it is done, for as long as a quorum is connected.
+    fn expect(&mut self, what: &str, is_done: impl Fn(&Sim) -> bool) {
+        let bound = SILENCE_MAX + (self.sim.latency + ms(self.sim.jitter)) * 20;
+        let deadline = self.sim.now + bound;
+        while !is_done(&self.sim) && self.has_quorum() {
+            assert!(self.sim.now < deadline, "a connected quorum does not {what} within {bound:?}");
+            self.run(TICK);
+        }
+    }
+
+    /// Whether all nodes are sound and connected, or one that takes part reaches a quorum of such that can elect it.
+    fn has_quorum(&self) -> bool {
+        let Sim { nodes, oracle, now, cut, loss, .. } = &self.sim;
+        let is_sound = |node: &Node| node.is_alive && !oracle.went_back(node.id);
+        let takes_part = |node: &Node| {
+            is_sound(node) && node.frozen_until <= *now && node.entry.is_open() && !node.entry.lags(node.disk.last())
+        };
+        let elects = |voter: &Node, node: &Node| {
+            takes_part(voter) && self.sim.is_linked(voter.id, node.id) && voter.disk.last() <= node.disk.last()
+        };
+        let can_lead = |node: &Node| takes_part(node) && node.is_quorum(|voter| elects(&nodes[&voter], node));
+        *loss == 0 && (cut.is_empty() && nodes.values().all(is_sound) || nodes.values().any(can_lead))
+    }
+}
