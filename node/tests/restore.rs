@@ -165,6 +165,9 @@ async fn the_drill_of_the_document() {
     let later = vote(&chain, key, 600_000, 600_001);
     eventually_says(&signer, &later, "consigner cluster resume").await;
     eventually_says(&signer, &Duty { public_key: key, body: chain.randao(1) }, "consigner cluster resume").await;
+    for path in ["/ready", "/healthcheck", "/leader"] {
+        assert_eq!(admin.probe(path, Duration::from_secs(30)).await.map(|status| status.as_u16()), Some(503), "{path}");
+    }
 
     drill.step("resume");
     // Another signer is told one slot and epoch more, because the floor has no signing root.

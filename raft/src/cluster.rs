@@ -6,6 +6,7 @@
 
 use crate::archive::OutboxOptions;
 use crate::archive::guard::OutboxGuard;
+use crate::authorize::AWAITING_FLOOR;
 use crate::authorize::{Admit, AuthorizeError, Leave, Routing};
 use crate::batcher::Batcher;
 use crate::description::{Describe, JoinTokenHash};
@@ -270,6 +271,15 @@ impl Cluster {
             )));
         }
         self.takes_proposals()
+    }
+
+    /// What monitors and load balancers are told: a restored cluster is ready for its operator, and signs nothing yet.
+    ///
+    /// # Errors
+    /// Why this node does not sign.
+    pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
+        self.ready()?;
+        if self.read(State::awaiting_floor) { Err(Unavailable::because(AWAITING_FLOOR)) } else { Ok(()) }
     }
 
     /// This node's id.

@@ -384,7 +384,8 @@ async fn publish_metrics(cluster: Cluster) {
         crate::observe::publish(&status, &cluster.inner.wal.stats());
         let transfer = |node: &u64| cluster.inner.links.probes.transfer_time(*node, APPEND_BYTES_MAX);
         let patience = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
-        if stuck.look(&status, Instant::now()) > patience && !cluster.inner.stopping.load(Ordering::Relaxed) {
+        let waited = stuck.look(&status, cluster.ready().is_ok(), Instant::now());
+        if waited > patience && !cluster.inner.stopping.load(Ordering::Relaxed) {
             (cluster.inner.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
         }
         // A term that is published late looks like an election at a time when there was none.
@@ -409,8 +410,8 @@ struct Stuck {
 
 impl Stuck {
     /// For how long nothing has moved.
-    fn look(&mut self, status: &NodeStatus, now: Instant) -> Duration {
-        let waits = status.role == Role::Leader && status.ready && status.last_log_index > status.commit_index;
+    fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
+        let waits = status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
         if !waits {
             self.at = None;
             return Duration::ZERO;

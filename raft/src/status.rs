@@ -20,7 +20,7 @@ impl Cluster {
     /// This node's own status.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
-        let ready = self.ready();
+        let ready = self.ready_to_sign();
         let disk = self.inner.disk.status();
         let disk = Some(DiskUse { free_bytes: disk.free_bytes, total_bytes: disk.total_bytes });
         let paces = &self.inner.links.paces;

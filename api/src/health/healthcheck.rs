@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(crate) async fn get(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -> Result<Json<Value>, ApiError> {
     let held = shared.app.keyring.len();
     let custody = shared.app.custody.status();
-    let protection = shared.app.cluster.ready().map_err(|unavailable| unavailable.reason);
+    let protection = shared.app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
     let node = asked_for(&shared.app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
     let body = report(&node, &protection, ready.is_ok(), held, custody.waiting_keys + custody.failed_keys);

@@ -29,7 +29,7 @@ use crate::app::Shared;
 fn readiness(shared: &Shared, query: Option<&str>) -> Result<(), String> {
     asked_for(&shared.app, query)?;
     (shared.node_ready)()?;
-    shared.app.cluster.ready().map_err(|unavailable| unavailable.reason)?;
+    shared.app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
     let known = shared.key_count.known(&shared.app.cluster);
     if known > 0 && shared.app.keyring.is_empty() {
         let why = shared.app.custody.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
