@@ -151,7 +151,10 @@ pub async fn lend_tunnels(cluster: Cluster) {
             began = Instant::now();
             continue;
         };
-        lent.retain(|_, since| since.elapsed() < LENT);
+        // A tunnel serves one connection: a member that has called since, or was gone, may need the next one.
+        let is_unused =
+            |id: u64, age: Duration| links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age);
+        lent.retain(|id, since| since.elapsed() < LENT && is_unused(*id, since.elapsed()));
         let callers = cluster.callers();
         for (id, member, channel) in links.connected() {
             let silence = links.silence(id).unwrap_or_else(|| began.elapsed());
