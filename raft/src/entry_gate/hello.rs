@@ -83,13 +83,23 @@ impl Cluster {
     /// Returns when the gate is open, by the members' or the operator's word, or shut for good.
     async fn seek_entry(&self, electorate: &Electorate) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
-        let (mut pause, mut known, mut unknown) = (PAUSE_MIN, Said::new(), None);
+        let (mut pause, mut known) = (PAUSE_MIN, Said::new());
+        let was_floor_due = self.inner.floor.is_due();
+        // The first and the latest round in which nobody could know.
+        let mut unknown: Option<(Instant, Instant)> = None;
         let mut silent = BTreeSet::new();
         while !self.inner.entry.is_open() && !self.inner.entry.is_expelled() {
             let (round, heard) = self.ask_to_enter(electorate, &mut known, false).await;
             let admission = judge(electorate.configs(), self.node_id(), &heard);
-            unknown = (admission == Admission::Unknown).then(|| unknown.unwrap_or_else(Instant::now));
-            let is_tired = unknown.is_some_and(|since: Instant| since.elapsed() >= UNKNOWN_MAX);
+            // A few lost answers do not restart the countdown.
+            unknown = match admission {
+                Admission::Unknown => Some((unknown.map_or_else(Instant::now, |(since, _)| since), Instant::now())),
+                Admission::Wait | Admission::Enter { .. } => unknown.filter(|(_, last)| last.elapsed() < HEARD_MAX),
+            };
+            let waited = unknown.filter(|_| admission == Admission::Unknown).map(|(since, _)| since.elapsed());
+            // A member that has demanded a floor meanwhile has done the waiting for all.
+            let is_floor_due = self.inner.floor.is_due() && !was_floor_due;
+            let is_tired = waited.is_some_and(|waited| waited >= UNKNOWN_MAX || is_floor_due);
             // Who is merely slow may be the one that objects: it is asked twice before this start is remembered anywhere.
             let is_heard = round.silent.keys().all(|node| silent.contains(node));
             silent = round.silent.keys().copied().collect();
@@ -105,8 +115,8 @@ impl Cluster {
                 }
             }
             let mut reason = round.describe();
-            if let Some(since) = unknown {
-                reason = unsure(&reason, UNKNOWN_MAX.saturating_sub(since.elapsed()), &heard.holdings);
+            if let Some(waited) = waited {
+                reason = unsure(&reason, UNKNOWN_MAX.saturating_sub(waited), &heard.holdings);
             }
             if pause >= PAUSE_MAX {
                 tracing::warn!(reason, "not let in yet");
