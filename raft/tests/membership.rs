@@ -261,6 +261,20 @@ async fn the_only_node_is_replaced_to_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_joins_when_no_founder_is_left() {
+    let mut lab = Lab::up(1, 10_000).await;
+    // The newcomer applies the founder's membership long before the one that names its leader.
+    for epoch in 0..700 {
+        assert!(sign(lab.cluster(1), &attestation(epoch, epoch + 1, 1)).await.is_ok());
+    }
+    let heir = lab.newcomer(2, true).await;
+    lab.cluster(1).replace_member(1, heir).await.unwrap();
+    lab.stop(1).await;
+    let new = lab.newcomer(3, true).await;
+    assert_eq!(lab.cluster(2).add_member(new).await.unwrap().voters, [2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     let mut lab = Lab::steady(3, 10_000).await;
     // They rise while every member is there; under the first rules there are no join tokens.

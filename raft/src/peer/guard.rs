@@ -16,6 +16,7 @@ use consigner_storage::{Boot, LogPosition};
 use http::HeaderMap;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Keeps what is known of callers.
@@ -28,6 +29,8 @@ pub struct Guard {
     appends: Appends,
     /// What each member last said who the members are. It may know of some that joined while this node was away.
     told: Mutex<BTreeMap<u64, BTreeMap<u64, Member>>>,
+    /// Whether this process began without a membership, and none has named it since.
+    is_joining: AtomicBool,
 }
 
 /// A caller that was let in.
@@ -46,7 +49,8 @@ pub struct Admitted {
 impl Guard {
     /// Knows nobody yet.
     pub fn new(me: Me, wal: Arc<Wal>, shared: Arc<Shared>, boots: Arc<Boots>, moved: Arc<Moved>) -> Self {
-        Self { me, wal, shared, boots, moved, appends: Appends::default(), told: Mutex::default() }
+        let (appends, told, is_joining) = Default::default();
+        Self { me, wal, shared, boots, moved, appends, told, is_joining }
     }
 
     /// Takes the word of a member for who the members are. It counts only for those whom this node does not know, and
@@ -156,7 +160,11 @@ impl Guard {
         self.shared.read_standing(|state, standing| {
             let membership = standing.membership.membership();
             if membership.nodes().next().is_none() {
+                self.is_joining.store(true, Ordering::Relaxed);
                 return Ok(None);
+            }
+            if membership.get_node(&here).is_some() {
+                self.is_joining.store(false, Ordering::Relaxed);
             }
             if let Some(member) = membership.get_node(&node) {
                 return called(self.moved.now(node, member).as_ref().unwrap_or(member));
@@ -170,6 +178,10 @@ impl Guard {
             // Only a leader sends these. A member that was removed may not know it yet, but leads nobody; and nobody but a
             // member knows this disk.
             let leads = matches!(path, wire::APPEND | wire::SNAPSHOT) && names_this_disk;
+            // A node that joins replays memberships from before its leader's time.
+            if leads && self.is_joining.load(Ordering::Relaxed) && record.is_none_or(|record| !record.retired) {
+                return Ok(None);
+            }
             let is_alone = membership.voter_ids().eq([here]);
             if leads && is_alone && record.is_none() {
                 return Err(Refusal::Outgrown { leader: node, here });
