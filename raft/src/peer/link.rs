@@ -190,10 +190,10 @@ impl Links {
         channels.get(&node).is_some_and(|(_, channel)| channel.fell_silent())
     }
 
-    /// The members to which a connection stands.
+    /// The other members to which a connection stands. A node that was alone has one to itself, too.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        let connected = channels.iter().filter(|(_, (_, channel))| channel.is_connected());
+        let connected = channels.iter().filter(|(id, (_, channel))| **id != self.me.node_id && channel.is_connected());
         connected.map(|(node, (member, channel))| (*node, member.clone(), Arc::clone(channel))).collect()
     }
 
