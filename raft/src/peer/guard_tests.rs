@@ -399,3 +399,11 @@ fn entries_survive_their_encoding() {
     let bytes: Bytes = typ::encode_entry(&entry);
     assert_eq!(typ::decode_entry(&typ::position(&entry.log_id), &bytes).unwrap(), entry);
 }
+
+#[test]
+fn a_rewritten_entry_expels_only_its_author() {
+    use crate::peer::refusal::expels;
+    let refusal = Refusal::Rewritten { position: LogPosition { term: 3, node: 1, index: 9 }, is_ours: false };
+    assert!(expels(1, refusal.status(), &refusal.to_string()));
+    assert!(!expels(2, refusal.status(), &refusal.to_string()));
+}

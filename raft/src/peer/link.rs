@@ -10,6 +10,7 @@ use crate::peer::error::CallError;
 use crate::peer::moved::Moved;
 use crate::peer::pace::{Paces, Work};
 use crate::peer::probe::Probes;
+use crate::peer::refusal::expels;
 use crate::peer::tunnel::{Tunnels, detour};
 use crate::peer::wire;
 use crate::types::Member;
@@ -272,7 +273,7 @@ impl Links {
             let (status, reason) = (answer.status(), String::from_utf8_lossy(answer.body()).into_owned());
             // Who is only asked who he is may be no member, and belong to a cluster of earlier days.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
-            if status == StatusCode::GONE && is_member && named(answer.headers()).is_some() {
+            if expels(self.me.node_id, status, &reason) && is_member && named(answer.headers()).is_some() {
                 self.expelled(node, &reason);
                 return Err(CallError::Expelled { node, reason });
             }

@@ -210,3 +210,10 @@ impl Refusal {
         )
     }
 }
+
+/// Whether a member's answer tells node `me` to stop. Older versions say so to whoever brings a rewritten entry to light;
+/// only their words name its author.
+pub fn expels(me: u64, status: StatusCode, reason: &str) -> bool {
+    let author = reason.strip_prefix("node ").and_then(|rest| rest.split_once(" wrote entry "));
+    status == StatusCode::GONE && author.is_none_or(|(author, _)| author.parse() == Ok(me))
+}
