@@ -7,7 +7,7 @@
 use super::Violation;
 use crate::oracle::{Content, Evidence, ExportSample, Marks, Release};
 use consigner_rules::{PublicKey, Root};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Name in reports.
@@ -17,8 +17,31 @@ pub const NAME: &str = "S2";
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();
+    let mut releases: Vec<&Release> = evidence.genuine().collect();
+    releases.sort_by_key(|release| release.at);
+    // A long run has too many pairs. An export is compared with the highest signatures before it, which stand for all
+    // lower ones, and with those at the numbers that it names.
+    let mut at_number: BTreeMap<(PublicKey, u64), Vec<usize>> = BTreeMap::new();
+    for (index, release) in releases.iter().enumerate() {
+        let [slot, _, target] = numbers(release.content);
+        at_number.entry((release.validator, slot.or(target).unwrap_or_default())).or_default().push(index);
+    }
+    let mut highest: BTreeMap<PublicKey, [(Option<u64>, usize); 3]> = BTreeMap::new();
+    let mut pending = releases.iter().enumerate().peekable();
     for export in &evidence.exports {
-        let gaps = evidence.genuine().filter_map(|release| Some((release, gap(release, export)?)));
+        while let Some((index, release)) = pending.next_if(|(_, release)| release.at <= export.asked_at) {
+            for (high, number) in highest.entry(release.validator).or_default().iter_mut().zip(numbers(release.content))
+            {
+                *high = (number, index).max(*high);
+            }
+        }
+        let mut compared: BTreeSet<usize> = highest.values().flatten().map(|(_, index)| *index).collect();
+        for (validator, marks) in &export.marks {
+            for (number, _) in [marks.block, marks.target].into_iter().flatten() {
+                compared.extend(at_number.get(&(*validator, number)).into_iter().flatten());
+            }
+        }
+        let gaps = compared.into_iter().filter_map(|index| Some((releases[index], gap(releases[index], export)?)));
         violations.extend(gaps.map(|(release, gap)| {
             let asked = export.asked_at.as_secs_f64();
             let shown = vec![release.to_string(), format!("node {} at {asked:.3} s: {gap}", export.node)];
@@ -30,6 +53,15 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         violations.extend(not_asked_at_the_end(evidence));
     }
     violations
+}
+
+/// Slot, source and target.
+const fn numbers(content: Content) -> [Option<u64>; 3] {
+    match content {
+        Content::Block { slot } => [Some(slot), None, None],
+        Content::Attestation { source, target } => [None, Some(source), Some(target)],
+        Content::Unslashable { .. } => [None; 3],
+    }
 }
 
 /// A recorded root must be one that was asked for, at that slot or target: nothing is recorded out of thin air.

@@ -6,6 +6,7 @@
 use super::Violation;
 use crate::oracle::{Evidence, ExportSample, Marks};
 use consigner_rules::Root;
+use std::time::Duration;
 
 /// Name in reports.
 pub const NAME: &str = "S3";
@@ -15,7 +16,13 @@ pub const NAME: &str = "S3";
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (index, earlier) in evidence.exports.iter().enumerate() {
+        // An export that follows one of the later ones is compared with that one.
+        let mut first_answer = Duration::MAX;
         for later in evidence.exports.iter().skip(index + 1).filter(|later| later.asked_at >= earlier.answered_at) {
+            if later.asked_at > first_answer {
+                break;
+            }
+            first_answer = first_answer.min(later.answered_at);
             violations.extend(lowered(earlier, later));
         }
     }
@@ -99,7 +106,7 @@ mod tests {
         for sunk in low {
             for node in [1, 2] {
                 let exports = vec![export(1, 1, high), export(1, 2, high), export(node, 3, sunk)];
-                assert_eq!(with(exports).len(), 2, "{sunk:?} on node {node}");
+                assert_eq!(with(exports).len(), 1, "{sunk:?} on node {node}");
             }
         }
     }
