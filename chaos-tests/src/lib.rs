@@ -17,6 +17,7 @@
 //! | [`keymanager`] | keys brought in and taken away through the key manager API |
 //! | [`failover`] | how long signing pauses when leaders die, stop or freeze |
 //! | [`faults`] | one file per fault |
+//! | [`partition`] | nodes in network namespaces, and faults that a seed combines |
 //! | [`perimeter`] | callers of every kind: certificates, addresses, balancers |
 //! | [`oracle`] | what was asked and answered, and what is computed from it; never a log line |
 //! | [`invariants`] | one file per invariant of the design: evidence in, violations out |
@@ -39,6 +40,7 @@ pub mod fleet;
 pub mod invariants;
 pub mod keymanager;
 pub mod oracle;
+pub mod partition;
 pub mod perimeter;
 pub mod report;
 pub mod rng;

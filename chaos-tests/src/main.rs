@@ -4,14 +4,17 @@
 //! for 307, say; the evidence is printed), 2 usage, or the run could not take place.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command prints")]
 
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 use consigner_chaos::archive::throughput::{self, ThroughputOptions};
 use consigner_chaos::archive::{self, ArchiveOptions, Trouble, Way};
 use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
+use consigner_chaos::partition::{self, Episode, Kind};
+use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
 use consigner_chaos::{binary, cluster::ports::Turn};
 use consigner_gate::with_causes;
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,6 +38,9 @@ struct Args {
     /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+    /// Also write the report as a page with a plot
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
     /// Print the report as JSON
     #[arg(long, global = true)]
     json: bool,
@@ -48,6 +54,40 @@ enum Measure {
     Failover(Failover),
     /// Breaks the Postgres that a cluster archives to, and proves that every decision stands in it exactly once
     Archive(Archive),
+    /// Cuts links, breaks machines and changes members in network namespaces, as a seed combines them (needs root)
+    Partition(Partition),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = fault_list())]
+struct Partition {
+    /// Chooses the faults and their victims [default: random]
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+    /// How long new faults are drawn
+    #[arg(long, value_name = "M", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=partition::MINUTES_MAX))]
+    minutes: u64,
+    /// 3 or 5 voters [default: 3 for an even seed; 5 for an odd one, and with --faults]
+    #[arg(long, value_name = "N")]
+    nodes: Option<u64>,
+    /// Plays these in place of drawn faults: `+` piles them up, `,` heals in between
+    #[arg(long, value_name = "FAULT+FAULT,..", value_delimiter = ',', conflicts_with = "minutes")]
+    faults: Vec<Episode>,
+    /// Where the page with the plot is written [default: chaos-SEED.html]
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// The directory of the run, when this program starts itself in its namespaces
+    #[arg(long, hide = true)]
+    inside: Option<PathBuf>,
+}
+
+fn fault_list() -> String {
+    let kinds = Kind::value_variants().iter().filter_map(Kind::to_possible_value);
+    let lines = kinds.map(|kind| format!("\n  {:16}{}", kind.get_name(), kind.get_help().cloned().unwrap_or_default()));
+    lines.fold("Faults:".to_owned(), |list, line| list + &line)
 }
 
 #[derive(Debug, clap::Args)]
@@ -121,6 +161,8 @@ struct Failover {
 const EXAMPLES: &str = "Examples:
   consigner-chaos --scenario leader-kills
   consigner-chaos --seed 7 --scenario mixed --json
+  consigner-chaos partition --seed 7 --minutes 30
+  consigner-chaos partition --faults ring,delay+bridge+kill
   consigner-chaos archive --decisions 100000 --seed 7
   consigner-chaos archive --way pgbouncer --postgres-faults kill,read-only --kills 2
   consigner-chaos archive --throughput --json
@@ -137,10 +179,7 @@ async fn main() -> ExitCode {
     // Leaving the future behind ends the cluster.
     tokio::select! {
         report = reported(args, json) => match report {
-            Ok((text, is_good)) => {
-                println!("{text}");
-                ExitCode::from(u8::from(!is_good))
-            }
+            Ok(code) => code,
             Err(error) => {
                 eprintln!("{}", with_causes(&*error));
                 ExitCode::from(COULD_NOT)
@@ -153,19 +192,70 @@ async fn main() -> ExitCode {
     }
 }
 
-/// The report as text, and whether it is a good one.
-async fn reported(mut args: Args, json: bool) -> Result<(String, bool), Box<dyn std::error::Error>> {
+/// Runs, and prints the report.
+async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
     match args.measure.take() {
         Some(Measure::Failover(failover)) => {
             let report = measured(failover).await?;
-            Ok((text(&report, json), report.is_good()))
+            Ok(print(&text(&report, json), report.is_good()))
         }
-        Some(Measure::Archive(args)) => archived(args, json).await,
-        None => {
-            let report = run(args).await?;
-            Ok((text(&report, json), report.is_good()))
+        Some(Measure::Archive(args)) => archived(args, json).await.map(|(text, is_good)| print(&text, is_good)),
+        Some(Measure::Partition(own)) => {
+            // These mean the same before the subcommand as after it.
+            let (seed, html, binary) = (own.seed.or(args.seed), own.html.or(args.html), own.binary.or(args.binary));
+            partitioned(Partition { seed, html, binary, ..own }, json).await
+        }
+        None => with_page(args.html.take(), json, run(args)).await,
+    }
+}
+
+fn print(text: &str, is_good: bool) -> ExitCode {
+    println!("{text}");
+    ExitCode::from(u8::from(!is_good))
+}
+
+/// Tries the page's path first, so that no long run is lost to a wrong one.
+async fn with_page(
+    page: Option<PathBuf>,
+    json: bool,
+    run: impl Future<Output = Result<Report, Box<dyn std::error::Error>>>,
+) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    let unwritable =
+        |page: &Path, error| format!("{} cannot be written ({error}); name another with --html", page.display());
+    if let Some(page) = &page {
+        let is_new = !page.exists();
+        File::options().create(true).append(true).open(page).map_err(|error| unwritable(page, error))?;
+        if is_new {
+            std::fs::remove_file(page)?;
         }
     }
+    let report = run.await?;
+    let code = print(&text(&report, json), report.is_good());
+    if let Some(page) = &page {
+        std::fs::write(page, report.page()).map_err(|error| unwritable(page, error))?;
+        eprintln!("report: {}", page.display());
+    }
+    Ok(code)
+}
+
+async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    let Partition { seed, minutes, nodes, faults, html, binary, inside } = args;
+    let (seed, binary) = (seed_or_random(seed)?, binary.map_or_else(binary::beside, Ok)?);
+    let binary = binary.canonicalize().map_err(|_| binary::BinaryError::Missing(binary))?;
+    let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 { 3 } else { 5 });
+    let options = partition::Options { seed, nodes, minutes, faults, binary };
+    options.check()?;
+    let Some(dir) = inside else {
+        let code = partition::enter(&options).await?;
+        return Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(COULD_NOT).min(COULD_NOT)));
+    };
+    eprintln!("again: {}", options.command());
+    let page = html.unwrap_or_else(|| format!("chaos-{seed}.html").into());
+    with_page(Some(page), json, async { Ok(partition::run(&options, &dir).await?) }).await
+}
+
+fn seed_or_random(seed: Option<u64>) -> Result<u64, getrandom::Error> {
+    seed.map_or_else(|| getrandom::u32().map(u64::from), Ok)
 }
 
 fn text<R: serde::Serialize + std::fmt::Display>(report: &R, json: bool) -> String {
@@ -174,10 +264,7 @@ fn text<R: serde::Serialize + std::fmt::Display>(report: &R, json: bool) -> Stri
 
 /// Without Postgres nothing is shown, and that is no success.
 async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn std::error::Error>> {
-    let binary = match args.binary {
-        Some(binary) => binary,
-        None => binary::beside()?,
-    };
+    let binary = args.binary.map_or_else(binary::beside, Ok)?;
     let _turn = Turn::wait().await?;
     if args.throughput {
         let Archive { rounds, slots, validators, way, .. } = args;
@@ -185,10 +272,7 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
         let report = throughput::measure(&options).await?.ok_or("there is no Postgres")?;
         return Ok((text(&report, json), true));
     }
-    let seed = match args.seed {
-        Some(seed) => seed,
-        None => u64::from(getrandom::u32()?),
-    };
+    let seed = seed_or_random(args.seed)?;
     let ways = args.way.map_or_else(|| vec![Way::Direct, Way::Pgbouncer], |way| vec![way]);
     let (mut reports, mut is_good) = (Vec::new(), true);
     for way in &ways {
@@ -214,10 +298,7 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
 
 async fn measured(args: Failover) -> Result<FailoverReport, Box<dyn std::error::Error>> {
     let Failover { nodes, kills, terms, stops, freeze, validators, config_overlay, binary } = args;
-    let binary = match binary {
-        Some(binary) => binary,
-        None => binary::beside()?,
-    };
+    let binary = binary.map_or_else(binary::beside, Ok)?;
     let overlay = config_overlay.map(std::fs::read_to_string).transpose()?;
     let freeze = Duration::from_millis(freeze);
     let options = FailoverOptions { binary, nodes, kills, terms, stops, freeze, validators, overlay };
@@ -234,15 +315,9 @@ async fn interrupted() {
     }
 }
 
-async fn run(args: Args) -> Result<consigner_chaos::report::Report, Box<dyn std::error::Error>> {
-    let seed = match args.seed {
-        Some(seed) => seed,
-        None => u64::from(getrandom::u32()?),
-    };
-    let binary = match args.binary {
-        Some(binary) => binary,
-        None => binary::beside()?,
-    };
+async fn run(args: Args) -> Result<Report, Box<dyn std::error::Error>> {
+    let seed = seed_or_random(args.seed)?;
+    let binary = args.binary.map_or_else(binary::beside, Ok)?;
     let Args { scenario, validators, rate, .. } = args;
     let options = Options { seed, scenario, binary, validators, rounds_per_second: rate };
     eprintln!("again: {}", options.command());

@@ -28,6 +28,11 @@ impl Rng {
         if bound == 0 { 0 } else { self.next() % bound }
     }
 
+    /// True once in so many times.
+    pub const fn one_in(&mut self, times: u64) -> bool {
+        self.below(times) == 0
+    }
+
     /// An index into something of this length.
     #[expect(clippy::cast_possible_truncation, reason = "the result is below a usize")]
     pub const fn index(&mut self, length: usize) -> usize {

@@ -1,20 +1,24 @@
 //! How badly this program itself was starved: what it saw meanwhile says less about others.
 //!
-//! In: time. Out: the longest that a task was kept from running when it should have. Deliberately absent: any judgement
-//! that passes because of it; a test may repeat what it did in a storm.
+//! A silence during which this program did not run either is the host's, and not the cluster's.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use crate::oracle::history::Clock;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 /// How often the task wants to run.
 const TICK: Duration = Duration::from_millis(50);
 
+/// A delay that can cost a cluster its leader.
+const STALL: Duration = Duration::from_millis(250);
+
 /// A running observation; it ends with this value.
 #[derive(Debug)]
 pub struct Weather {
-    worst_ms: Arc<AtomicU64>,
+    /// When the task was due, and how late it ran.
+    delays: Arc<Mutex<Vec<(Instant, Duration)>>>,
     task: JoinHandle<()>,
 }
 
@@ -22,23 +26,39 @@ impl Weather {
     /// Begins to observe.
     #[must_use]
     pub fn observe() -> Self {
-        let worst_ms = Arc::<AtomicU64>::default();
-        let seen = worst_ms.clone();
+        let delays = Arc::<Mutex<Vec<_>>>::default();
+        let seen = delays.clone();
         let task = tokio::spawn(async move {
             loop {
-                let begun = Instant::now();
+                let due = Instant::now() + TICK;
                 tokio::time::sleep(TICK).await;
-                let late = begun.elapsed().saturating_sub(TICK).as_millis();
-                seen.fetch_max(u64::try_from(late).unwrap_or(u64::MAX), Ordering::Relaxed);
+                seen.lock().unwrap_or_else(PoisonError::into_inner).push((due, due.elapsed()));
             }
         });
-        Self { worst_ms, task }
+        Self { delays, task }
     }
 
     /// The longest delay so far.
     #[must_use]
     pub fn worst(&self) -> Duration {
-        Duration::from_millis(self.worst_ms.load(Ordering::Relaxed))
+        self.delays
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .map(|(_, late)| *late)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// The long delays so far, on this clock.
+    #[must_use]
+    pub fn stalls(&self, clock: &Clock) -> Vec<Range<Duration>> {
+        let delays = self.delays.lock().unwrap_or_else(PoisonError::into_inner);
+        let stall = |(due, late): &(Instant, Duration)| {
+            let from = clock.now().saturating_sub(due.elapsed());
+            from..from + *late
+        };
+        delays.iter().filter(|(_, late)| *late > STALL).map(stall).collect()
     }
 }
 

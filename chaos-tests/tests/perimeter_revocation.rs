@@ -136,7 +136,14 @@ impl<'w> Leaver<'w> {
         let pid = self.world.cluster.pid(victim).unwrap();
         self.world.cluster.signal(pid, Signal::STOP).unwrap();
         let at = self.now();
-        Some(Fault { name: FREEZE, nodes: vec![victim], pids: vec![pid], at, quorum_at: at, healed_at: None })
+        Some(Fault {
+            name: FREEZE.to_owned(),
+            nodes: vec![victim],
+            pids: vec![pid],
+            at,
+            quorum_at: at,
+            healed_at: None,
+        })
     }
 
     /// Ends a freeze that is to be shorter than a lease.

@@ -98,7 +98,7 @@ impl Field<'_> {
     fn begin(&mut self, name: &'static str, victims: &[(u64, u32)]) -> usize {
         let (at, nodes) = (self.now(), victims.iter().map(|(node, _)| *node).collect());
         let pids = victims.iter().map(|(_, pid)| *pid).collect();
-        self.faults.push(Fault { name, nodes, pids, at, quorum_at: at, healed_at: None });
+        self.faults.push(Fault { name: name.to_owned(), nodes, pids, at, quorum_at: at, healed_at: None });
         self.faults.len() - 1
     }
 
@@ -128,7 +128,7 @@ impl Field<'_> {
     /// Waits until something asked for after the fault was signed.
     async fn until_signing(&self, since: Duration) -> Result<(), FaultError> {
         let until = Instant::now() + HEAL_MAX;
-        while !self.courier.history().has_success_sent_since(since) {
+        while self.courier.history().signers_since(since).is_empty() {
             if Instant::now() > until {
                 let seen = format!("{:?}", self.watch.states().await);
                 return Err(FaultError::Late { what: "a signature after the fault", seen });

@@ -12,6 +12,7 @@ pub mod disk;
 mod node;
 mod seat;
 
+pub(crate) use node::tail;
 pub use node::{Node, NodeError};
 pub use seat::Seat;
 
@@ -166,18 +167,13 @@ impl Fleet {
     /// The certificate that may sign.
     #[must_use]
     pub fn signer(&self) -> ClientTls {
-        self.tls("client")
+        tls(&self.dir, "client")
     }
 
     /// The certificate that may do everything.
     #[must_use]
     pub fn operator(&self) -> ClientTls {
-        self.tls("admin")
-    }
-
-    fn tls(&self, stem: &str) -> ClientTls {
-        let file = |name: String| self.dir.join("certs").join(name);
-        ClientTls { cert: file(format!("{stem}.pem")), key: file(format!("{stem}-key.pem")), ca: file("ca.pem".into()) }
+        tls(&self.dir, "admin")
     }
 
     /// The way to every seat, whether somebody sits there or not.
@@ -283,7 +279,13 @@ pub fn new_cluster_id() -> Result<String, getrandom::Error> {
     random_hex::<16>()
 }
 
-fn random_hex<const LENGTH: usize>() -> Result<String, getrandom::Error> {
+/// The files of the `client` or the `admin` below a fleet's directory.
+pub(crate) fn tls(dir: &Path, stem: &str) -> ClientTls {
+    let file = |name: String| dir.join("certs").join(name);
+    ClientTls { cert: file(format!("{stem}.pem")), key: file(format!("{stem}-key.pem")), ca: file("ca.pem".into()) }
+}
+
+pub(crate) fn random_hex<const LENGTH: usize>() -> Result<String, getrandom::Error> {
     let mut bytes = [0; LENGTH];
     getrandom::fill(&mut bytes)?;
     Ok(hex::encode(bytes))

@@ -149,7 +149,7 @@ impl Drop for Node {
 }
 
 /// The end of a log.
-pub(super) fn tail(log: &Path) -> String {
+pub(crate) fn tail(log: &Path) -> String {
     format!("--- end of {}\n{}", log.display(), tail_of(&std::fs::read(log).unwrap_or_default()))
 }
 

@@ -85,7 +85,14 @@ pub(crate) fn status(node: u64, index: u64, digest: &str) -> StatusSample {
 
 pub(crate) fn fault(seconds: u64, quorum: u64) -> Fault {
     let (nodes, pids) = (vec![1], vec![4711]);
-    Fault { name: "test", nodes, pids, at: at(seconds), quorum_at: at(quorum), healed_at: Some(at(quorum + 5)) }
+    Fault {
+        name: "test".to_owned(),
+        nodes,
+        pids,
+        at: at(seconds),
+        quorum_at: at(quorum),
+        healed_at: Some(at(quorum + 5)),
+    }
 }
 
 /// Three nodes and nothing else.

@@ -3,9 +3,12 @@
 //! Measured per fault: from the instant of the fault, or from when a quorum was there again, to the answer of the first
 //! signature that was asked for after the fault. The design promises one second on a quiet machine; asserted is a bound
 //! that a starved machine with two cores and debug binaries keeps, and the real numbers are reported.
+//!
+//! A run with a journal is also judged at every moment in which a quorum was connected, by the bounds of its steps.
 
 use super::Violation;
-use crate::oracle::{Evidence, Fault};
+use crate::oracle::{Evidence, Fault, Release, Step};
+use std::ops::Range;
 use std::time::Duration;
 
 /// Name in reports.
@@ -13,6 +16,9 @@ pub const NAME: &str = "L1";
 
 /// What is asserted. Wall-clock limits on shared machines mean little, so this one tells "resumes" from "hangs".
 pub const RESUME_MAX: Duration = Duration::from_secs(30);
+
+/// How much longer than its quorum a single node may be silent: it may have to catch up, or find a way to the leader.
+pub const DETOUR: Duration = Duration::from_secs(5);
 
 /// How long a fault kept the cluster from signing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +62,37 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     violations.extend(
         evidence.not_healed.iter().map(|why| Violation::new(NAME, "the cluster did not heal", vec![why.clone()])),
     );
+    violations.extend(evidence.steps.windows(2).filter_map(|pair| too_silent(evidence, &pair[0], pair[1].at)));
     violations
+}
+
+fn too_silent(evidence: &Evidence, step: &Step, end: Duration) -> Option<Violation> {
+    let quorum = step.quorum.as_ref()?;
+    let each = quorum.nodes.iter().map(|node| (Some(*node), quorum.silence_max + DETOUR));
+    [(None, quorum.silence_max)].into_iter().chain(each).find_map(|(node, allowed)| {
+        let Range { start, end } = longest_silence(evidence, step.at..end, node);
+        let who = node.map_or_else(|| "the cluster".to_owned(), |node| format!("node {node}"));
+        let what = format!("{who} signed nothing from {start:.1?} to {end:.1?}; {allowed:.1?} are allowed");
+        (end - start > allowed).then(|| Violation::new(NAME, what, vec![step.to_string()]))
+    })
+}
+
+/// The longest part of a period in which a node, or every node, signed nothing and the host did not stall.
+#[must_use]
+pub fn longest_silence(evidence: &Evidence, period: Range<Duration>, node: Option<u64>) -> Range<Duration> {
+    let counts = |release: &&Release| node.is_none_or(|node| node == release.node) && period.contains(&release.at);
+    let mut breaks: Vec<Range<Duration>> = evidence.genuine().filter(counts).map(|one| one.at..one.at).collect();
+    breaks.extend(evidence.stalls.iter().filter(|stall| stall.start < period.end).cloned());
+    breaks.push(period.end..period.end);
+    breaks.sort_by_key(|one| one.start);
+    let (mut since, mut longest) = (period.start, period.start..period.start);
+    for Range { start, end } in breaks {
+        if start.saturating_sub(since) > longest.end - longest.start {
+            longest = since..start;
+        }
+        since = since.max(end);
+    }
+    longest
 }
 
 #[cfg(test)]
@@ -90,6 +126,33 @@ mod tests {
         evidence.faults = vec![fault(10, 10), fault(50, 50)];
         evidence.releases = vec![release(block(1), 1, 41)];
         assert_eq!(check(&evidence).len(), 2);
+    }
+
+    /// These nodes must sign every 2 s from 10 s to 20 s; node 1 signs at these times.
+    fn journal(nodes: &[u64], signed: &[u64]) -> Evidence {
+        let quorum = Some(crate::oracle::Quorum { nodes: nodes.to_vec(), silence_max: at(2) });
+        let steps = [(0, None), (10, quorum), (20, None), (99, None)];
+        Evidence {
+            steps: steps.map(|(seconds, quorum)| Step { at: at(seconds), what: String::new(), quorum }).into(),
+            releases: signed.iter().map(|seconds| release(block(*seconds), 1, *seconds)).collect(),
+            ..nothing()
+        }
+    }
+
+    #[test]
+    fn silence_is_caught_at_every_moment_with_a_quorum_and_at_no_other() {
+        assert_eq!(check(&journal(&[1], &[12, 14, 16, 18])), []);
+        for signed in [[13, 14, 16, 18], [12, 13, 16, 18], [12, 14, 16, 17]] {
+            assert_eq!(check(&journal(&[1], &signed)).len(), 1, "{signed:?}");
+        }
+        assert!(check(&journal(&[1, 2], &[12, 14, 16, 18]))[0].what.starts_with("node 2"));
+    }
+
+    #[test]
+    fn a_stall_of_the_host_excuses_only_the_silence_around_it() {
+        let stalled = |signed| Evidence { stalls: [at(11)..at(14), at(30)..at(31)].into(), ..journal(&[1], signed) };
+        assert_eq!(check(&stalled(&[16, 18])), []);
+        assert_eq!(check(&stalled(&[17, 18])).len(), 1);
     }
 
     #[test]

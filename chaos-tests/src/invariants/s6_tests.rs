@@ -83,7 +83,7 @@ fn a_second_deletion_promises_the_same_again() {
 fn a_frozen_node_is_excused_for_what_its_threads_held_and_no_more() {
     let threads = available_parallelism().map_or(1, NonZero::get);
     let held = Release { at: at(16), sent_at: at(9), ..release(RANDAO, 4, 0) };
-    let freeze = Fault { name: FREEZE, healed_at: Some(at(15)), ..fault(10, 10) };
+    let freeze = Fault { name: FREEZE.to_owned(), healed_at: Some(at(15)), ..fault(10, 10) };
     let mut evidence = Evidence { faults: vec![freeze.clone()], ..deleted() };
     evidence.releases.extend(vec![held.clone(); threads]);
     assert_eq!(check(&evidence), []);
@@ -94,7 +94,7 @@ fn a_frozen_node_is_excused_for_what_its_threads_held_and_no_more() {
         evidence.releases.push(guilty);
         assert_eq!(check(&evidence).len(), 1, "of another node, or asked for while it was frozen");
     }
-    let mut evidence = Evidence { faults: vec![Fault { name: "pause", ..freeze }], ..deleted() };
+    let mut evidence = Evidence { faults: vec![Fault { name: "pause".to_owned(), ..freeze }], ..deleted() };
     evidence.releases.push(held);
     assert_eq!(check(&evidence).len(), 1, "another fault excuses nothing");
 }

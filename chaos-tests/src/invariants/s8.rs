@@ -10,24 +10,37 @@ pub const NAME: &str = "S8";
 /// Complains about two digests at one index, and if the nodes were never all seen at one index.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let mut by_index: BTreeMap<u64, BTreeMap<&str, BTreeSet<u64>>> = BTreeMap::new();
-    for StatusSample { node, applied_index, digest, .. } in &evidence.statuses {
-        if let Some(index) = applied_index {
-            by_index.entry(*index).or_default().entry(digest).or_default().insert(*node);
-        }
+    let mut violations = differences(&evidence.statuses);
+    if evidence.not_healed.is_none() && violations.is_empty() && !were_level(&evidence.statuses, evidence.nodes.len()) {
+        violations.push(Violation::new(NAME, "the nodes were never all seen at one applied index", Vec::new()));
     }
-    let diverging = by_index.iter().filter(|(_, digests)| digests.len() > 1);
-    let mut violations: Vec<Violation> = diverging
+    violations
+}
+
+/// Two digests at one index.
+pub(crate) fn differences(statuses: &[StatusSample]) -> Vec<Violation> {
+    let diverging = by_index(statuses).into_iter().filter(|(_, digests)| digests.len() > 1);
+    diverging
         .map(|(index, digests)| {
             let shown = digests.iter().map(|(digest, nodes)| format!("nodes {nodes:?}: {digest}")).collect();
             Violation::new(NAME, format!("states differ at applied index {index}"), shown)
         })
-        .collect();
-    let common = by_index.values().any(|digests| digests.values().any(|nodes| nodes.len() == evidence.nodes.len()));
-    if evidence.not_healed.is_none() && violations.is_empty() && !common {
-        violations.push(Violation::new(NAME, "the nodes were never all seen at one applied index", Vec::new()));
+        .collect()
+}
+
+/// Whether so many nodes were seen with one digest at one index.
+pub(crate) fn were_level(statuses: &[StatusSample], count: usize) -> bool {
+    by_index(statuses).values().any(|digests| digests.values().any(|nodes| nodes.len() == count))
+}
+
+fn by_index(statuses: &[StatusSample]) -> BTreeMap<u64, BTreeMap<&str, BTreeSet<u64>>> {
+    let mut by_index: BTreeMap<u64, BTreeMap<&str, BTreeSet<u64>>> = BTreeMap::new();
+    for StatusSample { node, applied_index, digest, .. } in statuses {
+        if let Some(index) = applied_index {
+            by_index.entry(*index).or_default().entry(digest).or_default().insert(*node);
+        }
     }
-    violations
+    by_index
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_freeze_excuses_only_what_was_asked_before_it() {
-        let freeze = Fault { name: s6::FREEZE, at: at(11), healed_at: Some(at(14)), ..fault(11, 11) };
+        let freeze = Fault { name: s6::FREEZE.to_owned(), at: at(11), healed_at: Some(at(14)), ..fault(11, 11) };
         let asked = |seconds| [Release { sent_at: at(seconds), ..release(vote(1, 2), 1, 15) }];
         assert_eq!(released(&asked(10), &REVOCATION, std::slice::from_ref(&freeze)), Vec::new());
         assert_eq!(released(&asked(13), &REVOCATION, &[freeze]).len(), 1);

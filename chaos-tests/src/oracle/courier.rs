@@ -135,6 +135,13 @@ impl Courier {
         None
     }
 
+    /// Drops the idle connections to a node.
+    pub fn reconnect(&self, url: &str) {
+        for client in [&self.signer, &self.admin] {
+            let _no_url = client.forget_idle(url);
+        }
+    }
+
     /// A plain `GET` with the certificate that may do everything.
     ///
     /// # Errors

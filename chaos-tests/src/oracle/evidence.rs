@@ -5,13 +5,15 @@ use super::history::{Exchange, History};
 use super::observation::{ExportSample, StatusSample};
 use super::release::{Release, releases};
 use consigner_rules::PublicKey;
+use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Something that was broken on purpose.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     /// Which.
-    pub name: &'static str,
+    pub name: String,
     /// To which nodes.
     pub nodes: Vec<u64>,
     /// To which processes.
@@ -22,6 +24,45 @@ pub struct Fault {
     pub quorum_at: Duration,
     /// When every node was ready again.
     pub healed_at: Option<Duration>,
+}
+
+/// A change to the cluster or its surroundings. It lasts until the next step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    /// When.
+    pub at: Duration,
+    /// What was done.
+    pub what: String,
+    /// `None` while no quorum is connected.
+    pub quorum: Option<Quorum>,
+}
+
+/// Healthy nodes that reach a quorum, and must therefore sign.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Quorum {
+    /// Which.
+    pub nodes: Vec<u64>,
+    /// How long none of them may sign.
+    pub silence_max: Duration,
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:7.2} s {}", self.at.as_secs_f64(), self.what)?;
+        match &self.quorum {
+            Some(Quorum { nodes, silence_max }) => write!(f, " ({nodes:?} must sign within {silence_max:.1?})"),
+            None => write!(f, " (no quorum)"),
+        }
+    }
+}
+
+/// A node began to lead.
+#[derive(Debug, Clone, Copy, PartialEq, serde::Serialize)]
+pub struct Election {
+    /// Seconds into the run.
+    pub at: f64,
+    /// Which.
+    pub node: u64,
 }
 
 /// Everything that a run saw.
@@ -43,6 +84,12 @@ pub struct Evidence {
     pub deletions: Vec<Deletion>,
     /// What was broken.
     pub faults: Vec<Fault>,
+    /// The journal of a run that knows at every moment who must sign.
+    pub steps: Vec<Step>,
+    /// When the host kept this program from running.
+    pub stalls: Vec<Range<Duration>>,
+    /// For the report; no invariant relies on them.
+    pub elections: Vec<Election>,
     /// Why the cluster did not come back after the last fault, if it did not.
     pub not_healed: Option<String>,
 }
@@ -61,7 +108,7 @@ impl Evidence {
         let exchanges = history.exchanges();
         let releases = releases(&exchanges);
         let (imports, deletions) = (history.imports(), history.deletions());
-        Self { nodes, exchanges, releases, exports, statuses, imports, deletions, faults, not_healed: None }
+        Self { nodes, exchanges, releases, exports, statuses, imports, deletions, faults, ..Self::default() }
     }
 
     /// Whether somebody tried to delete the validator's key.

@@ -7,12 +7,13 @@ use super::custody::{Deletion, Import};
 use super::message::Message;
 use bytes::Bytes;
 use consigner_rules::PublicKey;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Beyond this nothing more is sent: some 500 MB, and more than any scenario asks for.
-pub const EXCHANGES_MAX: usize = 250_000;
+/// Beyond this nothing more is sent: some 1 GB, and more than any scenario asks for.
+pub const EXCHANGES_MAX: usize = 500_000;
 
 /// Why a request was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,11 +142,18 @@ impl History {
         asked.filter(|one| one.status().is_some()).cloned().collect()
     }
 
-    /// Whether a 200 came back for a request sent at or after this time.
+    /// The nodes that answered 200 to a request sent at or after this time.
     #[must_use]
-    pub fn has_success_sent_since(&self, since: Duration) -> bool {
+    pub fn signers_since(&self, since: Duration) -> BTreeSet<u64> {
         let exchanges = self.exchanges.lock().unwrap_or_else(PoisonError::into_inner);
-        exchanges.iter().rev().take_while(|exchange| exchange.sent_at >= since).any(Exchange::is_ok)
+        let recent = exchanges.iter().rev().take_while(|exchange| exchange.sent_at >= since);
+        recent.filter(|exchange| exchange.is_ok()).map(|exchange| exchange.node).collect()
+    }
+
+    /// Whether no request is under way.
+    #[must_use]
+    pub fn is_answered(&self) -> bool {
+        self.exchanges.lock().unwrap_or_else(PoisonError::into_inner).iter().all(|exchange| exchange.reply.is_some())
     }
 
     /// All exchanges so far, in the order of sending.

@@ -24,7 +24,7 @@ pub mod watch;
 
 pub use courier::Courier;
 pub use custody::{Deletion, Import, Promise};
-pub use evidence::{Evidence, Fault};
+pub use evidence::{Election, Evidence, Fault, Quorum, Step};
 pub use history::{Exchange, History, Phase, Reply};
 pub use message::{Content, Message};
 pub use observation::{ExportSample, Marks, StatusSample};

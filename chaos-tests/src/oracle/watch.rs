@@ -4,6 +4,7 @@
 //! be read is remembered as a problem.
 
 use super::courier::{Address, Courier};
+use super::evidence::Election;
 use super::observation::{ExportSample, StatusSample, marks, statuses};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,8 +15,11 @@ use tokio::time::timeout;
 /// Between two looks at one node: often enough to see most elections, rare enough not to be the load.
 const PAUSE: Duration = Duration::from_millis(600);
 
-/// How many samples of a kind are kept; S3 compares all pairs.
-const SAMPLES_MAX: usize = 4_000;
+/// Between two questions to one node whether it leads.
+const LEADER_PAUSE: Duration = Duration::from_millis(300);
+
+/// How many samples of a kind are kept: more than seven nodes give in an hour.
+const SAMPLES_MAX: usize = 400_000;
 
 /// How many unreadable answers are kept.
 const PROBLEMS_MAX: usize = 20;
@@ -27,6 +31,8 @@ pub struct Seen {
     pub exports: Vec<ExportSample>,
     /// States.
     pub statuses: Vec<StatusSample>,
+    /// Who began to lead, if that was watched.
+    pub elections: Vec<Election>,
     /// Answers that could not be read.
     pub problems: Vec<String>,
 }
@@ -35,6 +41,7 @@ pub struct Seen {
 #[derive(Debug)]
 pub struct Watch {
     courier: Arc<Courier>,
+    nodes: Vec<Address>,
     seen: Arc<Mutex<Seen>>,
     stop: watch::Sender<bool>,
     tasks: Mutex<JoinSet<()>>,
@@ -44,18 +51,36 @@ impl Watch {
     /// Begins to look.
     #[must_use]
     pub fn start(courier: Arc<Courier>) -> Self {
+        Self::over(courier, PAUSE, |_| true)
+    }
+
+    /// Begins to look at some of the nodes, with this pause between two looks.
+    #[must_use]
+    pub fn over(courier: Arc<Courier>, pause: Duration, is_watched: impl Fn(u64) -> bool) -> Self {
         let (stop, _) = watch::channel(false);
-        let watch = Self { courier, seen: Arc::default(), stop, tasks: Mutex::new(JoinSet::new()) };
-        for address in watch.courier.nodes() {
-            let look = look_on(watch.courier.clone(), address.clone(), watch.seen.clone(), watch.stop.subscribe());
+        let nodes = courier.nodes().iter().filter(|address| is_watched(address.node)).cloned().collect();
+        let watch = Self { courier, nodes, seen: Arc::default(), stop, tasks: Mutex::new(JoinSet::new()) };
+        for address in &watch.nodes {
+            let look =
+                look_on(watch.courier.clone(), address.clone(), pause, watch.seen.clone(), watch.stop.subscribe());
             watch.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(look);
         }
         watch
     }
 
+    /// Also notes when a node begins to lead.
+    #[must_use]
+    pub fn with_elections(self) -> Self {
+        for address in &self.nodes {
+            let look = elections(self.courier.clone(), address.clone(), self.seen.clone(), self.stop.subscribe());
+            self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(look);
+        }
+        self
+    }
+
     /// Looks once at every node, now.
     pub async fn look_once(&self) {
-        for address in self.courier.nodes() {
+        for address in &self.nodes {
             export(&self.courier, address, &self.seen).await;
             status(&self.courier, address, &self.seen).await;
         }
@@ -64,7 +89,7 @@ impl Watch {
     /// Asks each node for the state of all; answers with what each told of itself, if it answered.
     pub async fn states(&self) -> Vec<StatusSample> {
         let mut own = Vec::new();
-        for address in self.courier.nodes() {
+        for address in &self.nodes {
             let told = status(&self.courier, address, &self.seen).await;
             own.extend(told.into_iter().filter(|sample| sample.node == address.node));
         }
@@ -92,11 +117,35 @@ impl Watch {
     }
 }
 
-async fn look_on(courier: Arc<Courier>, address: Address, seen: Arc<Mutex<Seen>>, mut stopped: watch::Receiver<bool>) {
+async fn look_on(
+    courier: Arc<Courier>,
+    address: Address,
+    pause: Duration,
+    seen: Arc<Mutex<Seen>>,
+    mut stopped: watch::Receiver<bool>,
+) {
     while !*stopped.borrow() {
         export(&courier, &address, &seen).await;
         status(&courier, &address, &seen).await;
-        let _elapsed = timeout(PAUSE, stopped.changed()).await;
+        let _elapsed = timeout(pause, stopped.changed()).await;
+    }
+}
+
+async fn elections(
+    courier: Arc<Courier>,
+    address: Address,
+    seen: Arc<Mutex<Seen>>,
+    mut stopped: watch::Receiver<bool>,
+) {
+    let mut led = false;
+    while !*stopped.borrow() {
+        let leads = courier.look(&address.url, "/leader").await.is_ok_and(|answer| answer.status == 200);
+        if leads && !led {
+            let election = Election { at: courier.history().clock().now().as_secs_f64(), node: address.node };
+            seen.lock().unwrap_or_else(PoisonError::into_inner).elections.push(election);
+        }
+        led = leads;
+        let _elapsed = timeout(LEADER_PAUSE, stopped.changed()).await;
     }
 }
 

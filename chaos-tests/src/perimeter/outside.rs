@@ -35,8 +35,7 @@ impl Tool {
     #[must_use]
     #[expect(clippy::print_stderr, reason = "whoever runs the tests must see what was not tested")]
     pub fn find(name: &str, test: &str) -> Option<Self> {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let found = std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file());
+        let found = find(name);
         if found.is_none() {
             eprintln!("SKIPPED: {test}: {name} is not in PATH");
         }
@@ -60,4 +59,9 @@ impl Tool {
         text.push_str(&String::from_utf8_lossy(&output.stderr));
         Ok(Said { code: output.status.code(), text })
     }
+}
+
+/// Where in `PATH` a program is.
+pub(crate) fn find(name: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(name)).find(|file| file.is_file())
 }

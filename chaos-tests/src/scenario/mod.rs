@@ -20,7 +20,7 @@ use crate::report::{Report, RunFacts};
 use crate::rng::Rng;
 use crate::storm::{Chain, Generator, Plan, Sent, Storm};
 use consigner_gate::TlsError;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -179,7 +179,7 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     let nodes: Vec<u64> = courier.nodes().iter().map(|address| address.node).collect();
     let chain = Chain::mainnet().ok_or(RunError::Network)?;
     let generator = Generator::new(options.seed, chain.clone(), nodes.clone(), options.validators)?;
-    let watch = Watch::start(courier.clone());
+    let watch = Watch::start(courier.clone()).with_elections();
     let broken = break_and_heal(options, &cluster, &courier, &watch, generator).await;
     if broken.not_healed.is_none()
         && let Some(export) = watch.newest_export().await
@@ -191,6 +191,7 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     let mut problems = seen.problems;
     let mut evidence = Evidence::new(nodes, courier.history(), seen.exports, seen.statuses, broken.faults);
     evidence.not_healed = broken.not_healed;
+    evidence.elections = seen.elections;
     let violations = judge(&evidence);
     let kept = (!violations.is_empty()).then(|| keep(&mut cluster, &evidence));
     match cluster.stop().await {
@@ -198,19 +199,24 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
         Ok(status) => problems.push(format!("consigner dev ended with {status} on SIGTERM")),
         Err(error) => problems.push(format!("{error} within the promised time")),
     }
-    let facts = RunFacts { options, sent: broken.sent, seconds: begun.elapsed().as_secs_f64(), problems, kept };
+    let (command, seconds) = (options.command(), begun.elapsed().as_secs_f64());
+    let facts = RunFacts { command, shed: broken.sent.shed, seconds, problems, skipped: Vec::new(), kept };
     Ok(Report::new(facts, &evidence, violations))
 }
 
 /// Keeps the cluster's files and, beside them, every request and every answer.
 fn keep(cluster: &mut Cluster, evidence: &Evidence) -> (PathBuf, String) {
     let dir = cluster.keep_files();
-    let lines: Vec<String> = evidence.exchanges.iter().map(ToString::to_string).collect();
-    let hints = match std::fs::write(dir.join(HISTORY_FILE), lines.join("\n")) {
+    let hints = match write_history(&dir, evidence) {
         Ok(()) => cluster.log_tails(),
         Err(error) => format!("the history cannot be kept: {error}\n{}", cluster.log_tails()),
     };
     (dir, hints)
+}
+
+pub(crate) fn write_history(dir: &Path, evidence: &Evidence) -> std::io::Result<()> {
+    let lines: Vec<String> = evidence.exchanges.iter().map(ToString::to_string).collect();
+    std::fs::write(dir.join(HISTORY_FILE), lines.join("\n"))
 }
 
 /// What came of the storm and the faults.

@@ -34,7 +34,12 @@ impl Chain {
     /// Mainnet, which `consigner dev` signs for unless told otherwise.
     #[must_use]
     pub fn mainnet() -> Option<Self> {
-        let network = Network::by_name("mainnet")?;
+        Self::new(Network::by_name("mainnet")?)
+    }
+
+    /// The chain of a network that knows its genesis validators root.
+    #[must_use]
+    pub fn new(network: Network) -> Option<Self> {
         let genesis_validators_root = network.genesis_validators_root()?;
         Some(Self { network, genesis_validators_root })
     }

@@ -70,8 +70,12 @@ impl Doors {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = nodes.to_vec();
     }
 
+    pub(crate) fn all(&self) -> Vec<u64> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// The one to ask at this try.
-    fn at(&self, number: usize) -> Option<u64> {
+    pub(crate) fn at(&self, number: usize) -> Option<u64> {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         nodes.get(number.checked_rem(nodes.len())?).copied()
     }

@@ -134,7 +134,7 @@ impl Colony {
     /// `kill -9`, written down as a fault that leaves a quorum.
     pub async fn kill_noted(&mut self, id: u64) {
         let (at, pids) = (self.now(), vec![self.node(id).pid()]);
-        self.faults.push(Fault { name: "kill", nodes: vec![id], pids, at, quorum_at: at, healed_at: None });
+        self.faults.push(Fault { name: "kill".to_owned(), nodes: vec![id], pids, at, quorum_at: at, healed_at: None });
         self.kill(id).await;
     }
 

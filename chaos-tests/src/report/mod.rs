@@ -1,20 +1,25 @@
 //! What a run found, for people and for scripts.
 //!
-//! In: evidence, violations, facts about the run. Out: text or JSON. Numbers are measured, not promised.
+//! In: evidence, violations, facts about the run. Out: text, JSON or a page. Numbers are measured, not promised.
 
-use crate::invariants::{Violation, l1, s6};
+mod page;
+pub mod timeline;
+
+use crate::invariants::{Violation, imported, l1, s6};
 use crate::oracle::{Content, Deletion, Evidence, Exchange, Fault, Import, Reply};
-use crate::scenario::Options;
-use crate::storm::Sent;
 use consigner_rules::{PublicKey, Root};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
+use timeline::Timeline;
 
 /// How many violations, or unexpected answers, are shown of one kind.
 const SHOWN_MAX: usize = 5;
+
+/// How many of the most frequent reasons for failed requests are printed.
+const REASONS_MAX: usize = 10;
 
 /// How many violations of one invariant a report keeps; one bug shows in hundreds of pairs.
 const KEPT_MAX: usize = 50;
@@ -54,6 +59,10 @@ pub struct Report {
     pub faults: Vec<FaultLine>,
     /// The longest time between two signatures, in milliseconds.
     pub longest_silence_ms: u128,
+    /// Faults that were not played, and why.
+    pub skipped: Vec<String>,
+    /// The run over time.
+    pub timeline: Timeline,
     /// Invariants that did not hold, and how often.
     pub violated: BTreeMap<&'static str, usize>,
     /// The first violations of each.
@@ -82,7 +91,7 @@ pub struct Latency {
 #[derive(Debug, Clone, Serialize)]
 pub struct FaultLine {
     /// Which.
-    pub name: &'static str,
+    pub name: String,
     /// To which nodes.
     pub nodes: Vec<u64>,
     /// Seconds into the run.
@@ -96,11 +105,13 @@ pub struct FaultLine {
 }
 
 /// What is known besides the evidence.
-pub struct RunFacts<'o> {
-    /// What was asked for.
-    pub options: &'o Options,
-    /// What the storm sent.
-    pub sent: Sent,
+pub struct RunFacts {
+    /// The command that does it again.
+    pub command: String,
+    /// Requests that were not sent.
+    pub shed: u64,
+    /// Faults that were not played, and why.
+    pub skipped: Vec<String>,
     /// Length of the run.
     pub seconds: f64,
     /// Answers that could not be read, a supervisor that did not stop.
@@ -112,7 +123,7 @@ pub struct RunFacts<'o> {
 impl Report {
     /// Counts and measures.
     #[must_use]
-    pub fn new(facts: RunFacts<'_>, evidence: &Evidence, mut violations: Vec<Violation>) -> Self {
+    pub fn new(facts: RunFacts, evidence: &Evidence, mut violations: Vec<Violation>) -> Self {
         let mut violated = BTreeMap::new();
         violations.retain(|violation| {
             let count = violated.entry(violation.invariant).or_default();
@@ -124,10 +135,10 @@ impl Report {
         let mut unexpected = facts.problems;
         unexpected.extend(unexpected_answers(evidence));
         Self {
-            command: facts.options.command(),
+            command: facts.command,
             seconds: facts.seconds,
             requests: evidence.exchanges.len(),
-            shed: facts.sent.shed,
+            shed: facts.shed,
             answers: answers(&evidence.exchanges),
             failures: failures(&evidence.exchanges),
             failed_in_calm: evidence.exchanges.iter().filter(|one| is_failed(one) && in_calm(one, evidence)).count(),
@@ -137,14 +148,25 @@ impl Report {
             exports: evidence.exports.len(),
             states: evidence.statuses.len(),
             deletions: evidence.deletions.iter().filter(|deletion| deletion.promise.is_some()).count(),
-            latency_ms: latency(evidence),
+            latency_ms: latency(&evidence.exchanges),
             faults: fault_lines(evidence),
             longest_silence_ms: longest_silence(evidence).as_millis(),
+            skipped: facts.skipped,
+            timeline: Timeline::new(evidence),
             violated,
             violations,
             unexpected,
             kept,
             hints,
+        }
+    }
+
+    fn verdict(&self, invariant: &str) -> String {
+        match self.violated.get(invariant) {
+            Some(count) => format!("{count} VIOLATIONS"),
+            // Only the runs that delete a key import one.
+            None if [s6::NAME, imported::NAME].contains(&invariant) && self.deletions == 0 => "not tried".to_owned(),
+            None => "held".to_owned(),
         }
     }
 
@@ -215,7 +237,9 @@ fn unexpected_answers(evidence: &Evidence) -> Vec<String> {
         Some((_, Reply::Answer { status: 200 | 307 | 412 | 503, .. })) => false,
         Some((_, Reply::Answer { status: 404, .. })) => is_known(exchange, evidence),
         Some((_, Reply::Lost(_))) => !is_excused(exchange, evidence),
-        Some((_, Reply::Answer { .. })) | None => true,
+        Some((_, Reply::Answer { .. })) => true,
+        // A run that breaks off does not wait for answers.
+        None => evidence.not_healed.is_none(),
     };
     evidence.exchanges.iter().filter(is_unexpected).take(SHOWN_MAX).map(ToString::to_string).collect()
 }
@@ -246,10 +270,9 @@ fn contested(exchanges: &[Exchange]) -> usize {
     roots.values().filter(|roots| roots.len() > 1).count()
 }
 
-fn latency(evidence: &Evidence) -> Latency {
-    let mut times: Vec<u128> = evidence
-        .exchanges
-        .iter()
+fn latency<'e>(exchanges: impl IntoIterator<Item = &'e Exchange>) -> Latency {
+    let mut times: Vec<u128> = exchanges
+        .into_iter()
         .filter(|exchange| exchange.is_ok())
         .filter_map(|exchange| Some(exchange.answered_at()?.saturating_sub(exchange.sent_at).as_millis()))
         .collect();
@@ -260,7 +283,7 @@ fn latency(evidence: &Evidence) -> Latency {
 
 fn fault_lines(evidence: &Evidence) -> Vec<FaultLine> {
     let line = |gap: l1::Gap<'_>| FaultLine {
-        name: gap.fault.name,
+        name: gap.fault.name.clone(),
         nodes: gap.fault.nodes.clone(),
         at: gap.fault.at.as_secs_f64(),
         gap_ms: gap.from_fault.map(|gap| gap.as_millis()),
@@ -281,7 +304,9 @@ impl fmt::Display for Report {
         let Self { requests, shed, answers, signatures, messages_signed, contested, latency_ms, .. } = self;
         writeln!(f, "again: {}", self.command)?;
         writeln!(f, "{:.1} s; {requests} requests ({shed} not sent), answers {answers:?}", self.seconds)?;
-        for (reason, count) in &self.failures {
+        let mut failures = Vec::from_iter(&self.failures);
+        failures.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+        for (reason, count) in failures.into_iter().take(REASONS_MAX) {
             writeln!(f, "  {count} x {reason}")?;
         }
         writeln!(f, "  {} of these while nothing was broken", self.failed_in_calm)?;
@@ -296,23 +321,30 @@ impl fmt::Display for Report {
             "signed in p50 {p50} ms, p99 {p99} ms, max {max} ms; longest silence {} ms",
             self.longest_silence_ms
         )?;
-        for FaultLine { name, nodes, at, gap_ms, gap_from_quorum_ms, healed_ms } in &self.faults {
+        // A run with a journal has printed that as it went.
+        let faults = self.faults.iter().filter(|_| self.timeline.steps.is_empty());
+        for FaultLine { name, nodes, at, gap_ms, gap_from_quorum_ms, healed_ms } in faults {
             let ms = |time: &Option<u128>| time.map_or_else(|| "never".to_owned(), |time| format!("{time} ms"));
             let (gap, quorum, healed) = (ms(gap_ms), ms(gap_from_quorum_ms), ms(healed_ms));
             writeln!(f, "{at:7.2} s {name} {nodes:?}: next signature {gap} (quorum {quorum}), all ready {healed}")?;
+        }
+        if let Some(summary) = self.timeline.summary() {
+            writeln!(f, "{summary}")?;
+        }
+        for line in &self.skipped {
+            writeln!(f, "SKIPPED: {line}")?;
         }
         for line in &self.unexpected {
             writeln!(f, "unexpected: {line}")?;
         }
         for (name, _) in crate::invariants::CHECKS {
-            let held = if name == s6::NAME && self.deletions == 0 { "not tried" } else { "held" };
-            let count = self.violated.get(name);
-            writeln!(f, "{name}: {}", count.map_or_else(|| held.to_owned(), |count| format!("{count} VIOLATIONS")))?;
+            writeln!(f, "{name}: {}", self.verdict(name))?;
             let mut shown = self.violations.iter().filter(|violation| violation.invariant == name).take(SHOWN_MAX);
             shown.try_for_each(|violation| writeln!(f, "  {violation}"))?;
         }
         if let Some(kept) = &self.kept {
             writeln!(f, "files kept in {}\n{}", kept.display(), self.hints.as_deref().unwrap_or_default())?;
+            writeln!(f, "again: {}", self.command)?;
         }
         Ok(())
     }

@@ -1,0 +1,136 @@
+//! Validator clients that follow the clock, as real ones do: the floors that protect the worst days rely on that.
+//!
+//! Their chain has an epoch every second, so that a floor costs seconds and not minutes.
+
+use crate::oracle::courier::Agent;
+use crate::oracle::{Content, Courier, Phase, Reply};
+use crate::storm::{Chain, Doors};
+use consigner_keys::development::interop_secret;
+use consigner_rules::{Epoch, Network, PublicKey, Root, SigningType};
+use futures::future::join_all;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+/// Validators that vote once an epoch, one after the other: gaps are measured to a twelfth of a second.
+const HONEST: u64 = 12;
+
+/// Validators for which conflicting messages are asked.
+const ATTACKED: u64 = 4;
+
+const EPOCH: Duration = Duration::from_secs(1);
+const GENESIS_TIME: u64 = 1_600_000_000;
+const GENESIS_ROOT: Root = Root([0xc4; 32]);
+const NETWORK: &str = "SECONDS_PER_SLOT: 1
+SLOTS_PER_EPOCH: 1
+GENESIS_FORK_VERSION: 0x000000c4
+ALTAIR_FORK_VERSION: 0x010000c4
+ALTAIR_FORK_EPOCH: 0
+BELLATRIX_FORK_VERSION: 0x020000c4
+BELLATRIX_FORK_EPOCH: 0
+";
+
+pub(super) fn chain() -> Option<Chain> {
+    Chain::new(Network::from_yaml(NETWORK, "chaos").ok()?.with_genesis_validators_root(GENESIS_ROOT))
+}
+
+/// The chain in a node's configuration.
+pub(super) fn chain_settings() -> String {
+    format!("network: ../network.yaml\ngenesis-time: {GENESIS_TIME}\ngenesis-validators-root: \"{GENESIS_ROOT}\"")
+}
+
+/// The network file and the key source.
+pub(super) fn files() -> impl Iterator<Item = (String, String)> {
+    let key = |number| {
+        let secret = interop_secret(number).expose_hex();
+        (format!("keys/{number}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
+    };
+    (0..HONEST + ATTACKED).map(key).chain([("network.yaml".to_owned(), NETWORK.to_owned())])
+}
+
+fn epoch() -> Epoch {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_sub(GENESIS_TIME)
+}
+
+/// Has a voluntary exit signed over and over, and returns how often. Each takes an entry of the log and no watermark.
+pub(super) async fn exits(courier: &Courier, node: u64, count: usize, within: Duration) -> usize {
+    let (key, content) = (interop_secret(0).public_key(), Content::Unslashable { kind: SigningType::VoluntaryExit });
+    let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else { return 0 };
+    let (path, begun, mut signed) = (format!("/api/v1/eth2/sign/{key}"), Instant::now(), 0);
+    while signed < count && begun.elapsed() < within {
+        match courier.operate(node, http::Method::POST, &path, exit.body.clone(), within).await {
+            Ok(answer) if answer.status == 200 => signed += 1,
+            _ => break,
+        }
+    }
+    signed
+}
+
+#[derive(Clone)]
+pub(super) struct Clients {
+    pub courier: Arc<Courier>,
+    pub chain: Arc<Chain>,
+    pub targets: Doors,
+}
+
+impl Clients {
+    /// They ask until the set is dropped.
+    pub fn start(self) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        for number in HONEST..HONEST + ATTACKED {
+            tasks.spawn(self.clone().attack(number));
+        }
+        tasks.spawn(self.vote());
+        tasks
+    }
+
+    async fn vote(self) {
+        let keys: Vec<PublicKey> = (0..HONEST).map(|number| interop_secret(number).public_key()).collect();
+        let mut turns = interval(EPOCH / HONEST as u32);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        for (turn, key) in (0..).zip(keys.iter().cycle()) {
+            turns.tick().await;
+            if let Some(node) = self.targets.at(turn) {
+                let target = epoch();
+                tokio::spawn(self.clone().ask(node, *key, Content::Attestation { source: target - 1, target }, 0));
+            }
+        }
+    }
+
+    /// Asks every node for another version of one duty, again and again. It goes on to a new duty only after a refusal, so
+    /// the first thing that a cluster hears after it lost a record is a rival of that record.
+    async fn attack(self, number: u64) {
+        let key = interop_secret(number).public_key();
+        let mut rounds = interval(EPOCH / 10 * (7 + number - HONEST) as u32);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut signed, mut may_go_on) = (epoch(), true);
+        for round in 0.. {
+            rounds.tick().await;
+            let due = if may_go_on { epoch() } else { signed };
+            let asked = self.targets.all().into_iter().map(|node| {
+                let content = match number % 4 {
+                    0 | 2 => Content::Block { slot: due },
+                    1 => Content::Attestation { source: due - 1, target: due },
+                    // One surrounds the other.
+                    _ => Content::Attestation { source: due - 3 + node % 2, target: due - node % 2 },
+                };
+                // In a task of its own: an answer that comes late is evidence, too.
+                timeout(EPOCH, tokio::spawn(self.clone().ask(node, key, content, round * 256 + node)))
+            });
+            let statuses: Vec<u16> = join_all(asked).await.into_iter().flatten().flatten().flatten().collect();
+            may_go_on = !may_go_on && statuses.contains(&412);
+            if statuses.contains(&200) {
+                signed = due;
+            }
+        }
+    }
+
+    async fn ask(self, node: u64, key: PublicKey, content: Content, head: u64) -> Option<u16> {
+        let message = Arc::new(self.chain.message(key, content, head).ok()?);
+        match self.courier.ask(node, &message, Agent::Unknown, Phase::Storm).await? {
+            Reply::Answer { status, .. } => Some(status),
+            Reply::Lost(_) => None,
+        }
+    }
+}

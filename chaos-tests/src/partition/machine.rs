@@ -1,0 +1,282 @@
+//! One machine of a run: a network namespace, a small disk, a clock, and the node that runs on it.
+
+use super::network::{self, PEER_PORTS};
+use super::sandbox::run;
+use crate::cluster::process;
+use crate::fleet::disk;
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::process::Signal;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::process::{Child, Command};
+
+const END_MAX: Duration = Duration::from_secs(30);
+
+/// Few enough to be exhausted in a second or two.
+pub(super) const CONNECTIONS_MAX: usize = 512;
+
+/// A number in the file that `preload.c` reads.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Switch {
+    Loaded,
+    /// In seconds.
+    ClockOffset,
+    FsyncFails,
+    /// Counts down.
+    KillAtFsync,
+}
+
+pub(super) struct Machine {
+    pub number: u64,
+    pub dir: PathBuf,
+    /// The id of its node. A machine that is erased comes back under a new one.
+    pub node: u64,
+    pub peer_port: u16,
+    pub is_frozen: bool,
+    /// Its clock or disk misbehaves until it is healed.
+    pub is_impaired: bool,
+    /// Its disk is lost or went back: its node must be replaced.
+    pub is_ruined: bool,
+    cluster_id: String,
+    binary: PathBuf,
+    /// The node, or the CRIU that restored it and waits for it.
+    child: Option<Child>,
+    pid: u32,
+    switches: File,
+}
+
+impl Machine {
+    pub async fn new(number: u64, home: &Path, binary: &Path) -> io::Result<Self> {
+        let dir = home.join(format!("node{number}"));
+        fs::create_dir_all(dir.join("disk"))?;
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256m,mode=700", "disk"]).arg(dir.join("disk")))
+            .await?;
+        let switches = File::create_new(dir.join("switches"))?;
+        switches.set_len(4096)?;
+        Ok(Self {
+            number,
+            dir,
+            node: 0,
+            peer_port: PEER_PORTS.start,
+            is_frozen: false,
+            is_impaired: false,
+            is_ruined: false,
+            cluster_id: String::new(),
+            binary: binary.to_owned(),
+            child: None,
+            pid: 0,
+            switches,
+        })
+    }
+
+    /// A static binary ignores the preloaded library, and would never see a wrong clock or a failing fsync.
+    pub async fn obeys_switches(&self) -> io::Result<bool> {
+        run(self.consigner().arg("--version")).await?;
+        let mut loaded = [0; 8];
+        self.switches.read_exact_at(&mut loaded, Switch::Loaded as u64 * 8)?;
+        Ok(loaded != [0; 8])
+    }
+
+    pub fn switch(&self, switch: Switch, value: i64) -> io::Result<()> {
+        self.switches.write_all_at(&value.to_ne_bytes(), switch as u64 * 8)
+    }
+
+    pub fn url(&self) -> String {
+        format!("https://{}:9000", network::address(self.number))
+    }
+
+    pub fn peer_addr(&self) -> String {
+        format!("{}:{}", network::address(self.number), self.peer_port)
+    }
+
+    pub fn data(&self) -> PathBuf {
+        self.dir.join("disk/data")
+    }
+
+    pub const fn runs(&self) -> bool {
+        self.child.is_some()
+    }
+
+    pub const fn is_healthy(&self) -> bool {
+        self.runs() && !self.is_frozen && !self.is_impaired && !self.is_ruined
+    }
+
+    /// Whether the process has ended by itself since the last call.
+    pub fn has_died(&mut self) -> bool {
+        self.child.take_if(|child| !matches!(child.try_wait(), Ok(None))).is_some()
+    }
+
+    /// The binary under test, run on this machine.
+    pub fn consigner(&self) -> Command {
+        let mut command = network::inside(&self.dir);
+        // CRIU saves only a process that leads its session.
+        command.args(["setsid", "env", "-i", "LD_PRELOAD=../preload.so", "CHAOS_SWITCHES=switches"]);
+        command.arg(&self.binary).current_dir(&self.dir);
+        command
+    }
+
+    /// Writes the configuration. All timing is the default; snapshots are frequent, so that a run meets many.
+    pub fn configure(&self) -> io::Result<PathBuf> {
+        let Self { number, node, cluster_id, .. } = self;
+        let (ip, url, peer) = (network::address(*number), self.url(), self.peer_addr());
+        let token = if self.join_token().exists() { ", join-token-file: disk/join-token" } else { "" };
+        let config = format!(
+            r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
+cluster: {{id: "{cluster_id}"{token}}}
+{chain}
+api:
+  listen: {ip}:9000
+  advertise-url: "{url}"
+  host-allowlist: ["*"]
+  connections-max: {CONNECTIONS_MAX}
+  drain-delay: 1ms
+  tls: {{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem}}
+  clients: [dev-client]
+  admins: [dev-admin]
+peer: {{listen: "{peer}", tls: {{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}}}}
+limits: {{admin: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
+keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, source: {{key-config-path: ../keys}}}}
+raft: {{snapshot-every: 200}}
+"#,
+            chain = super::clients::chain_settings()
+        );
+        let file = self.dir.join("config.yaml");
+        fs::write(&file, config)?;
+        Ok(file)
+    }
+
+    pub fn join_token(&self) -> PathBuf {
+        self.dir.join("disk/join-token")
+    }
+
+    pub fn start(&mut self) -> io::Result<()> {
+        let child = spawn(self.consigner().args(["run", "--config"]).arg(self.configure()?), &self.dir.join("log"))?;
+        self.pid = child.id().unwrap_or_default();
+        self.child = Some(child);
+        Ok(())
+    }
+
+    /// Signals the process at once, if there is one; the future waits for its end.
+    pub fn end(&mut self, signal: Signal) -> impl Future<Output = io::Result<()>> + use<> {
+        self.signal(signal);
+        self.freeze(false);
+        let (child, number) = (self.child.take(), self.number);
+        async move {
+            let Some(mut child) = child else { return Ok(()) };
+            let late = |_| io::Error::other(format!("node {number} does not end on {signal:?}"));
+            tokio::time::timeout(END_MAX, child.wait()).await.map_err(late)?.map(drop)
+        }
+    }
+
+    /// Gives a process that may be ending the time to do so.
+    pub async fn await_death(&mut self, within: Duration) {
+        if let Some(child) = &mut self.child
+            && tokio::time::timeout(within, child.wait()).await.is_ok()
+        {
+            self.child = None;
+        }
+    }
+
+    pub fn freeze(&mut self, is_frozen: bool) {
+        self.signal(if is_frozen { Signal::STOP } else { Signal::CONT });
+        self.is_frozen = is_frozen;
+    }
+
+    fn signal(&self, signal: Signal) {
+        let _gone = process::signal(self.pid, &self.dir, signal);
+    }
+
+    /// Fills the disk up to so many bytes.
+    pub fn fill_disk(&self, left: u64) -> io::Result<()> {
+        let room = statvfs(self.dir.join("disk"))?;
+        let junk = File::create(self.dir.join("disk/junk"))?;
+        let mut bytes = (room.f_bavail * room.f_frsize).saturating_sub(left);
+        // The node writes meanwhile.
+        while bytes > 0 && fallocate(&junk, FallocateFlags::empty(), 0, bytes).is_err() {
+            bytes = bytes.saturating_sub(1 << 16);
+        }
+        Ok(())
+    }
+
+    /// Thaws the process, sets the clock and mends the disk.
+    pub fn heal(&mut self) -> io::Result<()> {
+        for switch in [Switch::ClockOffset, Switch::FsyncFails, Switch::KillAtFsync] {
+            self.switch(switch, 0)?;
+        }
+        fs::write(self.dir.join("disk/junk"), "")?;
+        self.is_impaired = false;
+        self.freeze(false);
+        Ok(())
+    }
+
+    /// Kills the process and empties the disk.
+    pub async fn erase(&mut self) -> io::Result<()> {
+        self.end(Signal::KILL).await?;
+        for entry in fs::read_dir(self.dir.join("disk"))? {
+            let path = entry?.path();
+            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+        }
+        self.is_ruined = false;
+        self.heal()
+    }
+
+    /// Erases the machine, and makes it the home of a new node.
+    pub async fn install(&mut self, node: u64, cluster_id: &str) -> io::Result<()> {
+        (self.node, self.cluster_id) = (node, cluster_id.to_owned());
+        self.erase().await
+    }
+
+    /// Takes a snapshot of the disk, and of the memory too if asked, while the node goes on.
+    pub async fn save(&mut self, with_memory: bool) -> io::Result<()> {
+        let saved = self.dir.join("saved");
+        disk::wipe(&saved)?;
+        fs::create_dir(&saved)?;
+        if with_memory {
+            let flags = ["--leave-stopped", "--link-remap", "--tcp-established", "--skip-in-flight"];
+            run(self.criu("dump").args(flags).args(["--tree", &self.pid.to_string()])).await?;
+        }
+        self.freeze(true);
+        // Another program copies, so that the clients go on.
+        run(Command::new("cp").args(["-a", "disk/data", "log", "saved"]).current_dir(&self.dir)).await?;
+        self.freeze(false);
+        Ok(())
+    }
+
+    /// Puts the disk of a dead node back to the snapshot. With its memory, the node then runs on from there.
+    pub async fn put_back(&mut self, with_memory: bool) -> io::Result<()> {
+        disk::wipe(&self.data())?;
+        run(Command::new("cp").args(["-a", "saved/data", "disk"]).current_dir(&self.dir)).await?;
+        if !with_memory {
+            return Ok(());
+        }
+        // CRIU refuses a file that has grown.
+        fs::rename(self.dir.join("log"), self.dir.join(format!("log-before-revert-of-{}", self.node)))?;
+        fs::rename(self.dir.join("saved/log"), self.dir.join("log"))?;
+        let (log, restored) = (self.dir.join("saved/criu.log"), self.dir.join("saved/pid"));
+        self.child = Some(spawn(self.criu("restore").args(["--tcp-close", "--pidfile"]).arg(&restored), &log)?);
+        while !restored.exists() {
+            if self.has_died() && !restored.exists() {
+                return Err(io::Error::other(format!("criu restore: {}", fs::read_to_string(log)?)));
+            }
+            tokio::time::sleep(super::POLL).await;
+        }
+        Ok(())
+    }
+
+    fn criu(&self, action: &str) -> Command {
+        let mut command = network::inside(&self.dir);
+        command.args(["criu", action, "--network-lock", "skip", "--file-locks", "--ext-unix-sk", "--images-dir"]);
+        command.arg(self.dir.join("saved"));
+        command
+    }
+}
+
+/// Starts a program whose output is appended to a log.
+pub(super) fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
+    let log = File::options().create(true).append(true).open(log)?;
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true).spawn()
+}

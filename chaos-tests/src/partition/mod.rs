@@ -1,0 +1,250 @@
+//! Real nodes in network namespaces, broken by a seed: `consigner-chaos partition`.
+//!
+//! A run is a row of episodes. In each, up to three faults pile up; then all is healed, and an operator repairs what is
+//! left. Every change is a step in a journal that says who must sign from then on, and the oracle judges by it.
+
+mod clients;
+mod faults;
+mod machine;
+mod network;
+mod operator;
+mod plan;
+mod quorum;
+mod sandbox;
+mod site;
+mod worst_days;
+
+pub use plan::{Episode, Kind};
+pub use sandbox::enter;
+
+use crate::fleet::FleetError;
+use crate::invariants::{Violation, judge, l1, s8};
+use crate::oracle::{Evidence, Fault, Step, Watch};
+use crate::report::{Report, RunFacts};
+use crate::rng::Rng;
+use crate::scenario::{self, probe};
+use crate::storm::Chain;
+use crate::weather::Weather;
+use clients::Clients;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use site::Site;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a condition is looked at.
+const POLL: Duration = Duration::from_millis(50);
+
+/// Between two exports of a node.
+const WATCH_PAUSE: Duration = Duration::from_millis(1500);
+
+/// The longest run whose requests the history holds.
+pub const MINUTES_MAX: u64 = 60;
+
+/// What to play.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// Chooses the faults and their victims.
+    pub seed: u64,
+    /// Voters of the cluster.
+    pub nodes: u64,
+    /// No episode begins after this.
+    pub minutes: u64,
+    /// Episodes to play in place of drawn ones.
+    pub faults: Vec<Episode>,
+    /// The `consigner` under test, as an absolute path.
+    pub binary: PathBuf,
+}
+
+/// Why a run or a fault ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// This machine cannot play the run.
+    #[error("SKIPPED: {0}")]
+    Skipped(String),
+    /// No machine can.
+    #[error("cannot be played: {0}")]
+    Refused(String),
+    /// The faults before leave no room for this one.
+    #[error("{0}")]
+    NoRoom(&'static str),
+    /// An operator's command failed.
+    #[error("{0}")]
+    Command(String),
+    /// The cluster did not get there in time.
+    #[error("{0}")]
+    Stuck(String),
+    /// A file, a process or a tool.
+    #[error(transparent)]
+    System(#[from] std::io::Error),
+    /// Certificates or keys.
+    #[error(transparent)]
+    Setup(#[from] FleetError),
+}
+
+impl Options {
+    /// The command that breaks the same things.
+    #[must_use]
+    pub fn command(&self) -> String {
+        let Self { seed, nodes, minutes, faults, .. } = self;
+        let what = if faults.is_empty() {
+            format!("minutes {minutes}")
+        } else {
+            format!("faults {}", plan::join(faults, ","))
+        };
+        format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}")
+    }
+
+    /// Whether this cluster and these faults can be played.
+    ///
+    /// # Errors
+    /// The reason why not.
+    pub fn check(&self) -> Result<(), Error> {
+        if ![3, 5].contains(&self.nodes) {
+            return Err(Error::Refused(
+                "--nodes must be 3 or 5; the faults `add` and `remove` make other sizes".to_owned(),
+            ));
+        }
+        let obstacle = self.faults.iter().flat_map(|episode| &episode.0).find_map(|kind| kind.obstacle(self.nodes));
+        obstacle.map_or(Ok(()), |why| Err(Error::Refused(why.to_owned())))
+    }
+}
+
+/// Plays a run inside the namespaces that [`enter`] made.
+///
+/// # Errors
+/// The run could not take place.
+pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
+    if std::process::id() != 1 {
+        return Err(Error::Refused("--inside is set by this program itself; leave it out".to_owned()));
+    }
+    // Each request to a frozen node keeps a connection.
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).map_err(std::io::Error::from)?;
+    let chain = Arc::new(clients::chain().ok_or_else(|| Error::Refused("the chain is not valid".to_owned()))?);
+    let mut site = Site::new(options, dir).await?;
+    let courier = site.courier.clone();
+    let clients = Clients { courier: courier.clone(), chain: chain.clone(), targets: site.targets.clone() }.start();
+    site.form().await?;
+    site.repair().await?;
+    let weather = Weather::observe();
+    let watch = Watch::over(courier.clone(), WATCH_PAUSE, |node| (1..site.stray()).contains(&node)).with_elections();
+    let (mut faults, mut skipped) = (Vec::new(), Vec::new());
+    let mut outcome = play(options, &mut site, &mut faults, &mut skipped).await;
+    drop(clients);
+    site.steps.push(Step { at: site.now(), what: "the clients stop".to_owned(), quorum: None });
+    if outcome.is_ok() {
+        outcome = last_word(&mut site, &watch, &chain).await;
+    }
+    let not_healed = outcome.as_ref().err().map(ToString::to_string);
+    let stalls = weather.stalls(courier.history().clock());
+    let seen = watch.stop().await;
+    let whole = Evidence::new(Vec::from_iter(site.members()), courier.history(), seen.exports, seen.statuses, faults);
+    let mut evidence = Evidence { not_healed, stalls, steps: site.steps, elections: seen.elections, ..whole };
+    let violations = judge_clusters(&mut evidence, &site.rebuilds);
+    // A run that broke off through no fault of the cluster has a report only if it found a breach of safety.
+    let has_findings = violations.iter().any(|violation| violation.invariant != l1::NAME);
+    if !has_findings && !matches!(outcome, Err(Error::Stuck(_) | Error::Command(_))) {
+        outcome?;
+    }
+    let (seconds, problems) = (courier.history().clock().now().as_secs_f64(), [site.problems, seen.problems].concat());
+    let facts = RunFacts { command: options.command(), shed: 0, seconds, problems, skipped, kept: None };
+    let mut report = Report::new(facts, &evidence, violations);
+    if !report.is_good() {
+        scenario::write_history(dir, &evidence)?;
+        report.kept = Some(dir.to_owned());
+    }
+    Ok(report)
+}
+
+async fn play(
+    options: &Options,
+    site: &mut Site,
+    faults: &mut Vec<Fault>,
+    skipped: &mut Vec<String>,
+) -> Result<(), Error> {
+    let (end, has_criu) = (site.now() + Duration::from_secs(60 * options.minutes), sandbox::has_criu().await);
+    let (clock, is_drawn) = (*site.courier.history().clock(), options.faults.is_empty());
+    let drawn = plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
+    let mut seeds = Rng::new(!options.seed);
+    site.hold().await;
+    for episode in options.faults.iter().cloned().chain(drawn) {
+        let (at, mut played) = (site.now(), Episode(Vec::new()));
+        site.victims.clear();
+        let outcome = async {
+            for kind in episode.0 {
+                // However the faults before went, this one draws the same numbers.
+                site.rng = Rng::new(seeds.next());
+                let can_play = kind != Kind::Revert || has_criu;
+                match if can_play { site.play(kind).await } else { Err(Error::NoRoom(sandbox::NO_CRIU)) } {
+                    Err(Error::NoRoom(why)) if is_drawn => skipped.push(format!("{kind} at {:.0?}: {why}", site.now())),
+                    Err(Error::NoRoom(why)) => return Err(Error::Refused(format!("{kind} after {played}: {why}"))),
+                    outcome => {
+                        played.0.push(kind);
+                        outcome?;
+                    }
+                }
+            }
+            site.heal().await?;
+            site.repair().await
+        }
+        .await;
+        let (name, nodes, now) = (played.to_string(), Vec::from_iter(site.victims.clone()), site.now());
+        faults.push(Fault {
+            name,
+            nodes,
+            pids: Vec::new(),
+            at,
+            quorum_at: now,
+            healed_at: outcome.is_ok().then_some(now),
+        });
+        outcome?;
+        site.settle().await;
+    }
+    // Every validator signs once more, above any floor.
+    site.hold().await;
+    site.hold().await;
+    Ok(())
+}
+
+/// Every node must have the same state, repeat the newest message of each validator and refuse a rival.
+async fn last_word(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<(), Error> {
+    site.until("requests are still unanswered", async |site| site.courier.history().is_answered()).await?;
+    if let Some(export) = watch.newest_export().await {
+        probe::run(&site.courier, &Vec::from_iter(site.members()), chain, &export)
+            .await
+            .map_err(std::io::Error::other)?;
+    }
+    let before = watch.seen().statuses.len();
+    let are_level = async |site: &Site| {
+        watch.look_once().await;
+        s8::were_level(&watch.seen().statuses[before..], site.members().len())
+    };
+    site.until("the nodes have not applied the same", are_level).await
+}
+
+/// Signatures and exports bind every cluster of the run; log indexes count in each anew.
+fn judge_clusters(evidence: &mut Evidence, rebuilds: &[Range<Duration>]) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    // A mark without a root is a floor here, and an export may name it one higher than it is.
+    for marks in evidence.exports.iter_mut().flat_map(|export| export.marks.values_mut()) {
+        for (number, root) in [&mut marks.block, &mut marks.target].into_iter().flatten() {
+            *number = number.saturating_sub(root.is_none().into());
+        }
+    }
+    for rebuild in rebuilds {
+        // A cluster that is being formed has no histories yet.
+        evidence.exports.retain(|export| export.answered_at < rebuild.start || export.asked_at > rebuild.end);
+        let before: Vec<_> = evidence.statuses.extract_if(.., |status| status.at < rebuild.start).collect();
+        evidence.statuses.retain(|status| status.at > rebuild.end);
+        violations.extend(s8::differences(&before));
+    }
+    violations.extend(judge(evidence));
+    violations
+}
+
+#[expect(clippy::print_stderr, reason = "a run takes minutes, and shows where it is")]
+fn progress(step: &Step) {
+    eprintln!("{step}");
+}

@@ -1,0 +1,187 @@
+//! The network of a run: every host has a TUN device, and this program carries the packets between them.
+//!
+//! The hosts' TCP is the kernel's. Routing in user space needs neither netem nor netfilter, which many kernels lack.
+
+use super::sandbox::run;
+use crate::rng::Rng;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tappers::{Interface, Tun};
+use tokio::process::Command;
+
+/// The host of the clients and the operator. Its links are never disturbed.
+const CLIENTS: u64 = 254;
+
+/// Where nodes listen for each other.
+pub(super) const PEER_PORTS: Range<u16> = 10_000..11_000;
+
+/// Packets on their way; more are dropped, as a router does.
+const QUEUE_MAX: usize = 20_000;
+
+const MTU: usize = 1500;
+
+/// What happens to the packets from one host to another.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Link {
+    pub is_cut: bool,
+    /// Packets to the peer port are dropped; answers to the other host's calls pass.
+    pub is_port_closed: bool,
+    /// The link is up for so long, then down for as long.
+    pub flap: Option<Duration>,
+    pub loss_percent: u64,
+    /// Each packet takes between 90 and 110 % of it.
+    pub delay: Duration,
+}
+
+/// The disturbed links, by sender and receiver.
+pub(super) type Links = BTreeMap<(u64, u64), Link>;
+
+pub(super) fn address(host: u64) -> String {
+    format!("10.0.0.{host}")
+}
+
+/// A command that runs in the network namespace of the machine with this directory.
+pub(super) fn inside(dir: &Path) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net={}", dir.join("net").display()));
+    command
+}
+
+/// Its threads end with the program.
+pub(super) struct Network {
+    links: Arc<Mutex<Links>>,
+}
+
+impl Network {
+    /// Gives each machine, by number and directory, a namespace with an address.
+    pub async fn new(seed: u64, machines: impl Iterator<Item = (u64, &Path)>) -> io::Result<Self> {
+        let mut devices = BTreeMap::from([(CLIENTS, device(CLIENTS, None).await?)]);
+        for (host, dir) in machines {
+            devices.insert(host, device(host, Some(dir)).await?);
+        }
+        let (sender, packets) = sync_channel(QUEUE_MAX);
+        for device in devices.values() {
+            let (device, sender) = (device.clone(), sender.clone());
+            std::thread::spawn(move || read(&device, &sender));
+        }
+        let links = Arc::<Mutex<Links>>::default();
+        let shared = links.clone();
+        std::thread::spawn(move || route(&packets, &devices, &shared, Rng::new(seed)));
+        Ok(Self { links })
+    }
+
+    pub fn set(&self, links: &Links) {
+        self.links.lock().unwrap_or_else(PoisonError::into_inner).clone_from(links);
+    }
+}
+
+async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
+    let name = format!("host{host}");
+    let device = Tun::new_named(Interface::new(&name)?)?;
+    if let Some(dir) = dir {
+        let namespace = dir.join("net");
+        std::fs::write(&namespace, "")?;
+        run(Command::new("unshare").arg(format!("--net={}", namespace.display())).arg("true")).await?;
+        run(Command::new("ip").args(["link", "set", &name, "netns"]).arg(namespace)).await?;
+    }
+    let script = format!("ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} up", address(host));
+    run(dir.map_or_else(|| Command::new("env"), inside).args(["sh", "-ec", &script])).await?;
+    Ok(Arc::new(device))
+}
+
+struct Packet {
+    from: u64,
+    to: u64,
+    port: u16,
+    bytes: Vec<u8>,
+}
+
+impl Packet {
+    /// Reads the headers of IPv4 and TCP.
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        /// Version 4, and a header without options.
+        const IPV4: u8 = 0x45;
+        let head = bytes.first_chunk::<24>().filter(|head| head[0] == IPV4)?;
+        let port = u16::from_be_bytes([head[22], head[23]]);
+        Some(Self { from: head[15].into(), to: head[19].into(), port, bytes: bytes.to_vec() })
+    }
+}
+
+fn read(device: &Tun, packets: &SyncSender<Packet>) {
+    let mut buffer = [0; MTU];
+    loop {
+        match device.recv(&mut buffer) {
+            Ok(length) => drop(Packet::parse(&buffer[..length]).map(|packet| packets.try_send(packet))),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(_) => return,
+        }
+    }
+}
+
+fn route(packets: &Receiver<Packet>, devices: &BTreeMap<u64, Arc<Tun>>, links: &Mutex<Links>, mut rng: Rng) {
+    let begun = Instant::now();
+    let mut queue: BTreeMap<(Duration, u64), Packet> = BTreeMap::new();
+    let mut last_due: BTreeMap<(u64, u64), Duration> = BTreeMap::new();
+    for number in 0.. {
+        while let Some(first) = queue.first_entry().filter(|first| first.key().0 <= begun.elapsed()) {
+            let packet = first.remove();
+            let _lost = devices.get(&packet.to).map(|device| device.send(&packet.bytes));
+        }
+        let wait = queue.keys().next().map_or(Duration::MAX, |(due, _)| due.saturating_sub(begun.elapsed()));
+        let packet = match packets.recv_timeout(wait) {
+            Ok(packet) => packet,
+            Err(RecvTimeoutError::Timeout) => continue,
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
+        let (ends, now) = ((packet.from, packet.to), begun.elapsed());
+        let link = links.lock().unwrap_or_else(PoisonError::into_inner).get(&ends).copied().unwrap_or_default();
+        if let Some(delay) = link.carry(packet.port, now, &mut rng).filter(|_| queue.len() < QUEUE_MAX) {
+            // Jitter does not reorder: TCP would take that for loss.
+            let due = last_due.entry(ends).or_default();
+            *due = (now + delay).max(*due);
+            queue.insert((*due, number), packet);
+        }
+    }
+}
+
+impl Link {
+    /// Whether it can be relied on.
+    pub const fn is_up(self) -> bool {
+        !self.is_cut && self.flap.is_none()
+    }
+
+    /// How long a packet to this port takes; `None` if it is lost.
+    fn carry(self, port: u16, now: Duration, rng: &mut Rng) -> Option<Duration> {
+        let is_down = self.is_cut || self.flap.is_some_and(|phase| now.as_millis() / phase.as_millis() % 2 == 1);
+        let is_filtered = self.is_port_closed && PEER_PORTS.contains(&port);
+        let is_lost = is_down || is_filtered || rng.below(100) < self.loss_percent;
+        (!is_lost).then(|| self.delay * (90 + rng.below(21) as u32) / 100)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_disturbance_takes_its_share_of_the_packets() {
+        let whole = Link::default();
+        for (link, port, passing) in [
+            (whole, PEER_PORTS.start, 1000..=1000),
+            (Link { is_cut: true, ..whole }, 40_000, 0..=0),
+            (Link { is_port_closed: true, ..whole }, PEER_PORTS.start, 0..=0),
+            (Link { is_port_closed: true, ..whole }, 40_000, 1000..=1000),
+            (Link { flap: Some(Duration::from_millis(100)), ..whole }, 40_000, 500..=500),
+            (Link { loss_percent: 5, ..whole }, 40_000, 930..=970),
+        ] {
+            let mut rng = Rng::new(1);
+            let passed = (0..1000).filter_map(|ms| link.carry(port, Duration::from_millis(ms), &mut rng)).count();
+            assert!(passing.contains(&passed), "{passed} of 1000 pass {link:?}");
+        }
+    }
+}

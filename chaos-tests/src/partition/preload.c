@@ -1,0 +1,44 @@
+// Preloaded into the nodes of a partition run: a wrong wall clock and an fsync that fails, switched through a file.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+// In the order of `Switch` in machine.rs.
+static volatile struct {
+    int64_t loaded, clock_offset, fsync_fails, kill_at_fsync;
+} *switches;
+
+__attribute__((constructor)) static void load(void) {
+    int file = open(getenv("CHAOS_SWITCHES"), O_RDWR);
+    switches = mmap(NULL, sizeof *switches, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    if (switches == MAP_FAILED) abort();
+    // CRIU cannot save files that were inherited from outside the namespaces.
+    for (file = 3; file < 1024; file++) close(file);
+    switches->loaded = 1;
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    static int (*real)(clockid_t, struct timespec *);
+    if (!real) real = dlsym(RTLD_NEXT, "clock_gettime");
+    int result = real(clock, time);
+    if (switches && clock == CLOCK_REALTIME) time->tv_sec += switches->clock_offset;
+    return result;
+}
+
+static int flush(long call, int file) {
+    if (switches->kill_at_fsync && --switches->kill_at_fsync == 0) raise(SIGKILL);
+    if (!switches->fsync_fails) return syscall(call, file);
+    errno = EIO;
+    return -1;
+}
+
+int fsync(int file) { return flush(SYS_fsync, file); }
+int fdatasync(int file) { return flush(SYS_fdatasync, file); }

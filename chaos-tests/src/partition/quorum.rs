@@ -1,0 +1,125 @@
+//! Who must sign, and how soon: worked out from what was broken, never from what the nodes say.
+
+use super::network::Links;
+use crate::oracle::Quorum;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A lease passes before a silent leader is suspected; then L1 gives a second.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// New connections, an election and a forwarded request.
+const ROUND_TRIPS: u32 = 10;
+
+/// TCP waits up to a second for each lost packet.
+const LOSS: Duration = Duration::from_secs(4);
+
+/// A process starts, is let in and catches up; or a sick leader notices and hands over.
+const RESTART: Duration = Duration::from_secs(3);
+
+/// Nodes for which nobody can vouch wait 30 s, and then raise a floor 12 s ahead of the clock.
+pub(super) const FLOOR: Duration = Duration::from_secs(47);
+
+pub(super) type Nodes = BTreeSet<u64>;
+
+#[derive(Debug, Default)]
+pub(super) struct Conditions {
+    /// The voters; two sets while it is open whether a change was made.
+    pub voters: Vec<Nodes>,
+    pub links: Links,
+    pub healthy: Nodes,
+    /// Those that have not signed since their start.
+    pub starting: Nodes,
+    /// Those that were in a quorum until now, and can vouch for others.
+    pub witnesses: Nodes,
+    /// Whether a node runs whose clock or disk misbehaves.
+    pub has_sick_node: bool,
+}
+
+impl Conditions {
+    pub fn quorum(&self) -> Option<Quorum> {
+        let nodes = self.connected(&self.healthy)?;
+        let delay = self.links.values().map(|link| link.delay).max().unwrap_or_default();
+        let mut silence_max = SILENCE_MAX + delay * 2 * ROUND_TRIPS;
+        if self.links.values().any(|link| link.loss_percent > 0) {
+            silence_max += LOSS;
+        }
+        let needs_starting = self.connected(&(&self.healthy - &self.starting)).is_none();
+        if needs_starting || self.has_sick_node {
+            silence_max += RESTART;
+        }
+        let has_witness = !nodes.is_disjoint(&(&self.witnesses - &self.starting));
+        if needs_starting && !has_witness && !self.voters.iter().all(|voters| voters.is_subset(&nodes)) {
+            // A wrong clock or a full disk keeps a floor from being raised.
+            if self.has_sick_node {
+                return None;
+            }
+            silence_max += FLOOR;
+        }
+        // A node that is joining or leaving need not sign.
+        let stays = |node: &u64| self.voters.iter().all(|voters| voters.contains(node));
+        Some(Quorum { nodes: nodes.into_iter().filter(stays).collect(), silence_max })
+    }
+
+    /// Those of these voters that reach a quorum of them, directly or through one other.
+    fn connected(&self, nodes: &Nodes) -> Option<Nodes> {
+        let mut all = Nodes::new();
+        for voters in &self.voters {
+            let there = voters & nodes;
+            let around = |hub: &u64| there.iter().copied().filter(|node| self.can_talk(*hub, *node)).collect::<Nodes>();
+            let served: Nodes =
+                there.iter().map(around).filter(|near| near.len() > voters.len() / 2).flatten().collect();
+            if served.is_empty() {
+                return None;
+            }
+            all.extend(served);
+        }
+        Some(all).filter(|all| !all.is_empty())
+    }
+
+    fn can_talk(&self, one: u64, other: u64) -> bool {
+        let ways = [(one, other), (other, one)].map(|ends| self.links.get(&ends).copied().unwrap_or_default());
+        ways.iter().all(|link| link.is_up()) && ways.iter().any(|link| !link.is_port_closed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::network::Link;
+
+    fn three() -> Conditions {
+        Conditions { voters: vec![[1, 2, 3].into()], healthy: [1, 2, 3].into(), ..Conditions::default() }
+    }
+
+    #[test]
+    fn whoever_reaches_a_quorum_through_one_member_must_sign() {
+        let serving = |link: Link, ways: &[(u64, u64)]| {
+            let links = ways.iter().map(|ends| (*ends, link)).collect();
+            Conditions { links, ..three() }.quorum().map(|quorum| quorum.nodes)
+        };
+        let (cut, closed) =
+            (Link { is_cut: true, ..Link::default() }, Link { is_port_closed: true, ..Link::default() });
+        assert_eq!(serving(cut, &[(1, 2)]), Some(vec![1, 2, 3]));
+        assert_eq!(serving(cut, &[(1, 2), (3, 1)]), Some(vec![2, 3]));
+        assert_eq!(serving(cut, &[(1, 2), (2, 3), (3, 1)]), None);
+        assert_eq!(serving(closed, &[(1, 2), (2, 3), (3, 1)]), Some(vec![1, 2, 3]));
+    }
+
+    #[test]
+    fn an_open_change_needs_a_quorum_of_the_old_and_of_the_new_voters() {
+        let voters = vec![[1, 2, 3].into(), [1, 2, 4].into()];
+        assert!(Conditions { voters: voters.clone(), healthy: [1, 3].into(), ..three() }.quorum().is_none());
+        assert!(Conditions { voters, healthy: [1, 3, 4].into(), ..three() }.quorum().is_some());
+    }
+
+    #[test]
+    fn only_a_quorum_for_which_nobody_can_vouch_may_wait_for_a_floor() {
+        let allowed = |conditions: Conditions| conditions.quorum().map(|quorum| quorum.silence_max - SILENCE_MAX);
+        let two = || Conditions { healthy: [1, 2].into(), starting: [2].into(), ..three() };
+        assert_eq!(allowed(Conditions { starting: [2].into(), ..three() }), Some(Duration::ZERO));
+        assert_eq!(allowed(Conditions { starting: [1, 2, 3].into(), ..three() }), Some(RESTART));
+        assert_eq!(allowed(Conditions { witnesses: [1].into(), ..two() }), Some(RESTART));
+        assert_eq!(allowed(two()), Some(RESTART + FLOOR));
+    }
+}

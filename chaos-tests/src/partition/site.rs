@@ -1,0 +1,274 @@
+//! The machines of a run, what is broken at the moment, and the journal of both.
+
+use super::machine::Machine;
+use super::network::{self, Links, Network};
+use super::quorum::{Conditions, FLOOR, Nodes};
+use super::sandbox::run;
+use super::{Error, Options, POLL, clients};
+use crate::fleet::{self, SEALING_KEY};
+use crate::invariants::l1;
+use crate::oracle::courier::Address;
+use crate::oracle::history::Clock;
+use crate::oracle::{Courier, History, Step};
+use crate::perimeter::credentials::{Credentials, lay, pair};
+use crate::perimeter::pki::Subject;
+use crate::rng::Rng;
+use crate::storm::Doors;
+use rustix::process::Signal;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::process::{Child, Command};
+use tokio::time::sleep;
+
+/// The number under which `consigner connect` is asked like a node.
+pub(super) const SIDECAR: u64 = 0;
+
+/// Machines beyond the size of the cluster, for nodes that join.
+const SPARES: u64 = 2;
+
+/// How long anything may take before the cluster counts as stuck.
+pub(super) const STUCK: Duration = Duration::from_secs(60);
+
+pub(super) struct Site {
+    pub dir: PathBuf,
+    pub binary: PathBuf,
+    /// How many voters the operator wants.
+    pub size: u64,
+    pub rng: Rng,
+    pub courier: Arc<Courier>,
+    /// Whom the clients ask.
+    pub targets: Doors,
+    /// Numbered from 1. The last one is the stray: it never belongs to the cluster.
+    pub machines: Vec<Machine>,
+    /// They take effect with the next step.
+    pub links: Links,
+    network: Network,
+    pub cluster_id: String,
+    /// Two sets while it is open whether a change was made.
+    pub voters: Vec<Nodes>,
+    /// The sidecar and the members that it knows.
+    pub sidecar: Option<(Child, Nodes)>,
+    /// Nodes that have not signed since they started, with the time.
+    starting: BTreeMap<u64, Duration>,
+    /// Nodes that have not signed since they missed a change of members: they may need the operator's word.
+    pub uninformed: BTreeMap<u64, Duration>,
+    /// Nodes that the current fault has kept from answering.
+    pub victims: Nodes,
+    pub steps: Vec<Step>,
+    /// From the loss of each cluster to the first signature of the next.
+    pub rebuilds: Vec<Range<Duration>>,
+    /// Misbehaviour that no invariant names.
+    pub problems: Vec<String>,
+}
+
+impl Site {
+    pub async fn new(options: &Options, dir: &Path) -> Result<Self, Error> {
+        let numbers = 1..=options.nodes + SPARES + 1;
+        write_files(dir, numbers.clone())?;
+        let compile = ["-shared", "-fPIC", "-O2", "-o", "preload.so", "preload.c", "-ldl"];
+        let compiled = run(Command::new("cc").args(compile).current_dir(dir)).await;
+        compiled.map_err(|error| Error::Skipped(format!("the C compiler does not work: {error}")))?;
+        let mut machines = Vec::new();
+        for number in numbers {
+            machines.push(Machine::new(number, dir, &options.binary).await?);
+        }
+        let network = Network::new(options.seed, machines.iter().map(|one| (one.number, one.dir.as_path()))).await?;
+        if !machines[0].obeys_switches().await? {
+            return Err(Error::Skipped(
+                "wrong clocks and failing fsync need a dynamically linked consigner".to_owned(),
+            ));
+        }
+        let mut addresses: Vec<_> = machines.iter().map(|one| Address { node: one.number, url: one.url() }).collect();
+        addresses.push(Address { node: SIDECAR, url: "http://127.0.0.1:9900".to_owned() });
+        let history = Arc::new(History::new(Clock::start()));
+        let courier = Courier::to(addresses, &fleet::tls(dir, "client"), &fleet::tls(dir, "admin"), history);
+        Ok(Self {
+            dir: dir.to_owned(),
+            binary: options.binary.clone(),
+            size: options.nodes,
+            rng: Rng::new(options.seed),
+            courier: Arc::new(courier.map_err(fleet::FleetError::from)?),
+            targets: Doors::default(),
+            machines,
+            links: Links::new(),
+            network,
+            cluster_id: fleet::new_cluster_id().map_err(fleet::FleetError::from)?,
+            voters: Vec::new(),
+            sidecar: None,
+            starting: BTreeMap::new(),
+            uninformed: BTreeMap::new(),
+            victims: Nodes::new(),
+            steps: Vec::new(),
+            rebuilds: Vec::new(),
+            problems: Vec::new(),
+        })
+    }
+
+    pub fn now(&self) -> Duration {
+        self.courier.history().clock().now()
+    }
+
+    pub fn machine(&self, number: u64) -> &Machine {
+        &self.machines[number as usize - 1]
+    }
+
+    /// A machine that is about to be disturbed.
+    pub fn victim(&mut self, number: u64) -> &mut Machine {
+        self.victims.insert(number);
+        &mut self.machines[number as usize - 1]
+    }
+
+    pub const fn stray(&self) -> u64 {
+        self.size + SPARES + 1
+    }
+
+    pub fn members(&self) -> Nodes {
+        self.voters.iter().flatten().copied().collect()
+    }
+
+    pub fn members_that(&self, test: impl Fn(&Machine) -> bool) -> Vec<u64> {
+        self.members().into_iter().filter(|number| test(self.machine(*number))).collect()
+    }
+
+    /// Those that must sign at the moment.
+    pub fn serving(&self) -> Nodes {
+        self.steps.last().and_then(|step| step.quorum.as_ref()).into_iter().flat_map(|one| one.nodes.clone()).collect()
+    }
+
+    /// The status of a `GET`, if it is answered soon.
+    pub async fn get(&self, number: u64, path: &str) -> Option<u16> {
+        let asked = self.courier.operate(number, http::Method::GET, path, bytes::Bytes::new(), Duration::from_secs(2));
+        asked.await.ok().map(|answer| answer.status.as_u16())
+    }
+
+    pub async fn leader(&self) -> Option<u64> {
+        for number in self.members_that(Machine::is_healthy) {
+            if self.get(number, "/leader").await == Some(200) {
+                return Some(number);
+            }
+        }
+        None
+    }
+
+    /// Starts these nodes, and waits until each listens or has ended.
+    pub async fn start(&mut self, numbers: &[u64]) -> Result<(), Error> {
+        for number in numbers {
+            self.starting.insert(*number, self.now());
+            self.victim(*number).start()?;
+        }
+        for number in numbers {
+            let is_up =
+                async |site: &Self| !site.machine(*number).runs() || site.get(*number, "/upcheck").await.is_some();
+            self.until(&format!("node {number} does not listen"), is_up).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends these nodes at the same moment, as a step of its own.
+    pub async fn end(&mut self, numbers: &[u64], signal: Signal) -> Result<(), Error> {
+        if numbers.is_empty() {
+            return Ok(());
+        }
+        let ending: Vec<_> = numbers.iter().map(|number| self.victim(*number).end(signal)).collect();
+        self.step(format!("{} {numbers:?}", if signal == Signal::KILL { "kill" } else { "stop" }));
+        futures::future::try_join_all(ending).await.map(drop).map_err(|error| Error::Stuck(error.to_string()))
+    }
+
+    /// Applies the links, and writes down what has changed and who must sign from now on.
+    pub fn step(&mut self, what: impl Into<String>) {
+        self.network.set(&self.links);
+        self.observe();
+        let healthy =
+            self.members_that(|machine| machine.is_healthy() && !self.uninformed.contains_key(&machine.number));
+        let conditions = Conditions {
+            voters: self.voters.clone(),
+            links: self.links.clone(),
+            healthy: healthy.into_iter().collect(),
+            starting: self.starting.keys().copied().collect(),
+            witnesses: self.serving(),
+            has_sick_node: !self.members_that(|one| one.runs() && one.is_impaired).is_empty(),
+        };
+        let (mut quorum, mut targets) = (conditions.quorum(), self.members_that(Machine::runs));
+        if let Some((_, known)) = &self.sidecar {
+            targets.push(SIDECAR);
+            if let Some(quorum) = quorum.as_mut().filter(|quorum| quorum.nodes.iter().any(|one| known.contains(one))) {
+                quorum.nodes.push(SIDECAR);
+            }
+        }
+        self.targets.set(&targets);
+        let waits = quorum.as_ref().is_some_and(|quorum| quorum.silence_max > FLOOR);
+        let what = what.into() + if waits { "; nobody can vouch for the disks, so a floor may be due" } else { "" };
+        let step = Step { at: self.now(), what, quorum };
+        super::progress(&step);
+        self.steps.push(step);
+    }
+
+    /// Notes which nodes have signed and which have died.
+    fn observe(&mut self) {
+        let history = self.courier.history();
+        for waiting in [&mut self.starting, &mut self.uninformed] {
+            waiting.retain(|node, since| !history.signers_since(*since).contains(node));
+        }
+        for machine in &mut self.machines {
+            let is_voter = !self.voters.is_empty() && self.voters.iter().all(|voters| voters.contains(&machine.number));
+            let must_live = is_voter && machine.is_healthy();
+            if machine.has_died() && must_live {
+                let (at, said) = (history.clock().now().as_secs_f64(), fleet::tail(&machine.dir.join("log")));
+                self.problems.push(format!("{at:.1} s: node {} was healthy, and ended\n{said}", machine.number));
+            }
+        }
+    }
+
+    /// Lets the last step last some seconds, and then as long as its verdict takes.
+    pub async fn hold(&mut self) {
+        sleep(Duration::from_millis(2000 + self.rng.below(3000))).await;
+        self.settle().await;
+    }
+
+    /// Waits until all that must sign have done so, or are overdue.
+    pub async fn settle(&mut self) {
+        let since = self.now();
+        let Some(quorum) = self.steps.last().and_then(|step| step.quorum.as_ref()) else { return };
+        let overdue = since + quorum.silence_max + l1::DETOUR + Duration::from_secs(1);
+        while self.now() < overdue && !self.serving().is_subset(&self.courier.history().signers_since(since)) {
+            sleep(POLL).await;
+        }
+        self.observe();
+    }
+
+    pub async fn until(&mut self, complaint: &str, holds: impl AsyncFn(&Self) -> bool) -> Result<(), Error> {
+        let deadline = self.now() + STUCK;
+        while !holds(self).await {
+            if self.now() > deadline {
+                return Err(Error::Stuck(format!("{complaint} after {STUCK:?}")));
+            }
+            sleep(POLL).await;
+            self.observe();
+        }
+        Ok(())
+    }
+
+    pub async fn until_signing(&mut self, nodes: &Nodes) -> Result<(), Error> {
+        let since = self.now();
+        let sign = async |site: &Self| nodes.is_subset(&site.courier.history().signers_since(since));
+        self.until(&format!("not all of the nodes {nodes:?} sign"), sign).await
+    }
+}
+
+fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fleet::FleetError> {
+    let credentials = Credentials::new("partition")?;
+    let mut files = credentials.files_of(&[])?;
+    for number in numbers {
+        let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));
+        files.extend(pair(&format!("node{number}/api"), credentials.servers.issue(&subject)?));
+        files.extend(pair(&format!("node{number}/peer"), credentials.peers.issue(&subject)?));
+    }
+    files.extend(clients::files());
+    files.push((SEALING_KEY.to_owned(), fleet::random_hex::<32>()?));
+    files.push(("backup.pass".to_owned(), fleet::random_hex::<16>()?));
+    files.push(("preload.c".to_owned(), include_str!("preload.c").to_owned()));
+    Ok(lay(dir, &files)?)
+}
