@@ -4,17 +4,25 @@ groups:
     rules:
       - alert: ConsignerCertificateEndsSoon
         # Certificates and CAs of the doors; a renewal that works replaces them weeks before.
-        expr: (consigner_tls_certificate_expiry_seconds - time()) / 86400 < 14
+        expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 14
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.what }} of door {{ $labels.door }} on {{ $labels.instance }} ends in {{ $value | humanize }} days"
           description: Replace the file; the node reads it by itself, or at once on SIGHUP or POST /reload.
       - alert: ConsignerCertificateEndsNow
-        expr: (consigner_tls_certificate_expiry_seconds - time()) / 86400 < 2
+        expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.what }} of door {{ $labels.door }} on {{ $labels.instance }} ends within two days"
+      - alert: ConsignerRevocationListEndsNow
+        # Lists live for a day or a week, so only one that is about to run out is late.
+        expr: consigner_tls_certificate_expiry_seconds{what="crl"} - time() < 3600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A revocation list of door {{ $labels.door }} on {{ $labels.instance }} ends within an hour or has ended"
+          description: "Fetch the CA's newest list. With stale-crl: refuse, an expired list shuts out everybody of that CA."
       - alert: ConsignerCertificateFilesUnusable
         expr: consigner_tls_reload_failed == 1
         for: 5m
