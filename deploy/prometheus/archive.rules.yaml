@@ -18,11 +18,18 @@ groups:
           summary: "{{ $labels.instance }} runs beside the cluster that took its place: stop one of the two at once"
           description: "`consigner archive status` names the newer cluster."
       - alert: ConsignerArchiveContradicts
-        # Altered rows, another cluster's database, or one that lost what it had confirmed: nothing heals by itself.
+        # Altered rows, another cluster's database, or lost rows that only a member that does not answer may still have.
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "The archive does not hold what {{ $labels.instance }} expects ({{ $labels.class }})"
+      - alert: ConsignerArchiveGap
+        # The database lost rows that no member has any more. The export goes on, and slashing protection is not affected.
+        expr: increase(consigner_archive_gaps_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Records are lost: {{ $labels.instance }} wrote a gap into the archive"
+          description: "`consigner archive status` names the range; docs/ARCHIVE.md says how to bring in a newer backup."
       - alert: ConsignerArchiveBehind
         expr: consigner_archive_lag_seconds > 900
         for: 5m
@@ -42,7 +49,7 @@ groups:
         annotations:
           summary: "The outbox of {{ $labels.instance }} takes half of its share of the disk"
       - alert: ConsignerOutboxAlmostFull
-        # When its share is full, a node with an archive elsewhere takes no proposals.
+        # Signing goes on beyond the share, until the disk itself is full: the last call before the disk's own alerts.
         expr: consigner_outbox_bytes > 0.8 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         labels: {severity: critical}
         annotations:
