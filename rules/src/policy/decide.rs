@@ -196,7 +196,9 @@ impl Rights<'_> {
         let (Some(bound), Some(moment)) = (self.policy.future_slots, request.particulars.moment) else { return Ok(()) };
         let now = now.ok_or(Denial::NoClock)?;
         let asked = moment.slot();
-        if asked > now.saturating_add(bound) { Err(Denial::TooFarAhead { asked, bound, now }) } else { Ok(()) }
+        // A client asks at the start of its slot, when a clock that is a little behind still shows the slot before.
+        let latest = now.saturating_add(bound).saturating_add(1);
+        if asked > latest { Err(Denial::TooFarAhead { asked, bound, now }) } else { Ok(()) }
     }
 
     /// The roles that grant an operation, those for another key left out.

@@ -319,7 +319,8 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
     let cases = [
         (slot(0), Some(1_000), Ok(())),
         (slot(1_064), Some(1_000), Ok(())),
-        (slot(1_065), Some(1_000), too_far(1_065, 1_000)),
+        (slot(1_065), Some(1_000), Ok(())),
+        (slot(1_066), Some(1_000), too_far(1_066, 1_000)),
         (slot(u64::MAX), Some(0), too_far(u64::MAX, 0)),
         (slot(u64::MAX), Some(u64::MAX), Ok(())),
         (at(Some(Moment::Epoch { epoch: 33, first_slot: 1_056 })), Some(1_000), Ok(())),
