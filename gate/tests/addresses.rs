@@ -212,17 +212,25 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
 }
 
 #[tokio::test]
-async fn a_balancer_that_connects_for_itself_must_be_allowed_itself() {
+async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
     const LOCAL: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
     let pki = Pki::new();
     let rules = rules(&["*"]);
     let (door, told) = open(config("local", pki.server()), rules.clone(), &["127.0.0.9"]).await;
-    let mut stream = connect_from(BALANCER, door.addr).await;
-    stream.write_all(LOCAL).await.unwrap();
-    let client = pki.raw_client(Some(&pki.issue("checker")), &[&TLS13]);
-    let (answer, ..) = visit_over(stream, client).await.unwrap();
-    assert!(answer.contains("address: 127.0.0.9:"), "{answer}");
+    let answer_to = async |header: &[u8]| {
+        let mut stream = connect_from(BALANCER, door.addr).await;
+        stream.write_all(header).await.unwrap();
+        visit_over(stream, pki.raw_client(Some(&pki.issue("checker")), &[&TLS13])).await.unwrap().0
+    };
+    let answer = answer_to(LOCAL).await;
+    assert!(answer.contains("address: 127.0.0.9:") && !answer.contains("health-only"), "{answer}");
     rules.set_policy(list(&["192.0.2.0/24"]));
-    assert!(closed_after(connect_from(BALANCER, door.addr).await, LOCAL).await.is_empty());
+    // Some balancers name themselves as the client of a check.
+    for header in [LOCAL, &header(BALANCER)] {
+        let answer = answer_to(header).await;
+        assert!(answer.contains("address: 127.0.0.9:") && answer.contains("health-only"), "{answer}");
+    }
+    assert!(!answer_to(&header([192, 0, 2, 7])).await.contains("health-only"));
+    assert!(closed_after(connect_from(BALANCER, door.addr).await, &header([198, 51, 100, 1])).await.is_empty());
     until("the refusal", || told.lock().unwrap().iter().any(|(kind, ..)| *kind == RefusalKind::Address)).await;
 }

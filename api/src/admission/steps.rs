@@ -10,9 +10,11 @@ use super::path::{Asked, normalised};
 use crate::app::App;
 use crate::audit::{self, Auditor, Flood};
 use crate::error::{self, ApiError};
+use crate::permission::{Needs, needs};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use consigner_gate::door::HealthOnly;
 use consigner_gate::{HostAllowlist, Peer};
 use futures::FutureExt as _;
 use http::Version;
@@ -65,6 +67,15 @@ impl Admission {
         self.audit.record_within(Flood::Hosts, &event);
         ApiError::Host(problem)
     }
+
+    fn health_only(&self, parts: &Parts) -> ApiError {
+        let why =
+            "the balancer's own address may check health only: ip-allowlist or the policy's addresses do not hold it";
+        let (actor, reason) = (stranger(parts, self.door), format!("{} {}: {why}", parts.method, parts.uri.path()));
+        let event = audit::Event::new(&actor, audit::Operation::Access, audit::Outcome::Refused, &reason);
+        self.audit.record_within(Flood::Denied, &event);
+        ApiError::Forbidden(why.to_owned())
+    }
 }
 
 /// Lets a request through to its endpoint, or answers in its place. Outermost: an answer leaves through here.
@@ -86,6 +97,10 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     }
     if let Some(uri) = normalised(&parts.uri) {
         parts.uri = uri;
+    }
+    if parts.extensions.get::<HealthOnly>().is_some() && needs(&parts.method, parts.uri.path()) != Some(Needs::Nothing)
+    {
+        return admission.health_only(&parts).into_response();
     }
     let (method, version) = (parts.method.clone(), parts.version);
     let is_key_manager = parts.uri.path().starts_with(KEY_MANAGER);

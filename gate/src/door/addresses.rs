@@ -17,6 +17,11 @@ pub struct IpAllowlist(Option<Vec<IpNet>>);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Balancers(Vec<IpNet>);
 
+/// In the extensions of a request that a balancer makes for itself from an address that the lists do not allow. It may
+/// check the node's health and nothing else.
+#[derive(Debug, Clone, Copy)]
+pub struct HealthOnly;
+
 /// Why a list of addresses makes no sense.
 #[derive(Debug, thiserror::Error, Clone, PartialEq, Eq)]
 pub enum IpAllowlistError {
@@ -88,6 +93,28 @@ impl Balancers {
     pub fn contains(&self, addr: IpAddr) -> bool {
         contains(&self.0, addr)
     }
+
+    /// A warning if the address list `list`, called `name`, probably mistakes how these balancers (setting `own`) count.
+    pub fn doubt(&self, list: &IpAllowlist, name: &str, own: &str) -> Option<String> {
+        let allowed = list.0.as_ref()?;
+        let covers = |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
+        if allowed.iter().all(|network| covers(&self.0, network)) {
+            return Some(format!(
+                "{name} holds only balancers ({}), but clients behind a balancer of {own} count by their own \
+                 addresses: all from elsewhere are shut out; add the addresses of the clients",
+                written(allowed)
+            ));
+        }
+        let missing: Vec<IpNet> = self.0.iter().filter(|balancer| !covers(allowed, balancer)).copied().collect();
+        (!missing.is_empty()).then(|| {
+            format!(
+                "{name} leaves out the balancer {} ({own}): its health checks are answered all the same, and clients \
+                 behind it must call from {}; add the balancer to silence this warning",
+                written(&missing),
+                written(allowed)
+            )
+        })
+    }
 }
 
 /// The addresses that a door accepts: the node's own list and the cluster's policy, both of which must agree.
@@ -122,6 +149,14 @@ impl AddressRules {
 fn contains(networks: &[IpNet], addr: IpAddr) -> bool {
     let addr = addr.to_canonical();
     networks.iter().any(|network| network.contains(&addr))
+}
+
+/// As in a configuration: a single address has no prefix length.
+fn written(networks: &[IpNet]) -> String {
+    let one = |network: &IpNet| {
+        if network.prefix_len() == network.max_prefix_len() { network.addr().to_string() } else { network.to_string() }
+    };
+    networks.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
 fn network(entry: &str) -> Result<IpNet, IpAllowlistError> {
@@ -183,6 +218,21 @@ mod tests {
             assert_eq!(Balancers::parse(entries), Err(IpAllowlistError::AnyBalancer));
         }
         assert_eq!(Balancers::parse::<&str>(&[]), Err(IpAllowlistError::NoBalancer));
+    }
+
+    #[test]
+    fn balancers_are_compared_with_a_list() {
+        let balancers = Balancers::parse(&["10.0.0.5", "10.1.0.0/24"]).unwrap();
+        let doubt = |entries: &[&str]| balancers.doubt(&IpAllowlist::parse(entries).unwrap(), "list", "balancers");
+        assert_eq!((doubt(&["*"]), doubt(&["10.0.0.0/8"])), (None, None));
+        for (entries, said) in [
+            (&["10.0.0.0/16"][..], "leaves out the balancer 10.1.0.0/24 (balancers)"),
+            (&["192.0.2.0/24"], "leaves out the balancer 10.0.0.5, 10.1.0.0/24 (balancers)"),
+            (&["10.0.0.5", "10.1.0.7"], "holds only balancers (10.0.0.5, 10.1.0.7)"),
+        ] {
+            let doubt = doubt(entries).unwrap();
+            assert!(doubt.contains(said), "{doubt}");
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tower::{Service, ServiceExt as _};
 
+use super::addresses::HealthOnly;
 use super::counting::{InFlight, Tracked, Watched};
 use super::handshake::{Refused, RefusedAs, first_byte, shake_hands};
 use super::limits::DoorLimits;
@@ -131,7 +132,14 @@ async fn supervise<I, S, B>(
     let io = TokioIo::new(Watched::new(io, activity.clone()));
     let answer = hyper::service::service_fn({
         let (activity, caller) = (activity.clone(), caller.clone());
-        move |request| answer(request, service.clone(), caller.now(), activity.clone())
+        let addr = caller.now().addr;
+        let rules_of_balancer = keeper.addresses.clone().filter(|_| keeper.is_balancer(addr));
+        move |mut request: Request<Incoming>| {
+            if rules_of_balancer.as_ref().is_some_and(|rules| !rules.allows(addr.ip())) {
+                request.extensions_mut().insert(HealthOnly);
+            }
+            answer(request, service.clone(), caller.now(), activity.clone())
+        }
     });
     let protocol = protocol(&keeper.limits);
     let mut connection = pin!(protocol.serve_connection(io, answer));
@@ -312,6 +320,10 @@ impl Gatekeeper {
     }
 
     fn standing_at(&self, addr: SocketAddr) -> Result<Standing, Refused> {
+        // No list shuts out a balancer's own health checks, or it would take every node out. See `HealthOnly`.
+        if self.is_balancer(addr) {
+            return Ok(Standing::at(addr.ip(), None));
+        }
         // Taken before the check, so that no change after it is missed.
         let changes = self.addresses.as_ref().map(|rules| (rules.clone(), rules.changes()));
         self.check_address(addr)?;

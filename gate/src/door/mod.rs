@@ -23,7 +23,7 @@ mod room;
 mod standing;
 mod supervision;
 
-pub use addresses::{AddressRules, Balancers, IpAllowlist, IpAllowlistError};
+pub use addresses::{AddressRules, Balancers, HealthOnly, IpAllowlist, IpAllowlistError};
 pub use counters::DoorCounters;
 pub use limits::{
     CONNECTIONS_MAX, DRAIN_TIMEOUT, DoorLimits, FIRST_BYTE_TIMEOUT, HANDSHAKE_GRACE, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX,

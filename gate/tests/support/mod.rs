@@ -102,11 +102,15 @@ pub async fn open(config: DoorConfig) -> Open {
 pub async fn echo(request: Request<Incoming>) -> Response<Full<Bytes>> {
     let peer = request.extensions().get::<Peer>().expect("every request carries its peer").clone();
     let (host, path) = (request.headers().get("host").cloned(), request.uri().path().to_owned());
+    let is_health_only = request.extensions().get::<consigner_gate::door::HealthOnly>().is_some();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let mut response = Response::new(Full::new(body));
     response.headers_mut().insert("peer", peer.name().parse().unwrap());
     response.headers_mut().insert("address", peer.addr.to_string().parse().unwrap());
     response.headers_mut().insert("path", path.parse().unwrap());
+    if is_health_only {
+        response.headers_mut().insert("health-only", "yes".parse().unwrap());
+    }
     if let Some(host) = host {
         response.headers_mut().insert("host-seen", host);
     }
