@@ -1,6 +1,6 @@
 //! What the HTTP surface is made of. Built once by `node`; plain values and handles.
 
-use crate::admission::{Door, PolicyBounds};
+use crate::admission::{Door, PolicyBounds, RecentCallers};
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
 use crate::key_floor::KeyFloor;
@@ -8,8 +8,8 @@ use crate::keymanager::{Entrance, KeyManagerPolicy};
 use crate::limits::{Limiter, Limits, Places};
 use crate::quiet::Lines;
 use crate::reload::Reloader;
-use consigner_gate::HostAllowlist;
 use consigner_gate::oauth::TokenVerifier;
+use consigner_gate::{Balancers, HostAllowlist};
 use consigner_keys::{Custody, DecryptPool, Keyring};
 use consigner_raft::Cluster;
 use consigner_rules::Network;
@@ -35,6 +35,10 @@ pub struct App {
     pub identity: ClusterIdentity,
     /// Which hosts a request may name.
     pub hosts: HostAllowlist,
+    /// The balancers before the API port.
+    pub balancers: Option<Balancers>,
+    /// Who asked lately; starts empty.
+    pub recent_callers: RecentCallers,
     /// What a follower does with a request that only the leader can order.
     pub follower_requests: FollowerRequests,
     /// Common names of the client certificates that may do everything, `/admin` included, while no policy is applied.

@@ -47,7 +47,7 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
     let hosts = app.hosts.clone();
     let entrance = Entrance::of_api_port(app.keymanager.as_ref());
     let shared = Arc::new(Shared::new(app, node_ready, Door::Api, entrance));
-    let routes = signing().merge(health()).merge(administration()).merge(managing_keys());
+    let routes = signing().merge(health(&shared)).merge(administration()).merge(managing_keys());
     complete(routes, hosts, shared)
 }
 
@@ -98,7 +98,7 @@ pub struct TokenDoor {
 /// none in the handshake.
 pub fn token_router(app: Arc<App>, door: TokenDoor, node_ready: NodeReadiness) -> Router {
     let shared = Arc::new(Shared::new(app, node_ready, Door::Token, Entrance::Closed));
-    let guarded = health().route_layer(from_fn_with_state(shared.clone(), admission::somebody));
+    let guarded = health(&shared).route_layer(from_fn_with_state(shared.clone(), admission::somebody));
     let routes = signing().merge(guarded).route_layer(map_response(offering_basic));
     complete(routes, door.hosts, shared)
 }
@@ -144,12 +144,13 @@ fn signing() -> Router<Arc<Shared>> {
     sign.merge(list)
 }
 
-fn health() -> Router<Arc<Shared>> {
+fn health(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/upcheck", get(health::upcheck))
         .route("/healthcheck", get(health::healthcheck))
         .route("/leader", get(health::leader))
         .route("/ready", get(health::ready))
+        .route_layer(from_fn_with_state(shared.clone(), admission::note_health_check))
         .route_layer(from_fn_with_state(LOOK_DEADLINE, admission::deadline))
 }
 

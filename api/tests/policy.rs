@@ -11,7 +11,7 @@ use consigner_rules::Command;
 use consigner_rules::command::AuditAnchor;
 use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt as _, StreamExt as _, stream};
-use http::header::CACHE_CONTROL;
+use http::header::{CACHE_CONTROL, HOST};
 use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::time::Instant;
@@ -161,6 +161,60 @@ async fn what_is_probably_not_meant_is_said() {
         missing.as_str(),
     ] {
         assert!(warnings.iter().any(|line| line.contains(part)), "{part}: {warnings:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
+    let node = node().await;
+    let (held, unheld) = (interop_secret(0).public_key(), interop_secret(1).public_key());
+    for _ in 0..3 {
+        assert_eq!(post(&sign_path(&held), randao(EPOCH).to_string()).from("10.0.0.7").of(&node).await.status, 200);
+        assert_eq!(get("/ready").by("health").from("10.0.0.5").of(&node).await.status, 200);
+    }
+    let warnings = async |yaml: &str| {
+        let answer = admin(&node, APPLY, &json!({"policy": yaml, "dry_run": true})).await;
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        texts(&answer.json()["warnings"]).join("\n")
+    };
+    let with = |line: &str| duties().replacen("roles:\n", &format!("{line}\nroles:\n"), 1);
+    assert_eq!(warnings(&with("addresses: {sign: [10.0.0.0/24, 127.0.0.1]}\nfuture-slots: 66")).await, "");
+    for (yaml, said) in [
+        (with("addresses: {sign: [10.0.0.5]}"), "shuts out client at 10.0.0.7, from which this node had 3 requests"),
+        (
+            with("addresses: {sign: [10.0.0.7]}"),
+            "shuts out health at 10.0.0.5, from which this node had 3 health checks",
+        ),
+        (duties().replace("common-name: client", "common-name: clyent"), "shuts out client at 10.0.0.7"),
+        (
+            with("future-slots: 64"),
+            "future-slots: 64 may refuse duties: validator clients ask for selection proofs up to 64",
+        ),
+        (duties().replace("[duties]", "[BLOCK_V2]"), "no client or token may attest for 1 of the cluster's 1 keys"),
+        (duties().replace("keys: all", &format!("keys: [\"{unheld}\"]")), "may attest for 1 of the cluster's 1 keys"),
+    ] {
+        let warnings = warnings(&yaml).await;
+        assert!(warnings.contains(said), "{said}: {warnings}");
+    }
+    assert_eq!(get("/ready").by("health").header(HOST, "127.0.0.1").of(&node).await.status, 200);
+    let of_hosts = warnings(&with("hosts: [localhost]")).await;
+    assert!(of_hosts.contains("hosts does not hold \"127.0.0.1\""), "{of_hosts}");
+    let many: Vec<String> = (0..200).map(|number| format!("\"{}\"", interop_secret(number).public_key())).collect();
+    let slow = duties().replace("keys: all", &format!("keys: [{}]", many.join(", ")));
+    let slow = warnings(&slow.replace("[validator]}", "[validator], rate: {per-second: 1, burst: 1}}")).await;
+    assert!(slow.contains("may ask 1 times a second, but the 200 keys that it may attest for need 2"), "{slow}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_balancer_that_no_list_holds_checks_health_and_nothing_else() {
+    let node = node().await;
+    for path in ["/ready", "/leader", "/upcheck", "/healthcheck"] {
+        assert_eq!(get(path).health_only().of(&node).await.status, 200, "{path}");
+    }
+    let sign = post(&sign_path(&interop_secret(0).public_key()), randao(EPOCH).to_string());
+    for ask in [sign, get("/api/v1/eth2/publicKeys"), get("/reload"), get("/admin/v1/keys").by("admin")] {
+        let answer = ask.health_only().of(&node).await;
+        assert!(answer.status == 403 && answer.error().contains("health only"), "{}", answer.body);
     }
 }
 

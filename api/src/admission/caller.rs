@@ -64,8 +64,7 @@ impl Caller {
         node_token: Option<&TokenHash>,
     ) -> Result<Self, Unknown> {
         let shown = credentials::shown(&parts.headers).map_err(|problem| ApiError::BadRequest(problem.to_string()))?;
-        let hosts = host::named(parts).into();
-        let mut caller = Self { peer, door, token: None, claims: None, has_node_token: false, hosts };
+        let mut caller = Self::without_credentials(door, peer, parts);
         match shown {
             Shown::Nothing => {}
             Shown::Basic(_) if !door.takes_basic() => {
@@ -83,6 +82,11 @@ impl Caller {
             Shown::Bearer(text) => caller.claims = access_token(app, door, &text, node_token.is_some()).await?,
         }
         Ok(caller)
+    }
+
+    /// What connection and `Host` say of a caller; its `Authorization` header is not looked at.
+    pub(crate) fn without_credentials(door: Door, peer: Peer, parts: &Parts) -> Self {
+        Self { peer, door, token: None, claims: None, has_node_token: false, hosts: host::named(parts).into() }
     }
 
     /// Where it comes from, and its certificate.

@@ -11,6 +11,7 @@
 use super::caller::{Caller, Unknown};
 use super::door::Door;
 use super::reach::Reach;
+use super::recent::Purpose;
 use crate::app::Shared;
 use crate::audit::{self, Actor, Flood};
 use crate::error::ApiError;
@@ -72,6 +73,7 @@ impl FromRequestParts<Arc<Shared>> for Client {
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
         let caller = permitted(parts, shared, audit::Operation::Access).await?;
+        shared.app.recent_callers.note(Purpose::Duties, &caller);
         let (name, peer, now) = (caller.name(), caller.peer().clone(), slot_of_clock(&shared.app.network));
         Ok(Self { name, peer, caller, now })
     }
@@ -123,6 +125,16 @@ pub(crate) fn tell_late(shared: &Shared, actor: &Actor, what: audit::Operation, 
     let reason = &format!("not any more: {}", error.sentence());
     let event = audit::Event::new(actor, what, audit::Outcome::Refused, reason);
     shared.app.audit.record_within(Flood::Denied, &event);
+}
+
+/// Remembers who checks this node's health.
+pub(crate) async fn note_health_check(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
+    let (parts, body) = request.into_parts();
+    if let Some(peer) = parts.extensions.get::<Peer>() {
+        let caller = Caller::without_credentials(shared.door, peer.clone(), &parts);
+        shared.app.recent_callers.note(Purpose::Health, &caller);
+    }
+    next.run(Request::from_parts(parts, body)).await
 }
 
 /// Lets through who has proved anything: for health endpoints behind a door that asks for no certificate.

@@ -17,10 +17,12 @@ mod identity;
 mod instance;
 mod path;
 mod reach;
+mod recent;
 mod steps;
 
 pub use bounds::{AddressGroup, policy_addresses};
 pub use instance::{CLUSTER_HEADER, INSTANCE_HEADER};
+pub use recent::RecentCallers;
 
 pub(crate) use body::{BodyError, BodyRules, HeldBody, read as read_body};
 pub(crate) use bounds::{Bounds, PolicyBounds};
@@ -28,8 +30,11 @@ pub(crate) use caller::{Caller, now_ms};
 pub(crate) use credentials::{TOKEN_ID_BYTES, TOKEN_PREFIX, TOKEN_SECRET_BYTES, token_hash};
 pub(crate) use door::Door;
 pub(crate) use host::{HostProblem, check as check_host};
-pub(crate) use identity::{Admin, Client, confirmed, judged, known, needs_of, somebody, stranger, tell, tell_late};
+pub(crate) use identity::{
+    Admin, Client, confirmed, judged, known, needs_of, note_health_check, somebody, stranger, tell, tell_late,
+};
 pub(crate) use instance::asked_for;
 pub(crate) use path::Asked;
 pub(crate) use reach::Reach;
+pub(crate) use recent::{Purpose, Recent, WINDOW};
 pub(crate) use steps::{Admission, admit, deadline};

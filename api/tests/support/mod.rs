@@ -174,6 +174,12 @@ impl Ask {
         self
     }
 
+    /// As a balancer asks for itself, from an address that the lists do not hold.
+    pub fn health_only(mut self) -> Self {
+        self.request = self.request.extension(consigner_gate::door::HealthOnly);
+        self
+    }
+
     pub fn bearer(self, token: &str) -> Self {
         self.header(header::AUTHORIZATION, &format!("Bearer {token}"))
     }
@@ -287,6 +293,8 @@ impl Site {
             network: self.network.clone(),
             identity,
             hosts: HostAllowlist::parse(&["localhost", "127.0.0.1"]).unwrap(),
+            balancers: None,
+            recent_callers: consigner_api::RecentCallers::default(),
             follower_requests: FollowerRequests::Auto,
             admins: vec!["admin".to_owned()],
             clients: ClientPolicy::Named(vec!["client".to_owned()]),

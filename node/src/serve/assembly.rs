@@ -154,6 +154,8 @@ pub(super) fn app(
         identity,
         network: chain,
         hosts: host_allowlist,
+        balancers: config.api.balancers.clone(),
+        recent_callers: consigner_api::RecentCallers::default(),
         follower_requests: match follower_requests {
             FollowerRequests::Auto => consigner_api::FollowerRequests::Auto,
             FollowerRequests::Redirect => consigner_api::FollowerRequests::Redirect,

@@ -5,10 +5,11 @@
 //! when the caller could not change the policy again as it calls now (same proofs, address, host), or soon nobody could.
 //! Repeating a call is harmless; one that changes nothing waits all the same.
 
+use super::warnings::warnings;
 use super::writers::{Way, way};
 use super::{BODY, refused, settle, understood};
 use crate::admission::{Admin, Bounds, Caller, check_host, now_ms, read_body};
-use crate::app::{App, ClientPolicy, Shared};
+use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
 use crate::error::{ApiError, with_causes};
 use crate::eth2::BARRIER_DEADLINE;
@@ -19,7 +20,7 @@ use crate::permission::Asking;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_rules::command::Rejection;
-use consigner_rules::policy::{AdminVerb, KeyScope, Operation, Policy, PolicyClient, diff};
+use consigner_rules::policy::{AdminVerb, Operation, Policy, diff};
 use consigner_rules::{Command, Outcome, State as Agreed};
 use http::request::Parts;
 use serde::{Deserialize, Serialize};
@@ -131,70 +132,6 @@ fn lets_in_again(
         return Err(format!("addresses.admin does not hold {address}, from where you call"));
     }
     bounds.hosts().map_or(Ok(()), |hosts| check_host(parts, hosts).map_err(|why| format!("hosts: {why}")))
-}
-
-/// What is allowed but probably not meant, as far as this node and the tokens show it.
-fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String> {
-    let mut warnings = policy.warnings();
-    for token in state.tokens() {
-        for role in token.roles.iter().filter(|role| !policy.roles.contains_key(*role)) {
-            warnings.push(format!("token {} has role {role}, which this policy does not have", token.name));
-        }
-        let held = state.policy();
-        let is_added = |role: &&String| {
-            policy.roles.contains_key(*role) && held.is_some_and(|held| !held.roles.contains_key(*role))
-        };
-        for role in token.roles.iter().filter(is_added) {
-            warnings
-                .push(format!("token {} has role {role} already, and gets what this policy adds as it", token.name));
-        }
-    }
-    if policy.future_slots.is_some() && app.network.genesis_time().is_none() {
-        warnings.push(
-            "future-slots: this node does not know when the chain began and will sign nothing that has a \
-                       slot or an epoch: set genesis-time"
-                .to_owned(),
-        );
-    }
-    if let ClientPolicy::Named(names) = &app.clients {
-        let named = policy.clients.iter().filter_map(|client| {
-            let name = client.certificate.as_ref()?.common_name.as_ref()?;
-            (signs(policy, &client.roles) && !names.contains(name)).then_some((&client.name, name))
-        });
-        warnings.extend(named.map(|(client, name)| {
-            format!("client {client} may not sign through api.listen of this node: api.clients does not name {name:?}")
-        }));
-        let nameless = policy.clients.iter().filter(|client| {
-            let certificate = client.certificate.as_ref();
-            certificate.is_some_and(|named| named.common_name.is_none()) && signs(policy, &client.roles)
-        });
-        warnings.extend(nameless.map(|PolicyClient { name, .. }| {
-            format!("client {name} may sign through api.listen of this node only with a common name of api.clients")
-        }));
-    }
-    warnings.extend(unheld_keys(state, policy));
-    warnings
-}
-
-/// Keys by name that no validator of the cluster has: not imported yet, or a slip of the pen.
-fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
-    let tags = policy.tags.iter().map(|(tag, keys)| (format!("tag {tag}"), keys));
-    let roles = policy.roles.iter().filter_map(|(role, rights)| match &rights.keys {
-        Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
-        Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
-    });
-    let unheld = tags.chain(roles).filter_map(|(place, keys)| {
-        let mut unheld = keys.iter().filter(|key| !state.holds(key));
-        let first = unheld.next()?;
-        let (count, of) = (1 + unheld.count(), keys.len());
-        Some(format!("{place}: the cluster does not hold {count} of {of} keys, the first is {first}"))
-    });
-    unheld.collect()
-}
-
-fn signs(policy: &Policy, roles: &std::collections::BTreeSet<String>) -> bool {
-    let mut roles = roles.iter().filter_map(|role| policy.roles.get(role));
-    roles.any(|role| role.operations.iter().any(|grant| grant.signs()))
 }
 
 async fn apply(app: &App, actor: &Actor, decided: Decided) -> Result<Applied, ApiError> {

@@ -8,6 +8,7 @@ pub(crate) mod apply;
 pub(crate) mod check;
 mod show;
 pub(crate) mod tokens;
+mod warnings;
 mod writers;
 
 pub(crate) use apply::post as apply;

@@ -1,0 +1,199 @@
+//! What a policy allows or denies that is probably not meant, as far as this node can tell.
+
+use crate::admission::{Bounds, Purpose, Recent, WINDOW};
+use crate::app::{App, ClientPolicy};
+use consigner_rules::message::SigningType;
+use consigner_rules::policy::{KeyScope, Operation, Policy, PolicyClient};
+use consigner_rules::{Network, PublicKey, State as Agreed};
+use std::collections::BTreeSet;
+
+/// Callers that get a warning each; the others are counted.
+const CALLERS_NAMED_MAX: usize = 10;
+
+/// One sentence each, for whoever applies the policy.
+pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String> {
+    // What costs duties comes first.
+    let mut warnings = shut_out(app, policy);
+    warnings.extend(balancers(app, policy));
+    warnings.extend(future_slots(&app.network, policy));
+    warnings.extend(unreached_keys(state, policy));
+    warnings.extend(low_rates(&app.network, state, policy));
+    warnings.extend(policy.warnings());
+    for token in state.tokens() {
+        for role in token.roles.iter().filter(|role| !policy.roles.contains_key(*role)) {
+            warnings.push(format!("token {} has role {role}, which this policy does not have", token.name));
+        }
+        let held = state.policy();
+        let is_added = |role: &&String| {
+            policy.roles.contains_key(*role) && held.is_some_and(|held| !held.roles.contains_key(*role))
+        };
+        for role in token.roles.iter().filter(is_added) {
+            warnings
+                .push(format!("token {} has role {role} already, and gets what this policy adds as it", token.name));
+        }
+    }
+    if let ClientPolicy::Named(names) = &app.clients {
+        let named = policy.clients.iter().filter_map(|client| {
+            let name = client.certificate.as_ref()?.common_name.as_ref()?;
+            (signs(policy, &client.roles) && !names.contains(name)).then_some((&client.name, name))
+        });
+        warnings.extend(named.map(|(client, name)| {
+            format!("client {client} may not sign through api.listen of this node: api.clients does not name {name:?}")
+        }));
+        let nameless = policy.clients.iter().filter(|client| {
+            let certificate = client.certificate.as_ref();
+            certificate.is_some_and(|named| named.common_name.is_none()) && signs(policy, &client.roles)
+        });
+        warnings.extend(nameless.map(|PolicyClient { name, .. }| {
+            format!("client {name} may sign through api.listen of this node only with a common name of api.clients")
+        }));
+    }
+    warnings.extend(unheld_keys(state, policy));
+    warnings
+}
+
+/// Recent callers of this node that the policy would turn away.
+fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
+    let Ok(bounds) = Bounds::of(policy) else { return Vec::new() };
+    let turned_away = app.recent_callers.list().into_iter().filter_map(|recent| {
+        let why = why_turned_away(app, policy, &bounds, &recent)?;
+        let Recent { purpose, caller, requests } = recent;
+        let what = match purpose {
+            Purpose::Duties => "requests of a validator client",
+            Purpose::Health => "health checks",
+        };
+        Some(format!(
+            "this policy shuts out {} at {}, from which this node had {requests} {what}, the last within {} minutes: {why}",
+            caller.name(),
+            caller.peer().addr.ip(),
+            WINDOW.as_secs() / 60
+        ))
+    });
+    let mut warnings: Vec<String> = turned_away.collect();
+    if warnings.len() > CALLERS_NAMED_MAX {
+        let more = warnings.split_off(CALLERS_NAMED_MAX).len();
+        warnings.push(format!("this policy shuts out {more} more recent callers of this node"));
+    }
+    warnings
+}
+
+fn why_turned_away(app: &App, policy: &Policy, bounds: &Bounds, recent: &Recent) -> Option<String> {
+    let Recent { purpose, caller, .. } = recent;
+    if let Some(host) = caller.hosts().iter().find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host))) {
+        return Some(format!("hosts does not hold {host:?}, by which it calls; add that name"));
+    }
+    let address = caller.peer().addr.ip();
+    let is_balancer = app.balancers.as_ref().is_some_and(|balancers| balancers.contains(address));
+    let may_sign_from = bounds.addresses(Operation::ListKeys).allows(address);
+    match purpose {
+        Purpose::Health if is_balancer || may_sign_from => None,
+        Purpose::Health => Some(format!(
+            "addresses.sign does not hold {address}; if that is a balancer, add it there, or name it in api.balancers \
+             and let it send PROXY headers"
+        )),
+        Purpose::Duties if !may_sign_from => Some(format!("addresses.sign does not hold {address}; add it")),
+        Purpose::Duties => {
+            policy.decide(&caller.shown_proofs(), Operation::ListKeys, None).err().map(|denial| denial.to_string())
+        }
+    }
+}
+
+/// `addresses.sign` beside the balancers of this node, whether or not they have called yet.
+fn balancers(app: &App, policy: &Policy) -> Option<String> {
+    let bounds = Bounds::of(policy).ok()?;
+    app.balancers.as_ref()?.doubt(bounds.addresses(Operation::ListKeys), "addresses.sign", "api.balancers")
+}
+
+fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
+    let bound = policy.future_slots?;
+    if network.genesis_time().is_none() {
+        return Some(
+            "future-slots: this node does not know when the chain began and will sign nothing that has a slot or an \
+             epoch: set genesis-time"
+                .to_owned(),
+        );
+    }
+    let ahead = 2 * network.slots_per_epoch();
+    let least = ahead + 2;
+    (bound < least).then(|| {
+        format!(
+            "future-slots: {bound} may refuse duties: validator clients ask for selection proofs up to {ahead} slots \
+             ahead (Lighthouse at the start of every slot), and clocks differ; set at least {least}, better {}",
+            2 * ahead
+        )
+    })
+}
+
+/// Keys of the cluster for which neither a client nor a token may have an attestation signed.
+fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
+    let of_clients = policy.clients.iter().flat_map(|client| &client.roles);
+    let given = of_clients.chain(state.tokens().flat_map(|token| &token.roles));
+    let reached = attesting_keys(policy, given)?;
+    let held = || state.keys().map(|key| &key.public_key);
+    let mut unreached = held().filter(|key| !reached.contains(key));
+    let first = unreached.next()?;
+    let (count, of) = (1 + unreached.count(), held().count());
+    Some(format!(
+        "no client or token may attest for {count} of the cluster's {of} keys, the first is {first}: give one a role \
+         with `duties` and these keys"
+    ))
+}
+
+/// Clients whose rate is below what their keys ask for in the long run.
+fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
+    let epoch_seconds = (network.slots_per_epoch() * network.seconds_per_slot()).max(1);
+    let held = state.keys().count();
+    let too_low = policy.clients.iter().filter_map(|PolicyClient { name, roles, rate, .. }| {
+        let per_second = u64::from(rate.as_ref()?.per_second);
+        let keys = attesting_keys(policy, roles).map_or(held, |keys| keys.len()) as u64;
+        // One attestation and one selection proof for each key and epoch.
+        let needed = (2 * keys).div_ceil(epoch_seconds);
+        (per_second < needed).then(|| {
+            format!(
+                "client {name} may ask {per_second} times a second, but the {keys} keys that it may attest for need \
+                 {needed}: raise its rate, unless it runs only some of them"
+            )
+        })
+    });
+    too_low.collect()
+}
+
+/// The keys that these roles may attest for; `None`: all.
+fn attesting_keys<'p>(
+    policy: &'p Policy,
+    roles: impl IntoIterator<Item = &'p String>,
+) -> Option<BTreeSet<&'p PublicKey>> {
+    let attests = Operation::Sign(SigningType::Attestation);
+    let names: BTreeSet<&String> = roles.into_iter().collect();
+    let roles = names.into_iter().filter_map(|name| policy.roles.get(name));
+    let mut reached = BTreeSet::new();
+    for role in roles.filter(|role| role.operations.iter().any(|grant| grant.includes(attests))) {
+        match &role.keys {
+            None | Some(KeyScope::All) => return None,
+            Some(KeyScope::Keys(keys)) => reached.extend(keys),
+            Some(KeyScope::Tags(tags)) => reached.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten()),
+        }
+    }
+    Some(reached)
+}
+
+/// Keys by name that no validator of the cluster has: not imported yet, or a slip of the pen.
+fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
+    let tags = policy.tags.iter().map(|(tag, keys)| (format!("tag {tag}"), keys));
+    let roles = policy.roles.iter().filter_map(|(role, rights)| match &rights.keys {
+        Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
+        Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
+    });
+    let unheld = tags.chain(roles).filter_map(|(place, keys)| {
+        let mut unheld = keys.iter().filter(|key| !state.holds(key));
+        let first = unheld.next()?;
+        let (count, of) = (1 + unheld.count(), keys.len());
+        Some(format!("{place}: the cluster does not hold {count} of {of} keys, the first is {first}"))
+    });
+    unheld.collect()
+}
+
+fn signs(policy: &Policy, roles: &BTreeSet<String>) -> bool {
+    let mut roles = roles.iter().filter_map(|role| policy.roles.get(role));
+    roles.any(|role| role.operations.iter().any(|grant| grant.signs()))
+}

@@ -1,0 +1,78 @@
+//! Who called this node lately, so that `policy apply` can say whom a policy would shut out.
+
+use super::caller::Caller;
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// A caller is recent for this long: more than two epochs, in each of which every validator has a duty.
+pub(crate) const WINDOW: Duration = Duration::from_secs(15 * 60);
+
+/// Beyond this many, the caller that was seen longest ago is forgotten.
+const CALLERS_MAX: usize = 256;
+
+/// What a caller came for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Purpose {
+    /// Signatures, or the list of keys.
+    Duties,
+    /// `/ready` and the like.
+    Health,
+}
+
+/// A caller, as it showed itself in its last request.
+#[derive(Debug, Clone)]
+pub(crate) struct Recent {
+    pub(crate) purpose: Purpose,
+    pub(crate) caller: Caller,
+    pub(crate) requests: u64,
+}
+
+/// The callers of all listeners of one node.
+#[derive(Debug, Default)]
+pub struct RecentCallers(Mutex<HashMap<Key, (Recent, Instant)>>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Key {
+    purpose: Purpose,
+    address: IpAddr,
+    host: Option<String>,
+    name: String,
+}
+
+impl RecentCallers {
+    /// Counts a request that was let in.
+    pub(crate) fn note(&self, purpose: Purpose, caller: &Caller) {
+        let key = Key {
+            purpose,
+            address: caller.peer().addr.ip(),
+            host: caller.hosts().first().cloned(),
+            name: caller.name(),
+        };
+        let now = Instant::now();
+        let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((recent, last)) = callers.get_mut(&key) {
+            recent.requests += 1;
+            recent.caller = caller.clone();
+            *last = now;
+            return;
+        }
+        if callers.len() >= CALLERS_MAX
+            && let Some(oldest) = callers.iter().min_by_key(|(_, (_, last))| *last).map(|(key, _)| key.clone())
+        {
+            callers.remove(&oldest);
+        }
+        callers.insert(key, (Recent { purpose, caller: caller.clone(), requests: 1 }, now));
+    }
+
+    /// Those seen within [`WINDOW`], the busiest first.
+    pub(crate) fn list(&self) -> Vec<Recent> {
+        let callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = callers.values().filter(|(_, last)| last.elapsed() <= WINDOW);
+        let mut recent: Vec<Recent> = recent.map(|(recent, _)| recent.clone()).collect();
+        recent.sort_by_key(|recent| Reverse(recent.requests));
+        recent
+    }
+}
