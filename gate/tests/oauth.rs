@@ -75,7 +75,7 @@ async fn tokens_of_all_three_algorithms_are_believed_with_their_claims() {
     let issuer = Issuer::new();
     for signer in issuer.signers() {
         let more = r#","groups":["ops","dev"],"scope":"read  write","level":3,"half":0.5,"admin":true,"nested":{"a":1},
-            "mixed":["a",1,true],"deep":[["a"]],"none":null,"email":"a@b""#;
+            "mixed":["a",1,true],"deep":[["a"]],"none":null,"email":"a@b","scp":"keys sign""#;
         let read = issuer.accepts(&signer.token(&claims(more))).await;
         assert_eq!((read.issuer.as_str(), read.subject.as_str()), (ISSUER, "ops@example"));
         assert!((now() + 590..=now() + 600).contains(&read.expires_unix));
@@ -83,6 +83,7 @@ async fn tokens_of_all_three_algorithms_are_believed_with_their_claims() {
         for (name, expected) in [
             ("groups", Some("ops|dev")),
             ("scope", Some("read|write")),
+            ("scp", Some("keys|sign|keys sign")),
             ("level", Some("3")),
             ("half", Some("0.5")),
             ("admin", Some("true")),

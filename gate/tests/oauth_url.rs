@@ -232,6 +232,42 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
 }
 
 #[tokio::test]
+async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
+    let (old, new) = (Signer::ed("old"), Signer::ec("new"));
+    let server = Server::open("idp-rotating", None, Says::Set(set(&[&old]))).await;
+    let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
+    verifier.is_ready().await;
+    server.says(Says::Status(StatusCode::BAD_GATEWAY));
+    // The first has the set fetched; the others come too soon for another fetch.
+    for _ in 0..3 {
+        let why = verifier.verify(&new.token(&claims(""))).await.unwrap_err();
+        assert!(why == JwtError::KeysOutdated && why.is_unavailable(), "{why}");
+    }
+    verifier.verify(&old.token(&claims(""))).await.unwrap();
+    assert_eq!(verifier.verify(&Signer::ed("old").token(&claims(""))).await, Err(JwtError::Signature));
+
+    server.says(Says::Set(set(&[&new])));
+    verifier.is_ready().await;
+    verifier.verify(&new.token(&claims(""))).await.unwrap();
+    assert_eq!(verifier.verify(&old.token(&claims(""))).await, Err(JwtError::UnknownKey));
+}
+
+#[tokio::test]
+async fn both_names_of_ed25519_count_in_keys_and_tokens() {
+    let signer = Signer::ed("one");
+    for of_key in ["EdDSA", "Ed25519"] {
+        let keys = set(&[&signer]).replace("\"kty\"", &format!("\"alg\":\"{of_key}\",\"kty\""));
+        let server = Server::open(of_key, None, Says::Set(keys)).await;
+        let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
+        verifier.is_ready().await;
+        for (of_token, verdict) in [("EdDSA", Ok(())), ("Ed25519", Ok(())), ("Ed448", Err(JwtError::Algorithm))] {
+            let token = signer.token_of(&format!(r#"{{"alg":"{of_token}","kid":"one"}}"#), &claims(""));
+            assert_eq!(verifier.verify(&token).await, verdict, "{of_key} {of_token}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
     let signer = Signer::ed("one");
     let server = Server::open("idp-late", None, Says::Status(StatusCode::SERVICE_UNAVAILABLE)).await;

@@ -16,7 +16,7 @@ pub enum JwtError {
     #[error("not a JWT: {0}")]
     Malformed(&'static str),
     /// `none`, HMAC, or anything else that is not verified here.
-    #[error("the token's algorithm is not RS256, ES256 or EdDSA")]
+    #[error("the token's algorithm is not RS256, ES256, EdDSA or Ed25519")]
     Algorithm,
     /// A header that would change what the token means.
     #[error("the token's header has {0}, which is not supported")]
@@ -27,6 +27,9 @@ pub enum JwtError {
     /// No key with this id (and of this algorithm) is in the issuer's set.
     #[error("the token is signed with a key that the issuer does not publish")]
     UnknownKey,
+    /// The key is not in the set at hand, and a newer set cannot be had: the issuer may have rotated its keys.
+    #[error("the token's key is not known here, and the issuer's keys are not available at present")]
+    KeysOutdated,
     /// The token names no key, and the issuer has several.
     #[error("the token does not say which of the issuer's keys signed it")]
     AmbiguousKey,
@@ -62,7 +65,7 @@ pub enum JwtError {
 impl JwtError {
     /// True if the caller may be right and this node cannot know: an answer of 503, not of 401.
     pub const fn is_unavailable(self) -> bool {
-        matches!(self, Self::NoKeys)
+        matches!(self, Self::NoKeys | Self::KeysOutdated)
     }
 
     /// For the label of the metric.
@@ -70,7 +73,7 @@ impl JwtError {
         match self {
             Self::TooLong | Self::Malformed(_) | Self::Header(_) | Self::Missing(_) | Self::BadClaim(_) => "malformed",
             Self::Algorithm => "algorithm",
-            Self::NoKeys => "no_keys",
+            Self::NoKeys | Self::KeysOutdated => "no_keys",
             Self::UnknownKey | Self::AmbiguousKey => "unknown_key",
             Self::Signature => "signature",
             Self::Issuer => "issuer",

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! In: the text of a token, the clock. Out: [`Claims`], or the reason why not, which never contains any of the token.
-//! Strict: RS256, ES256 and EdDSA only, the algorithm is that of the key, every name at most once, every date in
+//! Strict: RS256, ES256 and Ed25519 only, the algorithm is that of the key, every name at most once, every date in
 //! range. Deliberately absent: what a claim permits (`rules`), opaque tokens and introspection, encrypted tokens,
 //! discovery documents, HMAC: with a shared secret everybody who can verify a token can make one.
 

@@ -27,8 +27,8 @@ pub struct Claims {
     pub subject: String,
     /// `exp`, in seconds since 1970. The leeway is not in it.
     pub expires_unix: i64,
-    /// Every claim that is a text, a number, a truth value, or a list of such (as text each), by name; `scope` is split
-    /// at its spaces. Whatever is nested deeper is left out.
+    /// Every claim that is a text, a number, a truth value, or a list of such (as text each), by name; `scope` and `scp`
+    /// are split at their spaces. Whatever is nested deeper is left out.
     pub values: BTreeMap<String, Vec<String>>,
 }
 
@@ -161,6 +161,10 @@ fn values(name: &str, value: &Json) -> Option<Vec<String>> {
     match value {
         // RFC 8693, 4.2: "a space-separated list of scopes".
         Json::Text(scopes) if name == "scope" => Some(scopes.split_ascii_whitespace().map(str::to_owned).collect()),
+        // Entra ID's name for it. A policy may also name the whole text.
+        Json::Text(scopes) if name == "scp" && scopes.contains(' ') => {
+            Some(scopes.split_ascii_whitespace().chain([scopes.as_str()]).map(str::to_owned).collect())
+        }
         Json::List(items) => items.iter().map(scalar).collect(),
         Json::Null | Json::Bool(_) | Json::Integer(_) | Json::Number(_) | Json::Text(_) | Json::Object(_) => {
             scalar(value).map(|one| vec![one])

@@ -124,10 +124,16 @@ impl TokenVerifier {
     pub async fn verify(&self, token: &str) -> Result<Claims, JwtError> {
         // Taken before the look, so that no fetch after it is missed.
         let mut fetches = self.fetches.subscribe();
+        // Read before the keys, which a fetch stores first: a fetch that heals in between must not blame the token.
+        let mut is_outdated = lock(&self.error).is_some();
         let mut verdict = self.verify_now(token);
         if matches!(verdict, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_look_again() {
-            let _late = timeout(REFETCH_WAIT, fetches.changed()).await;
+            let is_late = timeout(REFETCH_WAIT, fetches.changed()).await.is_err();
+            is_outdated = is_late || lock(&self.error).is_some();
             verdict = self.verify_now(token);
+        }
+        if is_outdated && verdict == Err(JwtError::UnknownKey) {
+            verdict = Err(JwtError::KeysOutdated);
         }
         let outcome = verdict.as_ref().map_or_else(|why| why.label(), |_claims| "accepted");
         metrics::counter!("consigner_oauth_tokens_total", "outcome" => outcome).increment(1);
