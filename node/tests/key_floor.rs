@@ -91,6 +91,6 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
     // An epoch may have begun meanwhile.
     let later = patiently(&signer, &vote(epoch + 2, 1)).await;
     assert!(matches!(later, Signed::Signature(_)), "{later:?}");
-    let log = std::fs::read_to_string(&log).unwrap();
-    assert!(log.contains("came without a history") && log.contains("signs from epoch"), "{log}");
+    let says = |log: &String| log.contains("came without a history") && log.contains("signs from epoch");
+    common::eventually("the floor in the log", common::START, || std::fs::read_to_string(&log).ok().filter(says));
 }

@@ -167,9 +167,11 @@ pub async fn main(args: ConnectArgs) -> Exit {
         Err(exit) => return exit,
     };
     let announce = |sidecar: &connect::Sidecar| {
-        output::line(&format!("connect: listening on {}, {} nodes", sidecar.listen(), sidecar.node_count()));
-        if let Some(metrics) = sidecar.metrics() {
-            output::line(&format!("connect: metrics on http://{metrics}/metrics"));
+        let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen(), sidecar.node_count());
+        text.extend(sidecar.metrics().map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
+        // Standard output may be the stalled pipe of the log, and this task must go on to hear signals.
+        if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
+            tracing::warn!(%error, "the address is not announced on standard output");
         }
     };
     match connect::until_stopped(options, announce).await {

@@ -96,6 +96,7 @@ pub enum Command {
 /// Does what the command line says.
 #[must_use]
 pub fn main() -> ExitCode {
+    let _last_lines = FinishLog;
     let cli = Cli::parse();
     let exit = match cli.command {
         Command::Run(args) => run::main(&args),
@@ -112,6 +113,15 @@ pub fn main() -> ExitCode {
         Command::Config(args) => config::main(&args),
     };
     exit.into()
+}
+
+/// Finishes the log when it is dropped, so after a panic too.
+struct FinishLog;
+
+impl Drop for FinishLog {
+    fn drop(&mut self) {
+        crate::serve::logging::finish();
+    }
 }
 
 /// Runs a command that talks over the network.

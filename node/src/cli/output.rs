@@ -19,7 +19,7 @@ pub fn say(text: &str) {
 
 /// One line on stderr.
 pub fn complain(text: &str) {
-    let _closed_by_the_reader = writeln!(std::io::stderr().lock(), "consigner: {text}");
+    crate::serve::logging::plain(&format!("consigner: {text}"));
 }
 
 /// A table: columns as wide as their widest cell, two spaces between.

@@ -55,11 +55,12 @@ fn exit_on_fatal() -> OnFatal {
     })
 }
 
-/// Ends the process with exit code 1 when it is dropped.
+/// Ends the process with exit code 1 when it is dropped, after the last lines of the log.
 struct Exit;
 
 impl Drop for Exit {
     fn drop(&mut self) {
+        super::logging::finish();
         std::process::exit(1);
     }
 }

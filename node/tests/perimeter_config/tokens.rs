@@ -95,5 +95,5 @@ async fn a_token_file_is_read_again_when_told_to_and_a_bad_one_changes_nothing()
     until("the new token counts", async || keystores(&site, new).await == Some(StatusCode::OK)).await;
     assert_eq!(keystores(&site, old).await, Some(StatusCode::UNAUTHORIZED));
     let reloaded = ["audit", "tls_reload", "done", "keymanager"];
-    assert!(!site.lines_with(&reloaded).is_empty(), "TLS files are read again as well");
+    until("TLS files are read again as well", async || !site.lines_with(&reloaded).is_empty()).await;
 }

@@ -1,0 +1,76 @@
+//! Keeps a peer that is down or refused from flooding the log: every call to it fails, many times a second.
+
+use std::collections::HashMap;
+use std::fmt::{Debug, Write as _};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tracing::field::Field;
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::Context;
+
+/// Modules that complain about each call between nodes.
+const REPEATING: [&str; 2] = ["consigner_raft::peer", "consigner_raft::entry_gate"];
+
+/// How often the same complaint is written.
+const REPEAT_EVERY: Duration = Duration::from_secs(60);
+
+/// So many different complaints are remembered; further ones are written each time.
+const REMEMBERED_MAX: usize = 256;
+
+/// Leaves out what openraft says about single calls, and repeats of our own complaints about a peer.
+#[derive(Default)]
+pub struct Noise(Mutex<HashMap<String, Instant>>);
+
+impl Noise {
+    fn is_news(&self, line: String, now: Instant) -> bool {
+        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        written.retain(|_, at| now.duration_since(*at) < REPEAT_EVERY);
+        let is_news = !written.contains_key(&line);
+        if is_news && written.len() < REMEMBERED_MAX {
+            written.insert(line, now);
+        }
+        is_news
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Noise {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let about = event.metadata();
+        if about.target().starts_with("openraft") {
+            return is_fault_of_raft(about);
+        }
+        if *about.level() > Level::WARN || !REPEATING.iter().any(|module| about.target().starts_with(module)) {
+            return true;
+        }
+        let mut line = String::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            // A running count makes no new complaint.
+            if field.name() != "not_logged" {
+                let _infallible = write!(line, "{value:?} ");
+            }
+        });
+        self.is_news(line, Instant::now())
+    }
+}
+
+/// openraft logs failed calls as errors, too: in its replication, and elsewhere with the peer as `target`. Its core
+/// repeats a storage error that replication meets.
+fn is_fault_of_raft(about: &Metadata<'_>) -> bool {
+    let is_call = about.target().starts_with("openraft::replication") || about.fields().field("target").is_some();
+    *about.level() == Level::ERROR && !is_call
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_complaint_comes_again_after_a_minute_and_memory_is_bounded() {
+        let (noise, start) = (Noise::default(), Instant::now());
+        let news = |after| noise.is_news("refused".to_owned(), start + after);
+        assert_eq!([Duration::ZERO, REPEAT_EVERY / 2, REPEAT_EVERY].map(news), [true, false, true]);
+        assert!((0..1_000).all(|number| noise.is_news(number.to_string(), start + REPEAT_EVERY)));
+        assert_eq!(noise.0.lock().unwrap_or_else(PoisonError::into_inner).len(), REMEMBERED_MAX);
+    }
+}

@@ -1,0 +1,155 @@
+//! A bounded queue between those who log and the one thread that writes, so that a stalled reader blocks nobody else.
+
+use std::collections::VecDeque;
+use std::io::Write;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Some ten thousand lines: a bulk import logs one for each key.
+const BYTES_MAX: usize = 4 << 20;
+
+/// What is kept of a backlog at the end of the process.
+const LAST_BYTES: usize = 16 << 10;
+
+/// A write that has taken this long is stalled; nobody waits for it.
+const STALLED: Duration = Duration::from_secs(2);
+
+/// Lines that wait to be written. The oldest make room, so that the last words of a process are kept.
+#[derive(Default)]
+pub struct Queue {
+    state: Mutex<State>,
+    filled: Condvar,
+    emptied: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    lines: VecDeque<Vec<u8>>,
+    bytes: usize,
+    dropped: u64,
+    writing_since: Option<Instant>,
+}
+
+impl State {
+    fn pop(&mut self) -> Option<Vec<u8>> {
+        self.lines.pop_front().inspect(|line| self.bytes -= line.len())
+    }
+
+    fn trim(&mut self, bytes: usize) {
+        while self.bytes > bytes && self.lines.len() > 1 {
+            self.pop();
+            self.dropped += 1;
+        }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.writing_since.is_some() || !self.lines.is_empty()
+    }
+}
+
+impl Queue {
+    /// Adds a whole line; never waits for the writer.
+    pub fn push(&self, line: Vec<u8>) {
+        let mut state = self.lock();
+        state.bytes += line.len();
+        state.lines.push_back(line);
+        state.trim(BYTES_MAX);
+        drop(state);
+        self.filled.notify_one();
+    }
+
+    /// Lines that had no room, or whose write failed.
+    pub fn dropped(&self) -> u64 {
+        self.lock().dropped
+    }
+
+    /// Writes lines for ever. Once it is catching up, `tell` hears how many were dropped.
+    pub fn write_to(&self, mut out: impl Write, tell: impl Fn(u64)) {
+        let mut told = 0;
+        loop {
+            let written = out.write_all(&self.next());
+            let mut state = self.lock();
+            state.dropped += u64::from(written.is_err());
+            let (dropped, flows) = (state.dropped, written.is_ok() && state.bytes < BYTES_MAX / 2);
+            drop(state);
+            if flows && dropped > told {
+                tell(dropped - told);
+                told = dropped;
+            }
+        }
+    }
+
+    fn next(&self) -> Vec<u8> {
+        let mut state = self.lock();
+        loop {
+            if let Some(line) = state.pop() {
+                state.writing_since = Some(Instant::now());
+                return line;
+            }
+            state.writing_since = None;
+            self.emptied.notify_all();
+            state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Waits until everything is written, but no longer than `patience`, and not for a stalled write.
+    pub fn wait(&self, patience: Duration) {
+        let state = self.lock();
+        let left = STALLED.saturating_sub(state.writing_since.map(|since| since.elapsed()).unwrap_or_default());
+        drop(self.emptied.wait_timeout_while(state, patience.min(left), |state| state.is_busy()));
+    }
+
+    /// Before the process ends: writes everything if that is quick, else the last lines. Takes [`STALLED`] at most.
+    pub fn finish(&self) {
+        self.wait(STALLED / 2);
+        self.lock().trim(LAST_BYTES);
+        self.wait(STALLED / 2);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The subscriber hands over each line in one write.
+impl Write for &Queue {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        self.push(line.to_vec());
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use std::io::{BufRead as _, BufReader};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_stalled_reader_loses_old_lines_gets_the_last_and_is_told_how_many() {
+        const LINES: u64 = 6_000;
+        let (queue, (reader, writer)) = (Arc::new(Queue::default()), std::io::pipe().unwrap());
+        let theirs = queue.clone();
+        std::thread::spawn(move || theirs.write_to(writer, |count| theirs.push(format!("lost {count}\n").into())));
+        (1..=LINES).for_each(|number| queue.push(format!("{number:01000}\n").into()));
+        assert!(queue.dropped() > 0 && queue.lock().bytes <= BYTES_MAX);
+        queue.finish();
+        assert!(queue.lock().bytes <= LAST_BYTES, "nobody reads, and the end comes all the same");
+
+        let (mut read, mut lost, mut last) = (0, 0, 0);
+        let mut lines = BufReader::new(reader).lines();
+        while read + lost < LINES {
+            let line = lines.next().unwrap().unwrap();
+            match line.strip_prefix("lost ") {
+                Some(count) => lost += count.parse::<u64>().unwrap(),
+                None => (read, last) = (read + 1, line.parse().unwrap()),
+            }
+        }
+        assert_eq!((read + lost, lost, last), (LINES, queue.dropped(), LINES));
+    }
+}
