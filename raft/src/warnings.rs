@@ -1,7 +1,9 @@
-//! Probes the links to the other members, and warns of a link or a disk that is too bad to serve on.
+//! Probes the links to the other members; warns of one that is gone, and of a link or a disk that is too bad to serve on.
 
 use crate::cluster::Cluster;
+use crate::peer::error::CallError;
 use crate::peer::pace::Work;
+use crate::peer::presence::{News, Presence};
 use crate::peer::probe::Quality;
 use crate::types::Member;
 use futures::StreamExt as _;
@@ -27,6 +29,14 @@ pub enum Trouble {
     Far(u64),
     Lossy(u64),
     SlowDisk,
+}
+
+/// A probe that has ended.
+struct Probe {
+    node: u64,
+    member: Member,
+    began: Instant,
+    round_trip: Result<Duration, CallError>,
 }
 
 fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap<Trouble, String> {
@@ -71,9 +81,13 @@ impl Cluster {
         let mut probes = FuturesUnordered::new();
         let mut published = BTreeMap::new();
         let mut logged = BTreeMap::new();
+        let mut presence = Presence::default();
         while !self.inner.entry.is_expelled() {
             tokio::select! {
-                Some(()) = probes.next() => continue,
+                Some(probe) = probes.next() => {
+                    self.note_probe(probe, &mut presence);
+                    continue;
+                }
                 _ = tick.tick() => {}
             }
             let others = self.known_members().into_iter().filter(|(node, _)| *node != self.node_id());
@@ -82,12 +96,15 @@ impl Cluster {
             published.values_mut().for_each(|quality| *quality = Quality::default());
             published.extend(self.link_qualities());
             crate::observe::links(&published);
+            // A peer that is gone has had its line, and its link looks lossy for a while after its return.
+            let gone = published.keys().filter(|node| presence.is_gone(**node));
+            logged.extend(gone.map(|node| (Trouble::Lossy(*node), Instant::now())));
             self.log_warnings(&mut logged);
         }
     }
 
-    async fn probe_link(&self, node: u64, member: Member) {
-        let links = &self.inner.links;
+    async fn probe_link(&self, node: u64, member: Member) -> Probe {
+        let (links, began) = (&self.inner.links, Instant::now());
         let probe = async {
             if !links.is_connected(node) {
                 // The handshakes are not part of the round trip.
@@ -95,9 +112,20 @@ impl Cluster {
             }
             let sent = Instant::now();
             links.who((node, &member), PROBE_DEADLINE).await?;
-            Some(sent.elapsed())
+            Ok(sent.elapsed())
         };
-        links.probes.note(node, probe.await);
+        let round_trip = probe.await;
+        Probe { node, member, began, round_trip }
+    }
+
+    fn note_probe(&self, probe: Probe, presence: &mut Presence) {
+        let Probe { node, member: Member { name, .. }, began, round_trip } = probe;
+        self.inner.links.probes.note(node, round_trip.as_ref().ok().copied());
+        match presence.note(node, began, round_trip.as_ref().err()) {
+            Some(News::Gone(reason)) => tracing::warn!(reason, "node {node} ({name}) does not answer"),
+            Some(News::Back(seconds)) => tracing::info!("node {node} ({name}) answers again after {seconds} s"),
+            None => {}
+        }
     }
 
     fn log_warnings(&self, logged: &mut BTreeMap<Trouble, Instant>) {

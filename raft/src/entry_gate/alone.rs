@@ -68,12 +68,12 @@ impl Cluster {
     async fn find_original(&self, known: Option<&Member>) -> Original {
         let me = self.inner.links.me();
         let member = &self.inner.member;
-        let serving = self.inner.links.who((me.node_id, member), WHO_DEADLINE).await;
+        let serving = self.inner.links.who((me.node_id, member), WHO_DEADLINE).await.ok();
         if serving.is_some_and(|serving| serving != me.boot) {
             return Original::Serves(member.peer_addr.clone());
         }
         let Some(known) = known else { return Original::Silent };
-        match self.inner.links.who((me.node_id, known), FAR_DEADLINE).await {
+        match self.inner.links.who((me.node_id, known), FAR_DEADLINE).await.ok() {
             Some(serving) if serving == me.boot => Original::Silent,
             Some(_) => Original::Serves(known.peer_addr.clone()),
             // It may be frozen, or not know this machine's certificate.

@@ -409,7 +409,7 @@ impl Cluster {
         }
         if !hello.register {
             let deadline = WHO_DEADLINE + self.inner.links.probes.round_trip(node);
-            let serving = self.inner.links.who((node, &member), deadline).await;
+            let serving = self.inner.links.who((node, &member), deadline).await.ok();
             return match serving.filter(|serving| *serving != from.boot) {
                 Some(_) => Err(Refusal::TwoStarts { node, address: member.peer_addr }),
                 None => Ok(Greeting::Welcome(self.welcome())),

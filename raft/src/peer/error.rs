@@ -1,9 +1,10 @@
 //! Why a call to another node has no answer.
 
 use crate::entry_gate::boots::BootRefusal;
+use bytes::Bytes;
 use consigner_gate::ChannelError;
 use consigner_rules::codec;
-use http::StatusCode;
+use http::{Response, StatusCode};
 
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +57,11 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// The refusal that an answer holds.
+    pub fn refused(node: u64, answer: &Response<Bytes>) -> Self {
+        Self::Refused { node, status: answer.status(), reason: String::from_utf8_lossy(answer.body()).into_owned() }
+    }
+
     /// Whether the request certainly did not reach the peer's program.
     pub fn is_unreachable(&self) -> bool {
         match self {

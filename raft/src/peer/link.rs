@@ -286,21 +286,21 @@ impl Links {
     /// Whether a member serves at this very address: others may know a way to it that does not lead there.
     pub async fn serves_at(&self, (node, member): (u64, &Member), deadline: Duration) -> bool {
         let Ok(channel) = channel_to(&member.peer_addr, &self.tls) else { return false };
-        self.start_behind(&channel, (node, member), deadline).await.is_some()
+        self.start_behind(&channel, (node, member), deadline).await.is_ok()
     }
 
-    /// Which start of a member serves at its address, whichever it is; `None` when nobody does.
-    pub async fn who(&self, (node, member): (u64, &Member), deadline: Duration) -> Option<Boot> {
-        let channel = self.channel(node, member).ok()?;
-        self.start_behind(&channel, (node, member), deadline).await
+    /// Which start of a member serves at its address, whichever it is; or why nobody does.
+    pub async fn who(&self, (node, member): (u64, &Member), deadline: Duration) -> Result<Boot, CallError> {
+        self.start_behind(&*self.channel(node, member)?, (node, member), deadline).await
     }
 
-    async fn start_behind(&self, channel: &PeerChannel, peer: (u64, &Member), deadline: Duration) -> Option<Boot> {
-        let headers = self.headers(self.next_number(), peer.0, peer.1);
+    async fn start_behind(&self, way: &PeerChannel, to: (u64, &Member), deadline: Duration) -> Result<Boot, CallError> {
+        let headers = self.headers(self.next_number(), to.0, to.1);
         let body = codec::encode(&()).into();
-        let asked = channel.call_whole(wire::WHO, &headers, body, deadline, wire::BODY_BYTES_MAX).await;
-        let (answer, _server) = asked.ok()?;
-        if answer.status() == StatusCode::OK { named(answer.headers()) } else { None }
+        let asked = way.call_whole(wire::WHO, &headers, body, deadline, wire::BODY_BYTES_MAX).await;
+        let (answer, _server) = asked.map_err(|source| CallError::Channel { node: to.0, source })?;
+        let start = named(answer.headers()).filter(|_| answer.status() == StatusCode::OK);
+        start.ok_or_else(|| CallError::refused(to.0, &answer))
     }
 
     /// Another node knows that this one must not go on as who it was.

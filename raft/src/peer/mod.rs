@@ -6,6 +6,7 @@
 //! | [`link`], [`error`] | outgoing calls, over one pooled connection per peer |
 //! | [`pace`] | how long peers take to answer; deadlines follow it |
 //! | [`probe`] | round trip and loss of each link |
+//! | [`presence`] | who has gone and who is back |
 //! | [`moved`] | members that are reached otherwise than the membership says |
 //! | [`network`] | openraft's calls as outgoing calls |
 //! | [`overlap`] | entries that are sent again to be compared |
@@ -20,6 +21,7 @@ pub mod moved;
 pub mod network;
 pub mod overlap;
 pub mod pace;
+pub mod presence;
 pub mod probe;
 pub mod refusal;
 pub mod service;

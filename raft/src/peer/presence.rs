@@ -1,0 +1,83 @@
+//! Tells from its probes when a peer has gone and when it is back, each once.
+
+use crate::peer::error::CallError;
+use consigner_gate::ChannelError;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// Probes in a row without an answer after which a peer is gone; fewer than make its link count as lossy.
+const MISSED_MAX: u32 = 3;
+
+/// Which peers answer.
+#[derive(Debug, Default)]
+pub struct Presence(BTreeMap<u64, Seen>);
+
+#[derive(Debug)]
+struct Seen {
+    /// Its last answer, or the first probe.
+    since: Instant,
+    missed: u32,
+    /// Whether the log has said that it is there, but refuses this node or is refused.
+    is_refusal_told: bool,
+}
+
+/// What is worth a line.
+#[derive(Debug, PartialEq, Eq)]
+pub enum News {
+    /// It does not answer; why.
+    Gone(String),
+    /// It answers again after so many seconds.
+    Back(u64),
+}
+
+impl Presence {
+    /// Takes the result of a probe that set out at `sent`.
+    pub fn note(&mut self, node: u64, sent: Instant, failure: Option<&CallError>) -> Option<News> {
+        let fresh = |since| Seen { since, missed: 0, is_refusal_told: false };
+        let seen = self.0.entry(node).or_insert_with(|| fresh(sent));
+        let Some(failure) = failure else {
+            let before = std::mem::replace(seen, fresh(Instant::now()));
+            return (before.missed >= MISSED_MAX).then(|| News::Back(before.since.elapsed().as_secs()));
+        };
+        // Probes from the time of an outage still fail after its end.
+        if sent < seen.since {
+            return None;
+        }
+        seen.missed = seen.missed.saturating_add(1);
+        // A peer that comes back with a wrong certificate or configuration needs another remedy than one that is down.
+        let refuses =
+            matches!(failure, CallError::Refused { .. } | CallError::Channel { source: ChannelError::Tls { .. }, .. });
+        let is_news = seen.missed == MISSED_MAX || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_told);
+        seen.is_refusal_told |= is_news && refuses;
+        is_news.then(|| News::Gone(crate::chain(failure)))
+    }
+
+    /// Whether the last news of it was that it is gone.
+    pub fn is_gone(&self, node: u64) -> bool {
+        self.0.get(&node).is_some_and(|seen| seen.missed >= MISSED_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::StatusCode;
+    use std::time::Duration;
+
+    #[test]
+    fn an_outage_is_told_once_and_so_are_a_refusal_and_the_return() {
+        let deadline = ChannelError::Deadline { addr: "n2:9001".into(), deadline: Duration::from_secs(3), sent: true };
+        let silent = CallError::Channel { node: 2, source: deadline };
+        let refused = CallError::Refused { node: 2, status: StatusCode::FORBIDDEN, reason: "who?".to_owned() };
+        let long_ago = Instant::now() - Duration::from_millis(1);
+        let mut presence = Presence::default();
+        let mut probes = |count: usize, sent: Option<Instant>, failure: Option<&CallError>| -> Vec<News> {
+            (0..count).filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure)).collect()
+        };
+        assert_eq!((probes(2, None, Some(&silent)), probes(1, None, None)), (vec![], vec![]), "a hiccup");
+        assert_eq!(probes(50, None, Some(&silent)), [News::Gone(crate::chain(&silent))]);
+        assert_eq!(probes(50, None, Some(&refused)), [News::Gone(crate::chain(&refused))]);
+        assert!(matches!(probes(50, None, None)[..], [News::Back(_)]));
+        assert_eq!(probes(6, Some(long_ago), Some(&silent)), [], "sent before the return");
+    }
+}
