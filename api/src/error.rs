@@ -97,6 +97,7 @@ impl ApiError {
     /// A word for metrics.
     pub(crate) const fn outcome(&self) -> &'static str {
         match self {
+            Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => "unavailable",
             Self::BadRequest(_) | Self::Body(_) | Self::NotAcceptable => "malformed",
             Self::Host(_) | Self::Unauthorized(_) | Self::Forbidden(_) | Self::OtherCluster(_) => "forbidden",
             Self::TooMany { .. } => "too_many",
@@ -105,9 +106,13 @@ impl ApiError {
             Self::Refused { .. } | Self::OtherChain { .. } => "refused",
             Self::SeeLeader { .. } => "redirected",
             Self::Conflict(_) => "conflict",
-            Self::Unavailable(_) | Self::NotServing(_) => "unavailable",
             Self::Internal => "internal",
         }
+    }
+
+    /// Whether the node, not the request, is why there is no answer.
+    pub(crate) fn is_our_failure(&self) -> bool {
+        self.status().is_server_error()
     }
 
     /// What is wrong and what to do, without the shape around it.

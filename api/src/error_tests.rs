@@ -43,6 +43,8 @@ async fn every_error_has_its_status_and_says_something_in_json() {
     ];
     for (error, status, says) in cases {
         let name = format!("{error:?}");
+        assert!(crate::metrics::OUTCOMES.contains(&error.outcome()), "{name} does not start at 0");
+        assert_eq!(error.outcome() == "unavailable", status == 503, "{name}");
         let (answered, headers, body) = answer(error).await;
         assert_eq!(answered, status, "{name}");
         assert_eq!(headers[CONTENT_TYPE], "application/json; charset=utf-8", "{name}");

@@ -74,7 +74,7 @@ pub use keymanager::{
     KeyManagerDoor, KeyManagerPolicy, KeyManagerProof, TOKEN_BYTES_MAX, TOKEN_CHARS_MIN, TokenError, TokenHash,
 };
 pub use limits::{BackOff, DoorRates, Limits, RateLimit};
-pub use metrics::{describe as describe_metrics, record_gauges};
+pub use metrics::{describe as describe_metrics, record_gauges, record_ready};
 pub use reload::{AlreadyRunning, ReloadState, ReloadStatus, Reloader};
 pub use router::{
     AdminDoor, AdminProof, TokenDoor, admin_router, keymanager_router, router, router_with_readiness, token_router,

@@ -4,8 +4,9 @@
 //! `consigner_*`. In: what happened. Out: calls of the `metrics` facade. Deliberately absent: the exporter (`node`),
 //! labels without a bound on their values (keys, peers, paths).
 
-use crate::app::App;
+use crate::app::{App, NodeReadiness};
 use crate::error::ApiError;
+use crate::health::{KeyCount, serves};
 use crate::limits::UsedUp;
 
 use consigner_rules::{SigningType, Violation};
@@ -25,9 +26,41 @@ const SHED: &str = "consigner_requests_shed_total";
 const LIMITED: &str = "consigner_requests_limited_total";
 const AUDITED: &str = "consigner_audit_events_total";
 const AUDIT_NOT_KEPT: &str = "consigner_audit_not_kept_total";
+const READY: &str = "consigner_ready";
 
-/// Registers the help texts; call once, after the recorder is installed.
+/// Every `outcome` of a sign request.
+pub(crate) const OUTCOMES: [&str; 12] = [
+    "signed",
+    "abandoned",
+    "malformed",
+    "forbidden",
+    "too_many",
+    "no_such_endpoint",
+    "unknown_key",
+    "refused",
+    "redirected",
+    "conflict",
+    "unavailable",
+    "internal",
+];
+
+/// Every `reason` of a refusal.
+const REASONS: [&str; 9] = [
+    "block_below",
+    "double_block",
+    "source_after_target",
+    "source_below",
+    "double_vote",
+    "target_below",
+    "high_watermark_slot",
+    "high_watermark_epoch",
+    "other_chain",
+];
+
+/// Registers the help texts and starts counters at 0; call once, after the recorder is installed.
 pub fn describe() {
+    start_at_zero();
+    describe_gauge!(READY, "1 while this node can serve, as /ready says");
     describe_histogram!(SIGNING_DURATION, Unit::Seconds, "Time from permit to signature: queue and BLS");
     describe_counter!(MISSING_IDENTIFIER, "Sign requests for a key that the cluster does not have");
     describe_gauge!(SIGNERS_LOADED, "Keys that this node holds unsealed");
@@ -41,6 +74,26 @@ pub fn describe() {
     describe_counter!(LIMITED, "Requests answered 429, by what was used up");
     describe_counter!(AUDITED, "Changes, decisions and refused attempts told to the audit, by operation and outcome");
     describe_counter!(AUDIT_NOT_KEPT, "Lines about changes that are not known to be on the audit's disk");
+}
+
+/// An alert on an increase misses the first event of a series that begins at 1.
+fn start_at_zero() {
+    for name in SigningType::ALL.iter().map(|signing_type| signing_type.name()).chain(["unknown"]) {
+        for outcome in OUTCOMES {
+            counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(0);
+        }
+    }
+    for reason in REASONS {
+        counter!(REFUSALS, "reason" => reason).increment(0);
+    }
+    for name in [MISSING_IDENTIFIER, MALFORMED, PERMITTED, PREVENTED, AUDIT_NOT_KEPT] {
+        counter!(name).increment(0);
+    }
+}
+
+/// Sets the gauge that says what `/ready` says; call before each scrape.
+pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
+    gauge!(READY).set(f64::from(serves(app, node_ready, &KeyCount::default()).is_ok()));
 }
 
 /// Sets the gauges that have no event of their own; call before each scrape.
@@ -78,6 +131,11 @@ pub(crate) fn bls_signing(took: Duration) {
 pub(crate) fn sign_abandoned(signing_type: Option<SigningType>) {
     let name = signing_type.map_or("unknown", SigningType::name);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => "abandoned").increment(1);
+}
+
+/// A sign request was turned away for its caller or its host, before its body was read.
+pub(crate) fn sign_not_admitted(error: &ApiError) {
+    counter!(SIGN_REQUESTS, "type" => "unknown", "outcome" => error.outcome()).increment(1);
 }
 
 /// A sign request was answered. `signing_type` is known once its body was understood.
@@ -118,6 +176,7 @@ pub(crate) fn sign_answered(signing_type: Option<SigningType>, error: Option<&Ap
     }
 }
 
+/// One of [`REASONS`].
 const fn reason(violation: &Violation) -> &'static str {
     match violation {
         Violation::BlockBelow { .. } => "block_below",

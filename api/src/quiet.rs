@@ -15,7 +15,9 @@ const REPORT_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Lines {
     /// Slashing protection said no.
     pub(crate) slashing: Budgeted,
-    /// Could not sign, or was not asked properly.
+    /// Could not sign.
+    pub(crate) unanswered: Budgeted,
+    /// Was not asked properly.
     pub(crate) not_signed: Budgeted,
 }
 
@@ -33,6 +35,7 @@ impl Lines {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             slashing: Budgeted::new("requests refused by slashing protection"),
+            unanswered: Budgeted::new("duties not answered"),
             not_signed: Budgeted::new("requests not signed"),
         })
     }

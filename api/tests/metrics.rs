@@ -37,6 +37,13 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
         let answer = post(&sign_path(&key), body.to_string()).of(&node).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
+    let foreign_host = post(&sign_path(&key), randao(EPOCH).to_string()).header(http::header::HOST, "evil.example");
+    assert_eq!(foreign_host.of(&node).await.status, 403);
+    let stranger = post(&sign_path(&key), randao(EPOCH).to_string()).by("nobody");
+    assert_eq!(stranger.of(&node).await.status, 403);
+    // The cluster is ready, the process is not.
+    let importing: consigner_api::NodeReadiness = std::sync::Arc::new(|| Err("keys are being imported".to_owned()));
+    consigner_api::record_ready(&node.app, &importing);
     drop(guard);
     let text = exported.render();
     for line in [
@@ -53,6 +60,10 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
         "consigner_sign_requests_total{type=\"RANDAO_REVEAL\",outcome=\"signed\"} 1",
         "consigner_sign_requests_total{type=\"RANDAO_REVEAL\",outcome=\"unknown_key\"} 1",
         "consigner_sign_requests_total{type=\"unknown\",outcome=\"malformed\"} 1",
+        "consigner_sign_requests_total{type=\"unknown\",outcome=\"forbidden\"} 2",
+        "consigner_sign_requests_total{type=\"BLOCK_V2\",outcome=\"unavailable\"} 0",
+        "consigner_refusals_total{reason=\"double_block\"} 0",
+        "consigner_ready 0",
         "consigner_sign_duration_seconds_count{type=\"ATTESTATION\"} 4",
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is not in:\n{text}");

@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 mod common;
+#[path = "run/log.rs"]
+mod log;
 
 use bytes::Bytes;
 use common::{consigner, output};
@@ -140,13 +142,37 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
     assert_eq!(status.code(), Some(0));
 }
 
+/// Killed if the test fails.
+struct Process(std::process::Child);
+
+impl Process {
+    /// Waits for its exit code.
+    fn ended(&mut self) -> Option<i32> {
+        common::eventually("the end of the process", common::END, || self.0.try_wait().unwrap()).code()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ended = self.0.kill();
+        let _reaped = self.0.wait();
+    }
+}
+
+fn client_tls(deployment: &consigner_node::client::Deployment) -> consigner_gate::ClientTls {
+    let (cert, key, ca) = (deployment.client_cert.clone(), deployment.client_key.clone(), deployment.ca.clone());
+    consigner_gate::ClientTls { cert, key, ca }
+}
+
+/// The metrics of the first node.
+async fn scrape(deployment: &consigner_node::client::Deployment) -> String {
+    let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
+    let answer = client.request(Method::GET, &deployment.nodes[0].metrics_url, &[], Bytes::new(), common::START).await;
+    String::from_utf8(answer.unwrap().body.to_vec()).unwrap()
+}
+
 async fn metrics_answer(deployment: &consigner_node::client::Deployment) {
-    let tls = consigner_gate::ClientTls {
-        cert: deployment.client_cert.clone(),
-        key: deployment.client_key.clone(),
-        ca: deployment.ca.clone(),
-    };
-    let client = HttpsClient::new(client_config(&tls, ALPN_API).unwrap(), 1);
+    let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
     let url = deployment.nodes[0].metrics_url.clone();
     let get = async |headers: &[(http::HeaderName, http::HeaderValue)]| {
         client.request(Method::GET, &url, headers, Bytes::new(), common::START).await.unwrap()

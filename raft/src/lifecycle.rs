@@ -170,6 +170,7 @@ impl Cluster {
     }
 
     fn spawn_tasks(&self, electorate: Electorate) {
+        crate::observe::start_at_zero();
         self.spawn_task("entry", hello::introduce(self.clone(), electorate));
         self.spawn_task("tunnels", tunnel::lend_tunnels(self.clone()));
         self.spawn_task("probes", self.clone().probe_links());

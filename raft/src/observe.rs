@@ -8,6 +8,21 @@ use consigner_rules::slashing::AgreedDuty;
 use consigner_storage::log::{FSYNC_BUCKETS_US, WalStats};
 use std::collections::BTreeMap;
 
+/// Starts the counters of rare events at 0: an alert on an increase misses the first event of a series that begins at 1.
+pub fn start_at_zero() {
+    for reason in ["wiped", "older", "copied", "put_back", "rolled_back", "not_let_in", "memory"] {
+        metrics::counter!("consigner_peer_boot_refusals_total", "reason" => reason).increment(0);
+    }
+    for name in [
+        "consigner_raft_lost_log_refusals_total",
+        "consigner_outbox_conflicts_total",
+        "consigner_outbox_failures_total",
+        "consigner_elections_total",
+    ] {
+        metrics::counter!(name).increment(0);
+    }
+}
+
 /// Counts what a batch changed.
 pub fn changes(changes: &[Change]) {
     for change in changes {
@@ -67,7 +82,6 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
     gauge("consigner_raft_applied_index", status.applied_index);
     gauge("consigner_raft_last_log_index", status.last_log_index);
     gauge("consigner_raft_snapshot_index", status.snapshot_index);
-    gauge("consigner_ready", Some(u64::from(status.ready)));
     for role in [Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
         let value = if status.role == role { 1.0 } else { 0.0 };
         metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase()).set(value);

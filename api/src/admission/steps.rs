@@ -29,6 +29,9 @@ use tokio::sync::Semaphore;
 /// Below it errors have the shape of the key manager API.
 const KEY_MANAGER: &str = "/eth/v1/";
 
+/// Part of the path of every sign request.
+const SIGN: &str = "/eth2/sign/";
+
 /// What the steps around every endpoint need.
 pub(crate) struct Admission {
     door: Door,
@@ -65,7 +68,11 @@ impl Admission {
         let reason = &format!("{} {}: {problem}", parts.method, asked.0.path());
         let event = audit::Event::new(&actor, audit::Operation::Host, audit::Outcome::Refused, reason);
         self.audit.record_within(Flood::Hosts, &event);
-        ApiError::Host(problem)
+        let error = ApiError::Host(problem);
+        if asked.0.path().contains(SIGN) {
+            crate::metrics::sign_not_admitted(&error);
+        }
+        error
     }
 
     fn health_only(&self, parts: &Parts) -> ApiError {

@@ -5,8 +5,9 @@
 //! of what is more than a duty. All of it within budgets ([`Flood`]), so that a client cannot fill a disk; what is left out
 //! is told by its number. Nothing here waits for the audit's disk.
 //!
-//! Log levels: WARN for what slashing protection refused (with the conflicting record, which the violation names), INFO
-//! for what could not be done (both within a budget: a client can cause them at will), DEBUG for the daily round.
+//! Log levels: WARN for what slashing protection refused (with the conflicting record, which the violation names) and for
+//! what this node could not do, INFO for what was not asked properly (all within budgets: a client can cause them at will),
+//! DEBUG for the daily round.
 //! Never: bodies, roots of refused messages, signatures.
 
 use crate::admission::Client;
@@ -106,6 +107,7 @@ impl<'a> Attempt<'a> {
         let may_write = match error {
             None | Some(ApiError::SeeLeader { .. }) => true,
             Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => self.shared.lines.slashing.may_write(),
+            Some(failed) if failed.is_our_failure() => self.shared.lines.unanswered.may_write(),
             Some(_) => self.shared.lines.not_signed.may_write(),
         };
         if !may_write {
@@ -124,10 +126,21 @@ impl<'a> Attempt<'a> {
             Some(ApiError::SeeLeader { api_url, .. }) => {
                 tracing::debug!(%key, kind, %peer, client, api_url, "redirected");
             }
+            Some(failed) if failed.is_our_failure() => {
+                tracing::warn!(%key, kind, %peer, client, reason = failed.sentence(), "a duty is not answered");
+            }
             Some(other) => {
                 tracing::info!(%key, kind, %peer, client, outcome = other.outcome(), error = ?other, "not signed");
             }
         }
+    }
+}
+
+/// Counts a sign request whose caller was not admitted. The audit has heard of a refusal already.
+pub(super) fn not_admitted(shared: &Shared, error: &ApiError) {
+    metrics::sign_not_admitted(error);
+    if error.is_our_failure() && shared.lines.unanswered.may_write() {
+        tracing::warn!(reason = error.sentence(), "a duty is not answered");
     }
 }
 

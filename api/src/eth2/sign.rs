@@ -4,7 +4,7 @@
 //! is not understood, 404 for an unknown key, 412 for what must not be signed, and only then a permit and a signature.
 //! The request's `Content-Type` is not looked at, as in Web3Signer. Deliberately absent: any decision.
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, not_admitted};
 use super::identifier;
 use crate::accept::{self, Format};
 use crate::admission::{Asked, BodyRules, Client, HeldBody, read_body};
@@ -40,10 +40,11 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
-    client: Client,
+    client: Result<Client, ApiError>,
     identifier: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let client = client.inspect_err(|error| not_admitted(&shared, error))?;
     let key = identifier::public_key(identifier)?;
     let format = accept::signature_format(request.headers());
     let routing = follow::routing(shared.app.follower_requests, request.headers());

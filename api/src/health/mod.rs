@@ -22,17 +22,22 @@ pub(crate) use ready::get as ready;
 pub(crate) use upcheck::get as upcheck;
 
 use crate::admission::asked_for;
-use crate::app::Shared;
+use crate::app::{App, NodeReadiness, Shared};
 
 /// Whether this node can serve, or why not. One key that cannot be unsealed does not take a node (and, as it fails
 /// alike everywhere, the cluster) out of service; no key at all does.
 fn readiness(shared: &Shared, query: Option<&str>) -> Result<(), String> {
     asked_for(&shared.app, query)?;
-    (shared.node_ready)()?;
-    shared.app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
-    let known = shared.key_count.known(&shared.app.cluster);
-    if known > 0 && shared.app.keyring.is_empty() {
-        let why = shared.app.custody.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
+    serves(&shared.app, &shared.node_ready, &shared.key_count)
+}
+
+/// As [`readiness`], for whichever cluster.
+pub(crate) fn serves(app: &App, node_ready: &NodeReadiness, key_count: &KeyCount) -> Result<(), String> {
+    node_ready()?;
+    app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
+    let known = key_count.known(&app.cluster);
+    if known > 0 && app.keyring.is_empty() {
+        let why = app.custody.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
         return Err(format!("none of the {known} keys is open on this node: {why}"));
     }
     Ok(())

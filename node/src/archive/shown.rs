@@ -31,6 +31,11 @@ pub(super) fn describe() {
     describe_histogram!(BATCH_ROWS, "Rows per batch");
     describe_histogram!(WRITE_SECONDS, "Time to write a batch");
     describe_counter!(ERRORS, "Troubles of the export, by class");
+    // An alert on an increase misses the first trouble of a class that does not start at 0.
+    let of_database = ["address", "tls", "auth", "read_only", "schema", "foreign", "conflict", "behind", "full"];
+    for class in of_database.into_iter().chain(["deadline", "hole", "cluster", SUPERSEDED, "other"]) {
+        counter!(ERRORS, "class" => class).increment(0);
+    }
     describe_gauge!(STATE, "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong");
 }
 

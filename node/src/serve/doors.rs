@@ -96,10 +96,10 @@ pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Do
     let (own, connections) = (config.token_door.as_ref(), config.api.connections_max);
     let token_door = opening.own("token-door", own, &perimeter.token_door.rules, connections).await?;
     let Opening { tls, counters, .. } = opening;
-    let metrics = serve_metrics(config, app, counters, perimeter, audit, on_fatal).await?;
 
     let custody = app.custody.clone();
     let ready = readiness.for_api(move || custody.status().trouble());
+    let metrics = serve_metrics(config, app, counters, perimeter, audit, ready.clone(), on_fatal).await?;
     let (cluster, node_ready) = (app.cluster.clone(), ready.clone());
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
     let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
@@ -216,6 +216,7 @@ async fn serve_metrics(
     doors: Vec<(&'static str, Arc<DoorCounters>)>,
     perimeter: &Perimeter,
     audit: Option<&Arc<NodeAudit>>,
+    ready: consigner_api::NodeReadiness,
     on_fatal: &OnFatal,
 ) -> Result<Option<Serving>, ServeError> {
     let Some(metrics) = &config.metrics else { return Ok(None) };
@@ -226,10 +227,12 @@ async fn serve_metrics(
     let handle = telemetry::recorder();
     consigner_api::describe_metrics();
     telemetry::describe();
+    telemetry::record_cluster(config.cluster_id);
     audit::describe();
     let (app, doors, audit) = (app.clone(), opening.counters, audit.cloned());
     let before = Arc::new(move || {
         consigner_api::record_gauges(&app);
+        consigner_api::record_ready(&app, &ready);
         telemetry::record_keyring(&app.keyring);
         audit.iter().for_each(|audit| audit.record());
         doors.iter().for_each(|(door, counters)| telemetry::record_door(door, counters));

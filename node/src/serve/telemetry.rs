@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use consigner_gate::{DoorCounters, HostAllowlist};
 use consigner_keys::Keyring;
+use consigner_rules::primitives::ClusterId;
 use http::header::{CONTENT_TYPE, HOST};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -13,7 +14,7 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tower::Service;
 
 /// How often the recorder folds what was recorded; without it an unscraped histogram grows.
@@ -40,6 +41,9 @@ const CONNECTIONS: &str = "consigner_door_connections_total";
 const HANDSHAKES_FAILED: &str = "consigner_door_handshakes_failed_total";
 const REFUSED_FULL: &str = "consigner_door_refused_full_total";
 const CUT: &str = "consigner_door_connections_cut_total";
+const CLUSTER_INFO: &str = "consigner_cluster_info";
+const LOG_DROPPED: &str = "consigner_log_lines_dropped_total";
+const CLOCK: &str = "consigner_clock_seconds";
 const SIGNING_QUEUE: &str = "consigner_signing_queue";
 const MEMORY_LOCKED: &str = "consigner_key_memory_locked";
 
@@ -54,6 +58,20 @@ pub fn describe() {
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
     describe_counter!("consigner_keys_not_opened_total", "Sealed keys of the cluster that this node cannot open");
     describe_counter!("consigner_source_keys_total", "Keys of this node's sources, by what became of them");
+}
+
+/// Names the node's cluster, so that alerts can tell clusters apart.
+pub fn record_cluster(id: ClusterId) {
+    describe_gauge!(CLUSTER_INFO, "Always 1; the label names this node's cluster");
+    gauge!(CLUSTER_INFO, "cluster_id" => id.to_string()).set(1.0);
+}
+
+/// What a node and a sidecar both tell.
+fn record_process() {
+    describe_counter!(LOG_DROPPED, "Log lines that standard error did not take");
+    counter!(LOG_DROPPED).absolute(super::logging::dropped());
+    describe_gauge!(CLOCK, "This machine's clock at the scrape, Unix time");
+    gauge!(CLOCK).set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
 }
 
 /// What a door has seen.
@@ -103,6 +121,7 @@ impl MetricsService {
             return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
         }
         (self.before)();
+        record_process();
         text(StatusCode::OK, self.handle.render())
     }
 }
