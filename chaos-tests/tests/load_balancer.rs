@@ -33,8 +33,8 @@ const SIGNED_MIN: usize = 30;
 /// How often a node is struck on a machine that disturbs.
 const TRIES: usize = 4;
 
-/// The shortest deadline of a balancer is 1 s; nodes that are kept from running for so long do not keep it.
-const STARVED: Duration = Duration::from_millis(500);
+/// The shortest deadline of a balancer is 500 ms; nodes that are kept from running for half of it may not keep it.
+const STARVED: Duration = Duration::from_millis(250);
 
 /// The id under which a balancer is asked; those below are the nodes, where redirects lead.
 const BALANCER: u64 = 10;
