@@ -4,24 +4,31 @@ use crate::common::{self, END, START, consigner, eventually, until};
 use crate::{Process, cluster_of_one, scrape};
 use consigner_node::client::signing::{Signed, public_keys};
 use consigner_node::client::{ClusterClient, Deployment};
+use consigner_node::config::{LogConfig, LogFormat};
 use consigner_node::dev::signal_pid;
+use consigner_node::serve::logging;
 use http::StatusCode;
 use rustix::process::Signal;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 const DROPPED: &str = "consigner_log_lines_dropped_total";
 
-/// Starts a command whose output goes to a socket that is full already, as journald's is when it hangs.
-fn stalled(command: &mut Command) -> (Process, UnixStream) {
+/// Both ends of a socket that is full already, as journald's is when it hangs.
+fn full_socket() -> (UnixStream, OwnedFd) {
     let (reader, mut writer) = UnixStream::pair().unwrap();
     writer.set_nonblocking(true).unwrap();
     while writer.write(b"\n").is_ok() {}
     writer.set_nonblocking(false).unwrap();
-    command.stdout(OwnedFd::from(writer.try_clone().unwrap())).stderr(OwnedFd::from(writer));
-    (Process(command.spawn().unwrap()), reader)
+    (reader, writer.into())
+}
+
+/// Starts a command whose output nobody takes.
+fn stalled(command: &mut Command) -> (Process, UnixStream) {
+    let (reader, writer) = full_socket();
+    (Process(command.stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap()), reader)
 }
 
 async fn until_ready(client: &ClusterClient) {
@@ -94,6 +101,23 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
         signal_pid(process.0.id(), Signal::TERM);
         assert_eq!(process.ended(), Some(0));
     }
+}
+
+/// Runs itself as a child: the log and the panic hook belong to a whole process.
+#[test]
+fn a_panic_is_logged_and_a_stalled_log_does_not_hold_its_thread() {
+    const CHILD: &str = "PANIC_IN_A_THREAD";
+    if std::env::var_os(CHILD).is_some() {
+        logging::start(&LogConfig { level: "error".to_owned(), format: LogFormat::Json });
+        std::thread::spawn(|| panic!("on purpose")).join().unwrap_err();
+        return logging::finish();
+    }
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    child.args(["--nocapture", "a_panic_is_logged"]).env(CHILD, "1").stdout(Stdio::null());
+    let line: serde_json::Value = serde_json::from_slice(&child.output().unwrap().stderr).unwrap();
+    assert!(line["message"].as_str().unwrap().contains("on purpose"), "{line}");
+    let (_unread, full) = full_socket();
+    assert_eq!(Process(child.stderr(full).spawn().unwrap()).ended(), Some(0));
 }
 
 /// Thaws a process, after a failed test too.
