@@ -154,7 +154,7 @@ impl DataDir {
             data.incarnation = data.initialize(has_log)?;
         } else {
             let bytes = disk::read_file(&*data.disk, &marker).map_err(io("reading the marker"))?;
-            data.check(&bytes)?;
+            check_marker(dir, &bytes, identity)?;
             if !has_log {
                 return Err(DataDirError::LogMissing(data.dir));
             }
@@ -162,6 +162,26 @@ impl DataDir {
             data.incarnation = boot::incarnation(&*data.disk, dir).map_err(|error| data.boot_error(error))?;
         }
         Ok(data)
+    }
+
+    /// Whether [`Self::open`] would take `dir` for ours, without a lock and without a change. The log is not read.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn inspect(disk: &dyn Disk, dir: &Path, identity: NodeIdentity) -> Result<(), DataDirError> {
+        let io = |action| move |source| DataDirError::Io { dir: dir.to_path_buf(), action, source };
+        if holds_unfinished_restore(disk, dir).map_err(io("looking for an unfinished restore"))? {
+            return Err(DataDirError::Unfinished(dir.to_path_buf()));
+        }
+        // Before the marker is looked for: a node that starts meanwhile writes the marker first.
+        let has_started = boot::has_started(disk, dir).unwrap_or(false);
+        let marker = dir.join(INITIALIZED);
+        if !disk.exists(&marker).map_err(io("looking for the marker"))? {
+            return if has_started { Err(DataDirError::MarkerMissing(dir.to_path_buf())) } else { Ok(()) };
+        }
+        check_marker(dir, &disk::read_file(disk, &marker).map_err(io("reading the marker"))?, identity)?;
+        let has_log = log::holds_segments(disk, &dir.join(LOG)).map_err(io("looking for the log"))?;
+        if has_log { Ok(()) } else { Err(DataDirError::LogMissing(dir.to_path_buf())) }
     }
 
     /// Makes everything that the marker promises, then the marker. Answers the new incarnation.
@@ -205,22 +225,6 @@ impl DataDir {
         for name in [LOG, SNAPSHOTS, STATE] {
             let io = |source| DataDirError::Io { dir: self.dir.clone(), action: "creating a directory", source };
             disk::create_dir_durably(&*self.disk, &self.dir.join(name)).map_err(io)?;
-        }
-        Ok(())
-    }
-
-    fn check(&self, bytes: &[u8]) -> Result<(), DataDirError> {
-        let dir = || self.dir.clone();
-        let found = read_marker(bytes).map_err(|bad| match bad {
-            BadMarker::Format(found) => DataDirError::Format { dir: dir(), found },
-            BadMarker::Damaged(why) => DataDirError::Marker { dir: dir(), why },
-        })?;
-        if found.cluster_id != self.identity.cluster_id {
-            let (found, wanted) = (hex(&found.cluster_id), hex(&self.identity.cluster_id));
-            return Err(DataDirError::OtherCluster { dir: dir(), found, wanted });
-        }
-        if found.node_id != self.identity.node_id {
-            return Err(DataDirError::OtherNode { dir: dir(), found: found.node_id, wanted: self.identity.node_id });
         }
         Ok(())
     }
@@ -353,10 +357,25 @@ pub fn identity_of(dir: &Path) -> Result<NodeIdentity, DataDirError> {
     let read = std::fs::read(dir.join(INITIALIZED));
     let bytes =
         read.map_err(|source| DataDirError::Io { dir: dir.to_path_buf(), action: "reading whose it is", source })?;
-    read_marker(&bytes).map_err(|bad| match bad {
+    identity_in(dir, &bytes)
+}
+
+fn identity_in(dir: &Path, marker: &[u8]) -> Result<NodeIdentity, DataDirError> {
+    read_marker(marker).map_err(|bad| match bad {
         BadMarker::Format(found) => DataDirError::Format { dir: dir.to_path_buf(), found },
         BadMarker::Damaged(why) => DataDirError::Marker { dir: dir.to_path_buf(), why },
     })
+}
+
+fn check_marker(dir: &Path, marker: &[u8], wanted: NodeIdentity) -> Result<(), DataDirError> {
+    let (found, dir) = (identity_in(dir, marker)?, dir.to_path_buf());
+    if found.cluster_id != wanted.cluster_id {
+        return Err(DataDirError::OtherCluster { dir, found: hex(&found.cluster_id), wanted: hex(&wanted.cluster_id) });
+    }
+    if found.node_id != wanted.node_id {
+        return Err(DataDirError::OtherNode { dir, found: found.node_id, wanted: wanted.node_id });
+    }
+    Ok(())
 }
 
 #[derive(Debug)]

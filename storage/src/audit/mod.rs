@@ -47,6 +47,7 @@ pub use error::AuditError;
 pub use files::holds_lines;
 pub use line::Hash;
 pub use log::{AuditLog, Lookup, Written};
+pub use open::check_owner;
 pub use options::AuditOptions;
 pub use show::{Filter, Shown, Shows, show};
 pub use text::{parse_time, time_text};

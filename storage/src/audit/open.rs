@@ -80,6 +80,17 @@ pub(crate) fn find(disk: &dyn Disk, options: &AuditOptions) -> Result<Found, Aud
     Ok(Found { key, numbers, begin })
 }
 
+/// Whether the directory may be this node's, without a lock and without a change.
+///
+/// # Errors
+/// [`AuditError::Foreign`]. What cannot be read says nothing about whose it is.
+pub fn check_owner(disk: &dyn Disk, options: &AuditOptions) -> Result<(), AuditError> {
+    match (AuditKey::read(disk, &options.dir), head::read(disk, &options.dir)) {
+        (Ok(key), Ok(head)) => whose(options, &key, head.as_ref()),
+        (Err(_), _) | (_, Err(_)) => Ok(()),
+    }
+}
+
 /// Nothing is written to the log of another node: a wrong path in a configuration must not break its chain. What was
 /// not signed with the key that lies here says nothing about whose it is.
 fn whose(options: &AuditOptions, key: &AuditKey, head: Option<&Result<Head, &'static str>>) -> Result<(), AuditError> {
