@@ -5,7 +5,7 @@
 
 use super::readiness::Readiness;
 use consigner_gate::ReloadableClientTls;
-use consigner_gate::tls::Expiry;
+use consigner_gate::tls::{Expiry, What};
 use consigner_keys::Custody;
 use consigner_raft::{CertificateEnd, Describe, Description, SealerHealth};
 use std::collections::BTreeMap;
@@ -46,8 +46,8 @@ fn sealers(data_keys: &[consigner_keys::DataKeyStatus]) -> Vec<SealerHealth> {
     by_kind.into_iter().map(|(kind, error)| SealerHealth { kind: kind.to_owned(), error }).collect()
 }
 
-/// The node's own doors present the same or later ones; a metric tells each.
+/// The certificate or CA that ends first. Revocation lists always end within days, and would hide it.
 fn first(expiries: Vec<Expiry>) -> Option<CertificateEnd> {
-    let first = expiries.into_iter().min_by_key(|expiry| expiry.unix)?;
+    let first = expiries.into_iter().filter(|expiry| expiry.what != What::Crl).min_by_key(|expiry| expiry.unix)?;
     Some(CertificateEnd { what: format!("peer {}", first.what.label()), not_after: first.unix })
 }

@@ -16,12 +16,16 @@ const WARNING_DAYS: i64 = 7;
 /// From here on clients will be refused tomorrow.
 const ALARM_DAYS: i64 = 1;
 
+/// Revocation lists live for a day or a week: only one with fewer seconds left than this is late.
+const LIST_LATE_S: i64 = 3600;
+
 /// How near the end is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Nearness {
     Month,
     Week,
     Day,
+    Hour,
     Over,
 }
 
@@ -51,7 +55,7 @@ impl Alarm {
         self.said.retain(|end, _| ends.contains(end));
         let mut due = Vec::new();
         for end in ends {
-            let Some(nearness) = nearness(end.unix - now) else { continue };
+            let Some(nearness) = nearness(end.what, end.unix - now) else { continue };
             let is_said = self.said.get(end).is_some_and(|(at, said)| now - at < DAY && *said >= nearness);
             if !is_said {
                 self.said.insert(end.clone(), (now, nearness));
@@ -62,9 +66,10 @@ impl Alarm {
     }
 }
 
-fn nearness(left: i64) -> Option<Nearness> {
+fn nearness(what: What, left: i64) -> Option<Nearness> {
     match left {
         i64::MIN..0 => Some(Nearness::Over),
+        left if what == What::Crl => (left < LIST_LATE_S).then_some(Nearness::Hour),
         left if left <= ALARM_DAYS * DAY => Some(Nearness::Day),
         left if left <= WARNING_DAYS * DAY => Some(Nearness::Week),
         left if left <= NOTICE_DAYS * DAY => Some(Nearness::Month),
@@ -76,6 +81,7 @@ fn say(door: &str, end: &Expiry, nearness: Nearness, days: i64) {
     let (what, subject) = (end.what.label(), &end.subject);
     match nearness {
         Nearness::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
+        Nearness::Hour => tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list"),
         Nearness::Day => tracing::error!(door = %door, what, subject, days, "expires within a day: renew it now"),
         Nearness::Week => tracing::warn!(door = %door, what, subject, days, "expires within a week: renew it"),
         Nearness::Month => tracing::warn!(door = %door, what, subject, days, "expires within 30 days"),
@@ -108,6 +114,15 @@ mod tests {
         assert_eq!(at(7 * DAY)[1], (near.clone(), Nearness::Day));
         assert_eq!(at(8 * DAY)[1], (near.clone(), Nearness::Day));
         assert_eq!(at(8 * DAY + 1), [(near, Nearness::Over)]);
+    }
+
+    #[test]
+    fn a_revocation_list_is_spoken_of_only_when_it_is_late() {
+        let daily = [Expiry { what: What::Crl, ..end(1) }];
+        let mut alarm = Alarm::default();
+        let mut at = |seconds: i64| alarm.due(&daily, NOW + seconds).first().map(|(_, near)| *near);
+        assert_eq!([at(0), at(DAY - LIST_LATE_S)], [None, None]);
+        assert_eq!([at(DAY - 60), at(DAY + 1)], [Some(Nearness::Hour), Some(Nearness::Over)]);
     }
 
     #[test]

@@ -12,8 +12,8 @@ const RENEW_DAYS: i64 = 30;
 /// What is renewed in less than a week is renewed in a hurry, or not.
 const ENDS_DAYS: i64 = 7;
 
-/// Lists are renewed every few days; one whose end is nearer was not renewed in time.
-const CRL_DAYS: i64 = 1;
+/// Revocation lists live for a day or a week: only one with fewer seconds left than this is late.
+const LIST_LATE_S: i64 = 3600;
 
 //= CA/Browser Forum Baseline Requirements, 6.3.2: 398 days for certificates since September 2020.
 const LEAF_DAYS_MAX: i64 = 398;
@@ -26,17 +26,24 @@ const CA_DAYS_MAX: i64 = 7305;
 pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
     let Expiry { what, subject, unix } = expiry;
     let left = (unix - now).div_euclid(DAY);
-    let (what, soon) = match what {
-        What::Certificate => ("certificate", RENEW_DAYS),
-        What::Ca => ("CA", RENEW_DAYS),
-        What::Crl => ("revocation list", CRL_DAYS),
+    let fix = "renew it; changed files are noticed while the node runs";
+    let what = match what {
+        What::Certificate => "certificate",
+        What::Ca => "CA",
+        What::Crl => {
+            let name = format!("{door}: revocation list {subject}");
+            return match unix - now {
+                ..=0 => Verdict::fail(format!("{name} ended {} hour(s) ago", (now - unix) / 3600), fix),
+                1..LIST_LATE_S => Verdict::warn(format!("{name} ends within an hour"), fix),
+                seconds => Verdict::pass(format!("{name} ends in {} hour(s)", seconds / 3600)),
+            };
+        }
     };
     let name = format!("{door}: {what} {subject}");
-    let fix = "renew it; changed files are noticed while the node runs";
     match left {
         ..0 => Verdict::fail(format!("{name} ended {} day(s) ago", -left), fix),
-        left if left < ENDS_DAYS.min(soon) => Verdict::fail(format!("{name} ends in {left} day(s)"), fix),
-        left if left < soon => Verdict::warn(format!("{name} ends in {left} day(s)"), fix),
+        left if left < ENDS_DAYS => Verdict::fail(format!("{name} ends in {left} day(s)"), fix),
+        left if left < RENEW_DAYS => Verdict::warn(format!("{name} ends in {left} day(s)"), fix),
         left => Verdict::pass(format!("{name} ends in {left} day(s)")),
     }
 }
@@ -166,6 +173,10 @@ mod tests {
         ] {
             let expiry = Expiry { what, subject: "CN=x".into(), unix: NOW + days * DAY };
             assert_eq!(ends("api", &expiry, NOW).status, status, "{what:?} {days}");
+        }
+        for (seconds, status) in [(DAY / 2, Pass), (60, Warn)] {
+            let daily = Expiry { what: What::Crl, subject: "CN=x".into(), unix: NOW + seconds };
+            assert_eq!(ends("api", &daily, NOW).status, status, "{seconds}");
         }
     }
 
