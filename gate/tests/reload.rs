@@ -237,6 +237,24 @@ async fn channels_use_the_newest_identity_for_new_connections() {
     channel.call("/", &[], Bytes::new(), LONG, 1000).await.unwrap();
 }
 
+#[test]
+fn a_renewal_that_drops_a_key_usage_is_not_taken() {
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    let pki = Pki::new();
+    let renew = |usages: &[_]| pki.issue_with("node", |params| params.extended_key_usages = usages.to_vec());
+    let (Identity { cert, key }, ca) = (renew(&[ServerAuth, ClientAuth]), pki.ca_file.clone());
+    let files = ServerTls { cert: cert.clone(), key: key.clone(), client_ca: ca.clone() };
+    let door = ReloadableTls::load(files, ALPN_PEER).unwrap();
+    let outgoing = ReloadableClientTls::load(ClientTls { cert, key, ca }, ALPN_PEER).unwrap();
+    renew(&[ServerAuth]);
+    door.reload().unwrap();
+    assert!(outgoing.reload().unwrap_err().to_string().contains("lacks clientAuth"));
+    renew(&[ClientAuth]);
+    outgoing.reload().unwrap();
+    assert!(door.reload().unwrap_err().to_string().contains("lacks serverAuth"));
+    assert!(door.certificate().may_serve, "the one before stays");
+}
+
 #[tokio::test]
 async fn the_ends_of_everything_are_metrics_and_log_lines() {
     let pki = Pki::new();

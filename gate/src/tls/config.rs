@@ -11,6 +11,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::expiry::Expiry;
+use super::own::OwnCertificate;
 use super::protocol::provider;
 use super::trust::Clients;
 use super::verifier::RecordingVerifier;
@@ -18,20 +19,19 @@ use super::{
     CipherSuites, ClientTls, DoorTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl, TlsError, TlsVersions, crl,
     pem, pkcs12,
 };
-use crate::peer::PeerCertificate;
 
 /// What a door needs, all from one reading of its files.
 pub(super) struct ServerSide {
     pub(super) config: Arc<ServerConfig>,
     pub(super) clients: Clients,
     pub(super) expiries: Vec<Expiry>,
-    /// Of the leaf.
-    pub(super) not_after_unix: i64,
+    pub(super) certificate: OwnCertificate,
 }
 
 /// What outgoing connections need, all from one reading of their files.
 pub(super) struct ClientSide {
     pub(super) own: Arc<CertifiedKey>,
+    pub(super) certificate: OwnCertificate,
     /// One for each choice of revocation lists.
     pub(super) verifiers: Vec<Arc<WebPkiServerVerifier>>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
@@ -100,7 +100,7 @@ pub(super) fn server_side(door: &DoorTls, alpn: &[&[u8]]) -> Result<ServerSide, 
     // Whoever lists suites means their order, too.
     config.ignore_client_order = door.suites.are_chosen();
     let expiries = own.expiries.into_iter().chain(clients.expiries.iter().cloned()).collect();
-    Ok(ServerSide { config: Arc::new(config), clients, expiries, not_after_unix: own.not_after_unix })
+    Ok(ServerSide { config: Arc::new(config), clients, expiries, certificate: own.certificate })
 }
 
 /// Reads every file of outgoing connections.
@@ -108,6 +108,7 @@ pub(super) fn client_side(tls: &OutgoingTls) -> Result<ClientSide, TlsError> {
     let provider = provider(tls.versions, &tls.suites)?;
     let ClientTls { cert, key, ca } = &tls.files;
     let own = pem::certified_key(cert, key, &provider)?;
+    let certificate = OwnCertificate::of(cert, &own, &provider.cipher_suites)?;
     let mut expiries = pem::chain_expiries(cert, &own.cert)?;
     let authorities = pem::authorities(ca)?;
     let crls = crl::load(&tls.crls, tls.stale_crl, &authorities, &provider)?;
@@ -122,7 +123,7 @@ pub(super) fn client_side(tls: &OutgoingTls) -> Result<ClientSide, TlsError> {
     }
     expiries.extend(authorities.expiries.into_iter().chain(crls.expiries));
     let algorithms = provider.signature_verification_algorithms;
-    Ok(ClientSide { own: Arc::new(own), verifiers, algorithms, expiries })
+    Ok(ClientSide { own: Arc::new(own), certificate, verifiers, algorithms, expiries })
 }
 
 /// The last steps of every client configuration.
@@ -136,7 +137,7 @@ pub(super) fn finish_client(mut config: ClientConfig, alpn: &[&[u8]]) -> Arc<Cli
 struct Identity {
     key: Arc<CertifiedKey>,
     expiries: Vec<Expiry>,
-    not_after_unix: i64,
+    certificate: OwnCertificate,
 }
 
 fn identity(identity: &ServerIdentity, provider: &CryptoProvider) -> Result<Identity, TlsError> {
@@ -144,10 +145,9 @@ fn identity(identity: &ServerIdentity, provider: &CryptoProvider) -> Result<Iden
         ServerIdentity::Pem { cert, key } => (pem::certified_key(cert, key, provider)?, cert),
         ServerIdentity::Pkcs12 { file, password_file } => (pkcs12::certified_key(file, password_file, provider)?, file),
     };
-    let leaf = PeerCertificate::parse(key.end_entity_cert()?)
-        .map_err(|reason| TlsError::BadCertificate { path: path.into(), reason: reason.to_string() })?;
+    let certificate = OwnCertificate::of(path, &key, &provider.cipher_suites)?;
     let expiries = pem::chain_expiries(path, &key.cert)?;
-    Ok(Identity { key: Arc::new(key), expiries, not_after_unix: leaf.not_after_unix })
+    Ok(Identity { key: Arc::new(key), expiries, certificate })
 }
 
 fn protocols(alpn: &[&[u8]]) -> Vec<Vec<u8>> {

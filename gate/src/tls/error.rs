@@ -99,6 +99,14 @@ pub enum TlsError {
         /// Begin of validity.
         not_before: String,
     },
+    /// A renewed certificate is no longer good for what the one in use does.
+    #[error("the new certificate of {subject} lacks {usage} in its extended key usage: have it issued with {usage}")]
+    UsageLost {
+        /// Common name of the leaf.
+        subject: String,
+        /// `serverAuth` or `clientAuth`.
+        usage: &'static str,
+    },
     /// A certificate in a CA bundle is not marked as a CA. As a trust anchor it could issue certificates itself.
     #[error("certificate {subject} in CA bundle {} is not a CA certificate", path.display())]
     NotACa {
@@ -107,8 +115,8 @@ pub enum TlsError {
         /// Distinguished name of the certificate.
         subject: String,
     },
-    /// Every CA certificate in the bundle has expired.
-    #[error("every CA certificate in {} is expired", path.display())]
+    /// Every CA certificate in the bundle is outside its validity.
+    #[error("every CA certificate in {} is expired or not valid yet", path.display())]
     AllCasExpired {
         /// The file.
         path: PathBuf,
@@ -167,4 +175,14 @@ pub enum TlsError {
     /// rustls refused the CA bundle.
     #[error("cannot verify the other side's certificates")]
     Verifier(#[from] rustls::server::VerifierBuilderError),
+}
+
+impl TlsError {
+    /// Whether time or the next renewal mends it.
+    pub const fn is_about_time(&self) -> bool {
+        matches!(
+            self,
+            Self::Expired { .. } | Self::NotYetValid { .. } | Self::AllCasExpired { .. } | Self::CrlExpired { .. }
+        )
+    }
 }

@@ -18,6 +18,7 @@ mod expiry;
 pub(crate) mod known_clients;
 pub(crate) mod newest;
 mod outgoing;
+mod own;
 pub(crate) mod pem;
 pub(crate) mod pkcs12;
 mod protocol;
@@ -33,6 +34,7 @@ pub use config::{client_config, server_config};
 pub use error::TlsError;
 pub use expiry::{Expiry, What};
 pub use outgoing::ReloadableClientTls;
+pub use own::OwnCertificate;
 pub use protocol::{CipherSuites, ProtocolError, TlsVersion, TlsVersions};
 pub use reload::ReloadableTls;
 /// So that other crates can hold a configuration without naming rustls.

@@ -73,7 +73,11 @@ impl ReloadableClientTls {
     /// As [`super::client_config`]; the generation in use stays.
     pub fn reload(&self) -> Result<(), TlsError> {
         let _one_at_a_time = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
-        self.newest.renew(generation(&self.settings)?);
+        let next = generation(&self.settings)?;
+        if self.newest.now().side.certificate.may_call && !next.side.certificate.may_call {
+            return Err(TlsError::UsageLost { subject: next.side.certificate.name, usage: "clientAuth" });
+        }
+        self.newest.renew(next);
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
+use x509_parser::x509::X509Version;
 use zeroize::Zeroizing;
 
 use super::TlsError;
@@ -55,6 +56,9 @@ pub(super) fn checked_key(
     CertifiedKey::from_der(chain, der, provider).map_err(|source| {
         if matches!(source, rustls::Error::InconsistentKeys(_)) {
             return TlsError::KeyMismatch { cert: cert.into(), key: key.into() };
+        }
+        if matches!(source, rustls::Error::InvalidCertificate(_)) {
+            return bad_certificate(cert, &source);
         }
         TlsError::BadKey { path: key.into(), source }
     })
@@ -183,6 +187,11 @@ pub(super) fn malformed(path: &Path, why: &pem::Error) -> TlsError {
 fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
     let Some(leaf) = chain.first() else { return Err(TlsError::NoCertificate { path: path.into() }) };
     let parsed = parse(path, leaf)?;
+    if parsed.version() != X509Version::V3 {
+        let why = "it is of X.509 version 1, which has no subjectAltName: issue one of version 3 \
+                   (openssl x509 -req -extfile FILE)";
+        return Err(bad_certificate(path, &why));
+    }
     let (subject, validity) = (parsed.subject().to_string(), parsed.validity());
     let now = x509_parser::time::ASN1Time::now();
     if now > validity.not_after {

@@ -11,7 +11,7 @@ use super::config::{ServerSide, server_side};
 use super::expiry::Expiry;
 use super::stamps::Stamps;
 use super::trust::Clients;
-use super::{ClientAuth, DoorTls, ServerTls, TlsError};
+use super::{ClientAuth, DoorTls, OwnCertificate, ServerTls, TlsError};
 
 /// The TLS configuration of a door, taken anew for every accepted connection.
 ///
@@ -32,7 +32,7 @@ struct Generation {
     config: Arc<ServerConfig>,
     clients: Clients,
     expiries: Vec<Expiry>,
-    not_after_unix: i64,
+    certificate: OwnCertificate,
     /// Taken before the files were read, so that a change in between is seen as one.
     stamps: Stamps,
 }
@@ -82,7 +82,17 @@ impl ReloadableTls {
 
     /// When the server certificate in use expires, in seconds since 1970 (for alarms).
     pub fn not_after_unix(&self) -> i64 {
-        self.current.load().not_after_unix
+        self.current.load().certificate.not_after_unix
+    }
+
+    /// The certificate in use.
+    pub fn certificate(&self) -> OwnCertificate {
+        self.current.load().certificate.clone()
+    }
+
+    /// Why this door would refuse a client with the door's own certificate, if it would: nodes are clients of each other.
+    pub fn refusal_of_itself(&self) -> Option<String> {
+        self.verify_again(&self.certificate().chain).err().map(|why| why.to_string())
     }
 
     /// When everything in use expires.
@@ -97,7 +107,11 @@ impl ReloadableTls {
     /// As [`super::server_config`]; the generation in use stays.
     pub fn reload(&self) -> Result<(), TlsError> {
         let _one_at_a_time = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
-        self.current.store(Arc::new(generation(&self.settings, &self.alpn)?));
+        let next = generation(&self.settings, &self.alpn)?;
+        if self.current.load().certificate.may_serve && !next.certificate.may_serve {
+            return Err(TlsError::UsageLost { subject: next.certificate.name, usage: "serverAuth" });
+        }
+        self.current.store(Arc::new(next));
         self.renewals.send_modify(|count| *count += 1);
         Ok(())
     }
@@ -136,6 +150,6 @@ impl std::fmt::Debug for ReloadableTls {
 fn generation(settings: &DoorTls, alpn: &[Vec<u8>]) -> Result<Generation, TlsError> {
     let stamps = Stamps::of(&settings.files());
     let alpn: Vec<&[u8]> = alpn.iter().map(Vec::as_slice).collect();
-    let ServerSide { config, clients, expiries, not_after_unix } = server_side(settings, &alpn)?;
-    Ok(Generation { config, clients, expiries, not_after_unix, stamps })
+    let ServerSide { config, clients, expiries, certificate } = server_side(settings, &alpn)?;
+    Ok(Generation { config, clients, expiries, certificate, stamps })
 }

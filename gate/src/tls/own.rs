@@ -1,0 +1,74 @@
+//! The certificate that we present, as the other side will see it.
+
+use std::net::IpAddr;
+
+use rustls::SupportedCipherSuite;
+use rustls::client::verify_server_name;
+use rustls::server::ParsedCertificate;
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::{CertificateDer, ServerName};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::FromDer as _;
+
+use super::TlsError;
+use crate::peer::PeerCertificate;
+
+/// What other sides judge our certificate by.
+#[derive(Debug, Clone)]
+pub struct OwnCertificate {
+    /// The common name, else the fingerprint: what a door calls it.
+    pub name: String,
+    /// Its DNS names and addresses.
+    pub hosts: Vec<String>,
+    /// Whether its extended key usage allows serverAuth.
+    pub may_serve: bool,
+    /// Whether its extended key usage allows clientAuth.
+    pub may_call: bool,
+    /// Whether cipher suites of TLS 1.2 are offered, and none of them works with its key.
+    pub lacks_tls12_suite: bool,
+    pub(super) not_after_unix: i64,
+    /// Leaf first.
+    pub(super) chain: Vec<CertificateDer<'static>>,
+}
+
+impl OwnCertificate {
+    /// Reads the leaf of `key`, which came from `path` and is used with `suites`.
+    pub(super) fn of(
+        path: &std::path::Path,
+        key: &CertifiedKey,
+        suites: &[SupportedCipherSuite],
+    ) -> Result<Self, TlsError> {
+        let bad = |why: &dyn std::fmt::Display| TlsError::BadCertificate { path: path.into(), reason: why.to_string() };
+        let leaf = key.end_entity_cert()?;
+        let seen = PeerCertificate::parse(leaf).map_err(|why| bad(&why))?;
+        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| bad(&why))?;
+        // Without the extension every use is allowed.
+        let usage = parsed.extended_key_usage().ok().flatten().map(|usage| usage.value);
+        let names = parsed.subject_alternative_name().ok().flatten();
+        let addresses = names.iter().flat_map(|names| &names.value.general_names).filter_map(address);
+        let old: Vec<_> = suites.iter().filter(|suite| suite.tls13().is_none()).collect();
+        let fits = old.iter().any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
+        Ok(Self {
+            name: seen.name(),
+            hosts: seen.dns_names.into_iter().chain(addresses.map(|address| address.to_string())).collect(),
+            may_serve: usage.is_none_or(|usage| usage.server_auth),
+            may_call: usage.is_none_or(|usage| usage.client_auth),
+            lacks_tls12_suite: !old.is_empty() && !fits,
+            not_after_unix: seen.not_after_unix,
+            chain: key.cert.clone(),
+        })
+    }
+
+    /// Whether a client that connects to this name or address accepts it.
+    pub fn is_for(&self, host: &str) -> bool {
+        let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']')).ok();
+        let leaf = self.chain.first().and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
+        leaf.zip(name).is_some_and(|(leaf, name)| verify_server_name(&leaf, &name).is_ok())
+    }
+}
+
+fn address(name: &GeneralName<'_>) -> Option<IpAddr> {
+    let GeneralName::IPAddress(bytes) = name else { return None };
+    <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
+}
