@@ -137,7 +137,10 @@ pub enum Fault {
     #[error("format {0} is not known to this program")]
     Format(u32),
     /// A whole file is missing.
-    #[error("this file is missing, and no line says that it was deleted")]
+    #[error(
+        "this file is missing, and no line says that it was deleted; if you removed it, put it back or verify --from a \
+         later line, and let audit.files-max delete old files"
+    )]
     FileGone,
     /// The file is empty.
     #[error("this file is empty, and files follow it")]
