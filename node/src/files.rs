@@ -58,8 +58,20 @@ pub fn open_private(path: &Path) -> Result<File, PrivateFileError> {
 /// # Errors
 /// See [`PrivateFileError`].
 pub fn open_secret(path: &Path, loose: LooseFiles) -> Result<(File, Option<Warning>), PrivateFileError> {
+    open_secret_for(&Reader::this_process(), path, loose)
+}
+
+/// As [`open_secret`], by the rule for another user: root may look at a file for the user of a node.
+///
+/// # Errors
+/// See [`PrivateFileError`].
+pub fn open_secret_for(
+    reader: &Reader,
+    path: &Path,
+    loose: LooseFiles,
+) -> Result<(File, Option<Warning>), PrivateFileError> {
     let (file, metadata) = open(path)?;
-    match (loose_mode(&metadata), loose) {
+    match (loose_mode(reader, &metadata), loose) {
         (None, _) => Ok((file, None)),
         (Some(mode), LooseFiles::Warn) => Ok((file, Some(Warning::OpenToOthers { path: path.to_owned(), mode }))),
         (Some(mode), LooseFiles::Refuse) => Err(PrivateFileError::Mode { path: path.to_owned(), mode }),
@@ -79,10 +91,10 @@ pub fn open_owners_alone(path: &Path) -> Result<File, PrivateFileError> {
     Ok(file)
 }
 
-/// The permission bits, if they serve somebody else than this process.
-fn loose_mode(metadata: &Metadata) -> Option<u32> {
+/// The permission bits, if they serve somebody else than the reader.
+fn loose_mode(reader: &Reader, metadata: &Metadata) -> Option<u32> {
     let mode = metadata.permissions().mode() & MODE_BITS;
-    (Reader::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0).then_some(mode)
+    (reader.foreign_bits(mode, metadata.uid(), metadata.gid()) != 0).then_some(mode)
 }
 
 fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {

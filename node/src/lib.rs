@@ -32,3 +32,4 @@ pub mod report;
 pub mod serve;
 pub mod source;
 pub mod tour;
+pub mod user;

@@ -1,7 +1,9 @@
-//! `consigner config check`: everything that `run` would complain about before it opens anything.
+//! `consigner config check`: the start of `run`, up to where it would open sockets and lock its data.
 
-use super::run::load;
 use super::{Exit, output};
+use crate::config::{self, Settings};
+use crate::serve::preflight;
+use crate::user::User;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -12,34 +14,62 @@ pub struct ConfigArgs {
     command: ConfigCommand,
 }
 
-const EXAMPLES: &str = "Example:
+const EXAMPLES: &str = "Examples:
   consigner config check --config /etc/consigner/consigner.yaml
+  consigner config check --config consigner.yaml --user consigner --strict --json
 
-Exit codes: 0 nothing to complain about, 2 every problem with file, line, key and what is allowed.";
+Exit codes: 0 the node would start (warnings are on stderr), 2 every problem with file, line, key and what is allowed.";
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Read a configuration with the environment laid over it, and check that its files are there
+    /// Load a configuration and all its files as `run` does, and start nothing
     #[command(after_help = EXAMPLES)]
     Check {
         /// Configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
+        /// The node's user: name, UID or UID:GID [default: you; for root, who runs the node or owns its data]
+        #[arg(long, value_name = "USER", value_parser = User::parse)]
+        user: Option<User>,
+        /// Warnings count as problems
+        #[arg(long)]
+        strict: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
 }
 
 /// Runs the command.
 #[must_use]
 pub fn main(args: &ConfigArgs) -> Exit {
-    let ConfigCommand::Check { config } = &args.command;
-    match load(config, &[]) {
-        Ok(loaded) => {
-            for remark in &loaded.remarks {
-                output::complain(remark);
-            }
-            output::line(&format!("{}: no problem found", config.display()));
-            Exit::Done
+    let ConfigCommand::Check { config, user, strict, json } = &args.command;
+    let settings = config::gather(config, config::environment(), &[]);
+    check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json)
+}
+
+/// Says what a start would say.
+pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) -> Exit {
+    let (problems, warnings): (Vec<String>, _) = match preflight::check(settings, user) {
+        Ok(warnings) => (Vec::new(), warnings),
+        Err(error) => (error.0.iter().map(ToString::to_string).collect(), Vec::new()),
+    };
+    let (file, starts) = (settings.file.display().to_string(), problems.is_empty());
+    // Not counted: other commands, and Kubernetes, have CONSIGNER_ variables of their own.
+    settings.remarks.iter().filter(|_| starts).for_each(|remark| output::complain(remark));
+    if json {
+        let report = serde_json::json!({
+            "file": file, "user": user.name(), "starts": starts, "problems": problems, "warnings": warnings,
+        });
+        output::line(&format!("{report:#}"));
+    } else {
+        problems.iter().for_each(|problem| output::complain(problem));
+        warnings.iter().for_each(|warning| output::complain(&format!("warning: {warning}")));
+        match warnings.len() {
+            0 if starts => output::line(&format!("{file}: no problem found")),
+            0 => {}
+            count => output::line(&format!("{file}: the node would start, with {count} warning(s)")),
         }
-        Err(exit) => exit,
     }
+    if starts && (warnings.is_empty() || !strict) { Exit::Done } else { Exit::Usage }
 }

@@ -6,6 +6,7 @@ use crate::client::Deployment;
 use crate::doctor::host::Host;
 use crate::doctor::{self, Report};
 use crate::report::one_line;
+use crate::user::User;
 use clap::Args;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -14,9 +15,12 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
-    /// A node's configuration file, examined on the machine that it runs on, as the user that it runs as
+    /// A node's configuration file, examined on the machine that it runs on
     #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoint", "dir"])]
     config: Option<PathBuf>,
+    /// The node's user: name, UID or UID:GID [default: you; for root, who runs the node or owns its data]
+    #[arg(long, value_name = "USER", value_parser = User::parse, requires = "config")]
+    user: Option<User>,
     #[command(flatten)]
     access: AccessArgs,
     /// WARN counts as FAIL
@@ -52,11 +56,8 @@ async fn examine(args: &DoctorArgs) -> Result<Report, Exit> {
         Exit::Usage
     };
     if let Some(file) = &args.config {
-        let variables: Vec<(String, String)> = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .filter(|(name, _)| name != "CONSIGNER_CONFIG")
-            .collect();
-        return doctor::configuration(file, &variables, &host).await.map_err(|error| usage(&error));
+        let variables: Vec<(String, String)> = crate::config::environment().collect();
+        return doctor::configuration(file, &variables, args.user.clone(), &host).await.map_err(|error| usage(&error));
     }
     if args.access.dir.is_none() && args.access.endpoint.is_empty() {
         output::complain("say what to examine: --config FILE, --dir DIR, or --endpoint with --ca, --cert and --key");

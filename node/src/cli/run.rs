@@ -1,11 +1,13 @@
 //! `consigner run`: from file, environment and flags to a running node.
 
 use super::{Exit, fail, output};
-use crate::config::{self, FlagValue, Loaded, flags};
-use crate::serve;
+use crate::config::{self, ConfigError, FlagValue, Loaded, Settings, flags};
+use crate::serve::{self, preflight};
+use crate::user::User;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use futures::FutureExt as _;
 use std::path::{Path, PathBuf};
+use tokio::signal::unix::SignalKind;
 
 /// `consigner run`. Written by hand because its flags come from the table of configuration keys.
 #[derive(Debug)]
@@ -40,7 +42,10 @@ const EXAMPLES: &str = "Examples:
   consigner run --config consigner.yaml --dry-run             check, start nothing
   CONSIGNER_LOG_LEVEL=debug consigner run --config consigner.yaml
 
-Flags override CONSIGNER_* variables, which override the file.";
+Flags override CONSIGNER_* variables, which override the file.
+
+Exit codes: 0 stopped in order, 1 failed and worth another try (a file, mount or address may come later),
+2 the configuration cannot become right by itself.";
 
 impl Args for RunArgs {
     fn augment_args(command: Command) -> Command {
@@ -84,48 +89,63 @@ impl Args for RunArgs {
     }
 }
 
-/// Loads a configuration with the environment and flags laid over it, and checks its files. Says every problem.
+/// Loads a configuration with the environment and flags laid over it, for commands that start no node.
 ///
 /// # Errors
 /// [`Exit::Usage`], after every problem has been said.
 pub fn load(file: &Path, flags: &[FlagValue]) -> Result<Loaded, Exit> {
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(name, _)| name != "CONSIGNER_CONFIG");
     let checked = |mut loaded: Loaded| {
         loaded.remarks.extend(loaded.config.check_files(file)?);
         Ok(loaded)
     };
-    config::load(file, variables, flags).and_then(checked).map_err(|error| {
-        for problem in &error.0 {
-            output::complain(&problem.to_string());
-        }
+    config::load(file, config::environment(), flags).and_then(checked).map_err(|error| {
+        error.0.iter().for_each(|problem| output::complain(&problem.to_string()));
         Exit::Usage
     })
+}
+
+/// Says why the node does not start, in the form of its log. Supervisors give up on exit code 2, so that is for what
+/// cannot become right by itself.
+fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
+    let problems = error.0.iter().map(ToString::to_string);
+    if settings.text("log.format").is_some_and(|format| format.eq_ignore_ascii_case("json")) {
+        let lines = tracing_subscriber::fmt().with_writer(std::io::stderr).log_internal_errors(false);
+        tracing::subscriber::with_default(lines.json().flatten_event(true).finish(), || {
+            problems.for_each(|error| tracing::error!(error, "the node cannot run"));
+        });
+    } else {
+        problems.for_each(|problem| output::complain(&problem));
+    }
+    if error.may_pass() { Exit::Failed } else { Exit::Usage }
 }
 
 /// Runs the command.
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
-    let mut loaded = match load(&args.config, &args.flags) {
-        Ok(loaded) => loaded,
-        Err(exit) => return exit,
-    };
-    loaded.config.accept_digest = args.accept_digest;
+    let (settings, user) = (config::gather(&args.config, config::environment(), &args.flags), User::this_process());
     if args.dry_run {
-        output::line(&format!("{}: no problem found", args.config.display()));
-        return Exit::Done;
-    }
-    serve::logging::start(&loaded.config.log);
-    for remark in &loaded.remarks {
-        tracing::warn!("{remark}");
+        return super::config::check(&settings, &user, false, false);
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error),
     };
+    let loading = async {
+        // A reload that is asked for meanwhile must not end the process.
+        let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
+        preflight::load(&settings, &user).await
+    };
+    let mut prepared = match runtime.block_on(loading.boxed_local()) {
+        Ok(prepared) => prepared,
+        Err(error) => return refuse(&settings, &error),
+    };
+    prepared.config.accept_digest = args.accept_digest;
+    serve::logging::start(&prepared.config.log);
+    for warning in settings.remarks.iter().chain(&prepared.warnings) {
+        tracing::warn!("{warning}");
+    }
     // Boxed for the same reason as other commands.
-    let ended = runtime.block_on(serve::until_stopped(loaded.config, args.stop_with_stdin).boxed_local());
+    let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());
     // What still blocks (a read of stdin, a pool) must not hold up the exit.
     runtime.shutdown_background();
     match ended {

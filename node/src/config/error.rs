@@ -30,11 +30,29 @@ pub struct Problem {
     pub key: String,
     /// What is wrong, in words.
     pub what: String,
+    /// Whether it can become right with nobody's help: a file comes later, the clock is set, a certificate is renewed.
+    pub may_pass: bool,
+}
+
+impl Problem {
+    /// One that stays until somebody mends it.
+    #[must_use]
+    pub fn new(origin: Origin, key: &str, what: String) -> Self {
+        Self { origin, key: key.to_owned(), what, may_pass: false }
+    }
 }
 
 /// Everything that is wrong with a configuration, in the order of discovery; never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError(pub Vec<Problem>);
+
+impl ConfigError {
+    /// Whether a later start can succeed although nobody has done anything.
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
+        self.0.iter().all(|problem| problem.may_pass)
+    }
+}
 
 impl std::error::Error for ConfigError {}
 

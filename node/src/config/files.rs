@@ -1,14 +1,14 @@
 //! Checks, before anything is opened, that the files a configuration names are there, and that nobody else can read
 //! those that are secret: the message then names the key.
 
-use super::error::{ConfigError, Origin, Problem};
 use super::keys;
 use super::sealer::LocalSecret;
 use super::tls::{PASSWORD_FILE, PRIVATE_KEY_FILES};
 use super::vault::{VaultAccess, VaultAuth};
-use super::{Config, OwnDoor, PostgresPassword, PostgresServer};
-use crate::files::{PrivateFileError, open_owners_alone, open_secret};
+use super::{Config, ConfigError, Findings, OwnDoor, PostgresPassword, PostgresServer, Settings};
+use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
 use crate::report::one_line;
+use crate::user::{self, User};
 use consigner_gate::oauth::KeySet;
 use consigner_keys::source::{LooseFiles, Passwords};
 use std::fs::File;
@@ -34,34 +34,41 @@ enum Kind {
 type Named<'c> = (String, &'c Path, Kind);
 
 impl Config {
-    /// Whether every file that the node will read exists and can be opened, and is private if it is a secret, and whether
-    /// the TLS files hold what they should. Returns remarks: about sources that are not there (keys that the cluster holds
-    /// sign without them), about files for the archive's database that are not there (a node starts without it), and
-    /// about files that are used although others can read them.
+    /// Whether every file that the node will read exists and can be opened, and is private if it is a secret. Returns the
+    /// warnings of [`Self::look_at_files`].
     ///
     /// # Errors
     /// One problem per file, by key.
     pub fn check_files(&self, config_file: &Path) -> Result<Vec<String>, ConfigError> {
-        let mut needed = self.doors();
-        needed.extend(self.sealers());
-        let (mut problems, mut remarks) = (Vec::new(), Vec::new());
-        let named = needed.into_iter().map(|named| (named, true));
+        let mut settings = Settings::default();
+        config_file.clone_into(&mut settings.file);
+        let mut findings = Findings::new(&settings);
+        self.look_at_files(&User::this_process(), &mut findings);
+        findings.finish()
+    }
+
+    /// Refuses files that `user` cannot read or that others can. Warns of sources that are not there (keys that the
+    /// cluster holds sign without them), of files for the archive's database that are not there (a node starts without
+    /// it), and of files that are used although others can read them.
+    pub fn look_at_files(&self, user: &User, findings: &mut Findings<'_>) {
+        let named = self.doors().into_iter().chain(self.sealers()).map(|named| (named, true));
         let not_needed = self.sources().into_iter().chain(self.archive_files()).map(|named| (named, false));
         for ((key, file, kind), needed) in named.chain(not_needed) {
-            let Some(complaint) = complaint(file, kind) else { continue };
-            let origin = Origin::File { file: config_file.to_owned(), line: 0 };
-            let problem = Problem { origin, key, what: complaint.what };
-            match complaint.weight {
-                Weight::Wrong => problems.push(problem),
-                Weight::Absent if needed => problems.push(problem),
-                Weight::Absent | Weight::Remark => remarks.push(problem.to_string()),
+            let Some(Complaint { weight, what }) = complaint(file, kind, user) else { continue };
+            match weight {
+                Weight::Wrong if is_empty(file) => findings.refuse_for_now(&key, what),
+                Weight::Wrong => findings.refuse(&key, what),
+                Weight::Absent if needed => findings.refuse_for_now(&key, what),
+                Weight::Absent | Weight::Remark => findings.warn(&key, what),
             }
         }
-        if problems.is_empty() {
-            // Of a file that cannot be read nothing more is to be said.
-            problems = self.check_tls(config_file);
-        }
-        if problems.is_empty() { Ok(remarks) } else { Err(ConfigError(problems)) }
+    }
+
+    /// Whether a file of this key or section is empty: whatever delivers it may not have written it yet.
+    #[must_use]
+    pub fn has_empty_file(&self, section: &str) -> bool {
+        let mut named = self.doors().into_iter().chain(self.sealers());
+        named.any(|(key, file, _)| key.starts_with(section) && is_empty(file))
     }
 
     fn doors(&self) -> Vec<Named<'_>> {
@@ -91,7 +98,7 @@ impl Config {
     }
 
     /// The listeners beside the API port, by section.
-    pub(super) fn own_doors(&self) -> Vec<(&'static str, &OwnDoor)> {
+    pub(crate) fn own_doors(&self) -> Vec<(&'static str, &OwnDoor)> {
         let keymanager = self.keymanager.as_ref().and_then(|keymanager| keymanager.door.as_ref());
         let doors =
             [("keymanager", keymanager), ("admin", self.admin.as_ref()), ("token-door", self.token_door.as_ref())];
@@ -232,7 +239,15 @@ impl From<PrivateFileError> for Complaint {
     }
 }
 
-fn complaint(path: &Path, kind: Kind) -> Option<Complaint> {
+pub(super) fn is_empty(path: &Path) -> bool {
+    std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0)
+}
+
+fn complaint(path: &Path, kind: Kind, user: &User) -> Option<Complaint> {
+    let needed = if matches!(kind, Kind::Directory) { user::LIST } else { user::READ };
+    if let Some(why) = user.obstacle(path, needed) {
+        return Some(Complaint::absent(format!("{} cannot be read {why}", path.display())));
+    }
     match kind {
         Kind::Readable => {
             let error = File::open(path).err()?;
@@ -243,14 +258,14 @@ fn complaint(path: &Path, kind: Kind) -> Option<Complaint> {
             Some(Complaint::absent(format!("{} cannot be listed: {error}", path.display())))
         }
         Kind::SealerSecret => open_owners_alone(path).err().map(Complaint::from),
-        Kind::Secret => private(path, LooseFiles::Refuse),
-        Kind::SourceSecret(loose) => private(path, loose),
-        Kind::PrivateKey => private(path, LooseFiles::Warn),
+        Kind::Secret => private(path, user, LooseFiles::Refuse),
+        Kind::SourceSecret(loose) => private(path, user, loose),
+        Kind::PrivateKey => private(path, user, LooseFiles::Warn),
     }
 }
 
-fn private(path: &Path, loose: LooseFiles) -> Option<Complaint> {
-    match open_secret(path, loose) {
+fn private(path: &Path, user: &User, loose: LooseFiles) -> Option<Complaint> {
+    match open_secret_for(&user.reader, path, loose) {
         Ok((_file, warning)) => warning.map(|warning| Complaint { weight: Weight::Remark, what: warning.to_string() }),
         Err(error) => Some(error.into()),
     }

@@ -10,6 +10,7 @@ mod archive_tests;
 pub mod disk;
 pub mod error;
 pub mod files;
+mod findings;
 pub mod flags;
 mod form;
 #[cfg(test)]
@@ -28,7 +29,6 @@ pub mod source;
 #[cfg(test)]
 mod tests;
 pub mod tls;
-mod tls_files;
 #[cfg(test)]
 mod tls_tests;
 pub mod tree;
@@ -38,6 +38,7 @@ pub mod vault;
 pub use archive::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
 pub use disk::DiskConfig;
 pub use error::{ConfigError, Origin, Problem};
+pub use findings::Findings;
 pub use keymanager::KeyManagerConfig;
 pub use own_door::OwnDoor;
 pub use perimeter::{AuditConfig, BackOff, LimitsConfig, Rate};
@@ -293,18 +294,54 @@ pub fn load(
     environment: impl IntoIterator<Item = (String, String)>,
     flags: &[FlagValue],
 ) -> Result<Loaded, ConfigError> {
-    let whole_file = |line, what| {
-        ConfigError(vec![Problem { origin: Origin::File { file: file.to_owned(), line }, key: String::new(), what }])
-    };
-    let text = read_bounded(file).map_err(|error| whole_file(0, format!("cannot be read: {error}")))?;
-    let tree = Tree::parse(&text).map_err(|error| whole_file(error.line, error.what))?;
+    resolve(&gather(file, environment, flags))
+}
+
+/// What file, environment and flags say, mistakes included. The file is read once: it may be a pipe.
+pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String)>, flags: &[FlagValue]) -> Settings {
     let mut settings = Settings::default();
-    settings.take_file(file, &tree);
+    file.clone_into(&mut settings.file);
+    match read_tree(file) {
+        Ok(tree) => settings.take_file(file, &tree),
+        Err(problem) => settings.unread = Some(problem),
+    }
     settings.take_environment(environment);
     settings.take_flags(flags);
-    let remarks = std::mem::take(&mut settings.remarks);
-    let base = file.parent().unwrap_or_else(|| Path::new(""));
-    resolve::resolve(settings, base).map(|config| Loaded { config, remarks })
+    settings
+}
+
+/// Checks everything that needs no disk.
+///
+/// # Errors
+/// Every problem of file, environment and flags at once.
+pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
+    if let Some(problem) = &settings.unread {
+        return Err(ConfigError(vec![problem.clone()]));
+    }
+    let resolved = resolve::resolve(settings.clone(), settings.base());
+    let config = resolved.map_err(|mut error| {
+        // Whatever renders the file may have created it and not yet written it.
+        error.0.iter_mut().for_each(|problem| problem.may_pass = files::is_empty(&settings.file));
+        error
+    })?;
+    Ok(Loaded { config, remarks: settings.remarks.clone() })
+}
+
+/// The variables of this process that may set keys.
+pub fn environment() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| name != "CONSIGNER_CONFIG")
+}
+
+fn read_tree(file: &Path) -> Result<Tree, Problem> {
+    let whole_file = |line, what, may_pass| Problem {
+        may_pass,
+        ..Problem::new(Origin::File { file: file.to_owned(), line }, "", what)
+    };
+    let text = read_bounded(file)
+        .map_err(|error| whole_file(0, format!("cannot be read: {error}"), findings::may_pass(&error)))?;
+    Tree::parse(&text).map_err(|error| whole_file(error.line, error.what, text.is_empty()))
 }
 
 fn read_bounded(file: &Path) -> std::io::Result<String> {

@@ -135,6 +135,8 @@ fn needs_listener(section: &str, key: &Key) -> bool {
 
 /// Whether a second listener would find the port taken. Port 0 is a free one.
 fn is_same_place(one: SocketAddr, other: SocketAddr) -> bool {
-    let overlap = one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified();
+    let overlap = one.ip().to_canonical() == other.ip().to_canonical()
+        || one.ip().is_unspecified()
+        || other.ip().is_unspecified();
     one.port() == other.port() && one.port() != 0 && overlap
 }

@@ -17,6 +17,9 @@ use std::time::Duration;
 /// A leader sends every heartbeat and a half; one or two that are lost or late must not look like its death.
 const HEARTBEATS_PER_LEASE: u32 = 5;
 
+/// The timers of an election are derived from it in whole milliseconds; below this they coincide, and Raft does not start.
+const HEARTBEAT_MIN: Duration = Duration::from_millis(4);
+
 /// Lengths of the serving lease: shorter than some pings is never alive, longer than this bounds nothing (deletions and
 /// policy changes wait for it).
 const LEASE: std::ops::RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(10);
@@ -229,6 +232,9 @@ impl Resolver<'_> {
             let most = timing.lease / HEARTBEATS_PER_LEASE;
             self.complain("raft.heartbeat", format!("must be at most a fifth of raft.lease, {most:?}"));
         }
+        if timing.election == Election::Driver && timing.heartbeat < HEARTBEAT_MIN {
+            self.complain("raft.heartbeat", format!("must be at least {HEARTBEAT_MIN:?}"));
+        }
         Some(timing)
     }
 
@@ -306,11 +312,6 @@ impl Resolver<'_> {
     }
 
     pub(super) fn complain(&mut self, path: &str, what: String) {
-        let set_by = keys::find(path).and_then(|key| self.settings.get(key)).map(|setting| setting.origin);
-        let origin = match set_by {
-            Some(origin) if origin != Origin::Default => origin,
-            _ => Origin::File { file: self.settings.file.clone(), line: 0 },
-        };
-        self.settings.problems.push(Problem { origin, key: path.to_owned(), what });
+        self.settings.problems.push(Problem::new(self.settings.origin(path), path, what));
     }
 }

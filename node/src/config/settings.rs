@@ -19,11 +19,13 @@ pub struct Setting {
 }
 
 /// All values, and all complaints so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Settings {
     by_path: BTreeMap<&'static str, Setting>,
     /// The file, for complaints about keys that nobody set.
     pub file: PathBuf,
+    /// Why the file gave no values at all.
+    pub unread: Option<Problem>,
     /// What is wrong.
     pub problems: Vec<Problem>,
     /// What looks odd but may be somebody else's, e.g. `CONSIGNER_` variables that are no keys.
@@ -64,6 +66,31 @@ impl Settings {
             let texts = split(key, key.default?);
             Some(Setting { texts, origin: Origin::Default })
         })
+    }
+
+    /// Who set a key; the file as a whole if nobody did.
+    #[must_use]
+    pub fn origin(&self, path: &str) -> Origin {
+        let whole_file = || Origin::File { file: self.file.clone(), line: 0 };
+        self.by_path.get(path).map_or_else(whole_file, |setting| setting.origin.clone())
+    }
+
+    /// The text of a key that is no list, unchecked; an empty one counts as none.
+    #[must_use]
+    pub fn text(&self, path: &str) -> Option<String> {
+        self.get(keys::find(path)?)?.texts.into_iter().next().filter(|text| !text.is_empty())
+    }
+
+    /// A path; a relative one starts at the directory of the file.
+    #[must_use]
+    pub fn path(&self, key: &str) -> Option<PathBuf> {
+        self.text(key).map(|text| self.base().join(text))
+    }
+
+    /// The directory of the file.
+    #[must_use]
+    pub fn base(&self) -> &Path {
+        self.file.parent().unwrap_or_else(|| Path::new(""))
     }
 
     /// Takes every value of the file.
@@ -132,7 +159,7 @@ impl Settings {
                 Target::Seconds(key) => (*key, vec![format!("{text}s")]),
                 Target::Refused(reason) => {
                     if super::values::switch(text) != Some(false) {
-                        self.problems.push(Problem { origin, key: String::new(), what: (*reason).to_owned() });
+                        self.problems.push(Problem::new(origin, "", (*reason).to_owned()));
                     }
                     continue;
                 }
@@ -149,7 +176,7 @@ impl Settings {
 
     fn complain(&mut self, file: &Path, line: usize, key: &str, what: String) {
         let origin = Origin::File { file: file.to_owned(), line };
-        self.problems.push(Problem { origin, key: key.to_owned(), what });
+        self.problems.push(Problem::new(origin, key, what));
     }
 }
 

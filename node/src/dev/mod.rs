@@ -23,6 +23,8 @@ use crate::config::tree::{Tree, TreeError};
 use crate::config::{self, NetworkConfig};
 use crate::serve::import::{ImportError, raw_secrets};
 use crate::serve::network::{self, ChainError};
+use crate::serve::preflight;
+use crate::user::User;
 use consigner_keys::LocalSealer;
 use consigner_keys::source::LooseFiles;
 use consigner_rules::primitives::Root;
@@ -201,9 +203,13 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
 /// once would be restarted for ever.
 fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
     for id in 1..=plan.nodes {
-        let file = layout.config(id);
-        let loaded = config::load(&file, [], &[]);
-        loaded.and_then(|loaded| loaded.config.check_files(&file)).map_err(DevError::Configuration)?;
+        let settings = config::gather(&layout.config(id), [], &[]);
+        let Err(mut error) = preflight::check(&settings, &User::this_process()) else { continue };
+        // The other nodes go on without one whose data is damaged.
+        error.0.retain(|problem| !(problem.may_pass && problem.key == "node.data-dir"));
+        if !error.0.is_empty() {
+            return Err(DevError::Configuration(error));
+        }
     }
     Ok(())
 }

@@ -36,20 +36,27 @@ pub mod x509;
 pub use finding::{Finding, Report, Status, Verdict};
 
 use crate::client::{ClusterClient, Deployment, NodeEntry};
+use crate::config::ConfigError;
+use crate::user::User;
 use checks::cluster;
 use host::Host;
-use plan::{Plan, PlanError};
+use plan::Plan;
 use std::path::Path;
 
 /// Name of a node's configuration beside its data, as `consigner dev` lays it out.
 const DEV_CONFIG: &str = "config.yaml";
 
-/// Examines one configuration, and the machine that it is read on.
+/// Examines one configuration for the node's user (found out if none is given), and the machine that it is read on.
 ///
 /// # Errors
 /// The file cannot be read.
-pub async fn configuration(file: &Path, variables: &[(String, String)], host: &Host) -> Result<Report, PlanError> {
-    let plan = Plan::read(file, variables)?;
+pub async fn configuration(
+    file: &Path,
+    variables: &[(String, String)],
+    user: Option<User>,
+    host: &Host,
+) -> Result<Report, ConfigError> {
+    let plan = Plan::read(file, variables, user)?;
     let pid = plan.path("node.pid-file").and_then(|file| std::fs::read_to_string(file).ok());
     let pid = pid.and_then(|text| text.trim().parse().ok());
     let mut findings = offline::examine(&plan, None);
@@ -93,14 +100,14 @@ pub async fn directory(
     deployment: &Deployment,
     client: &ClusterClient,
     host: &Host,
-) -> Result<Report, PlanError> {
+) -> Result<Report, ConfigError> {
     let live::Asked { policy, mut findings } = live::examine(client).await;
     // The files behind the doors show more of certificates than the doors.
     findings.retain(|finding| finding.id != points::LIFETIMES.id);
     let anchors = crate::client::audit::anchors(client).await.ok().map(|found| found.anchors);
     let mut plans = Vec::new();
     for node in &deployment.nodes {
-        let plan = Plan::read(&config_of(node), &[])?;
+        let plan = Plan::read(&config_of(node), &[], None)?;
         // Whether a policy is applied is a question to the cluster, which was asked (or did not answer).
         let of_plan = offline::examine(&plan, policy);
         let is_about_plan = |finding: &Finding| ![points::POLICY.id, points::TOKENS.id].contains(&finding.id);

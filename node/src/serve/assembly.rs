@@ -3,18 +3,18 @@
 use super::audit::NodeAudit;
 use super::describe::describer;
 use super::perimeter::Perimeter;
+use super::preflight::Secrets;
 use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
 use super::token::TokenFile;
-use super::{OnFatal, ServeError, join_token, key_feed, network, sealers};
+use super::{OnFatal, ServeError, join_token, key_feed, network};
 use crate::config::{self, ApiConfig, ArchiveConfig, Config, DiskConfig, FollowerRequests, LimitsConfig, Rate};
 use consigner_api::audit::Auditor;
 use consigner_api::{
     App, ArchiveAccess, BackOff, ClientPolicy, DoorRates, KeyFloor, KeyManagerPolicy, Limits, RateLimit,
 };
-use consigner_gate::ReloadableClientTls;
 use consigner_gate::oauth::TokenVerifier;
-use consigner_gate::tls::ALPN_PEER;
+use consigner_gate::{ReloadableClientTls, ReloadableTls};
 use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions};
 use consigner_raft::restore::floor_of_running_epoch;
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention};
@@ -34,6 +34,8 @@ pub(super) struct Parts {
     pub audit: Auditor,
     /// Its lines on disk; `None`: the configuration wants none.
     pub node_audit: Option<Arc<NodeAudit>>,
+    /// What each listener shows and trusts, by section.
+    pub door_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
     /// The identity towards the other nodes.
     pub peer_tls: Arc<ReloadableClientTls>,
     /// From where the doors are reached.
@@ -45,20 +47,19 @@ pub(super) struct Parts {
 }
 
 impl Parts {
-    pub(super) async fn new(config: &Config) -> Result<Self, ServeError> {
-        let peer_tls = ReloadableClientTls::load_outgoing(config.peer.tls.outgoing(), ALPN_PEER)
-            .map_err(|source| ServeError::Tls { door: "peer", source })?;
-        let sealers = sealers::build(&config.keys.sealer, config.cluster_id).await?;
+    pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self, ServeError> {
+        let Secrets { certificates, sealers, token, oauth } = secrets;
+        let (door_tls, peer_tls) = (certificates.doors, certificates.outgoing);
+        for sealer in sealers.iter() {
+            tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
+        }
         let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).map_err(ServeError::Keyring)?);
         let custody = Custody::new(keyring.clone(), sealers, config.cluster_id);
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
-        let token = config.keymanager.as_ref().and_then(|keymanager| keymanager.token_file.as_deref());
-        let token = token.map(TokenFile::open).transpose()?;
-        let oauth = config.oauth.clone().map(TokenVerifier::new).transpose()?;
         let perimeter = Perimeter::new(config);
         let (audit, node_audit) = open_audit(config).await?;
-        Ok(Self { keyring, custody, decrypt, audit, node_audit, peer_tls, perimeter, token, oauth })
+        Ok(Self { keyring, custody, decrypt, audit, node_audit, door_tls, peer_tls, perimeter, token, oauth })
     }
 }
 

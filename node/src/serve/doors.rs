@@ -13,7 +13,7 @@ use crate::config::{Config, OwnDoor};
 use consigner_api::audit::Auditor;
 use consigner_api::{AdminDoor, AdminProof, App, KeyManagerDoor, KeyManagerProof, TokenDoor};
 use consigner_gate::door::{AddressRules, Balancers, Door, DoorConfig, DoorCounters, DoorLimits};
-use consigner_gate::tls::{ALPN_API, ALPN_PEER, ClientAuth, DoorTls, TlsHandle};
+use consigner_gate::tls::{ClientAuth, TlsHandle};
 use consigner_gate::{DoorError, ReloadableTls};
 use consigner_raft::PeerService;
 use std::net::SocketAddr;
@@ -77,6 +77,7 @@ impl Serving {
 pub(super) struct Behind<'a> {
     pub(super) app: &'a Arc<App>,
     pub(super) peers: PeerService,
+    pub(super) tls: &'a [(&'static str, Arc<ReloadableTls>)],
     pub(super) perimeter: &'a Perimeter,
     pub(super) token: Option<&'a TokenFile>,
     pub(super) readiness: &'a Readiness,
@@ -86,8 +87,8 @@ pub(super) struct Behind<'a> {
 
 /// Binds all doors before the first one serves, so that a taken port stops the start.
 pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Doors, ServeError> {
-    let Behind { app, peers, perimeter, token, audit, readiness, on_fatal } = behind;
-    let mut opening = Opening { audit: &app.audit, tls: Vec::new(), counters: Vec::new() };
+    let Behind { app, peers, tls, perimeter, token, audit, readiness, on_fatal } = behind;
+    let mut opening = Opening { audit: &app.audit, tls, counters: Vec::new() };
     let api = opening.api(config, perimeter).await?;
     let peer = opening.peer(config, perimeter).await?;
     let own = config.keymanager.as_ref().and_then(|keymanager| keymanager.door.as_ref());
@@ -95,7 +96,7 @@ pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Do
     let admin = opening.own("admin", config.admin.as_ref(), &perimeter.admin.rules, OPERATOR_CONNECTIONS_MAX).await?;
     let (own, connections) = (config.token_door.as_ref(), config.api.connections_max);
     let token_door = opening.own("token-door", own, &perimeter.token_door.rules, connections).await?;
-    let Opening { tls, counters, .. } = opening;
+    let Opening { counters, .. } = opening;
 
     let custody = app.custody.clone();
     let ready = readiness.for_api(move || custody.status().trouble());
@@ -126,13 +127,14 @@ pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Do
         tokio::spawn(stop.clone().run_until_cancelled_owned(upkeep(telemetry::recorder())));
         peer.serve(peers, stop)
     });
+    let tls = tls.iter().map(|(door, tls)| ((*door).to_owned(), tls.clone().into())).collect();
     Ok(Doors { asked, peer, metrics, tls })
 }
 
 /// What every door is opened with, and what is collected meanwhile.
 struct Opening<'a> {
     audit: &'a Auditor,
-    tls: Vec<(String, TlsHandle)>,
+    tls: &'a [(&'static str, Arc<ReloadableTls>)],
     counters: Vec<(&'static str, Arc<DoorCounters>)>,
 }
 
@@ -143,16 +145,14 @@ impl Opening<'_> {
             idle_timeout: config.api.idle_timeout,
             ..DoorLimits::default()
         };
-        let tls = self.load("api", config.api.tls.door(), ALPN_API)?;
         let addr = config.api.listen;
         let rules = perimeter.api.rules.clone();
-        Ok(self.bind("api", addr, Some(tls), limits, rules, config.api.balancers.clone()).await?)
+        Ok(self.bind("api", addr, Some(self.tls_of("api")?), limits, rules, config.api.balancers.clone()).await?)
     }
 
     async fn peer(&mut self, config: &Config, perimeter: &Perimeter) -> Result<Door, ServeError> {
-        let tls = self.load("peer", config.peer.tls.door(), ALPN_PEER)?;
         let (addr, rules) = (config.peer.listen, perimeter.peer.clone());
-        Ok(self.bind("peer", addr, Some(tls), DoorLimits::peer(), rules, None).await?)
+        Ok(self.bind("peer", addr, Some(self.tls_of("peer")?), DoorLimits::peer(), rules, None).await?)
     }
 
     async fn own<'c>(
@@ -164,15 +164,14 @@ impl Opening<'_> {
     ) -> Result<Option<(Door, &'c OwnDoor)>, ServeError> {
         let Some(own) = own else { return Ok(None) };
         let limits = DoorLimits { connections_max, ..DoorLimits::default() };
-        let tls = self.load(name, own.tls.door(), ALPN_API)?;
-        let door = self.bind(name, own.listen, Some(tls), limits, rules.clone(), own.balancers.clone()).await?;
+        let door =
+            self.bind(name, own.listen, Some(self.tls_of(name)?), limits, rules.clone(), own.balancers.clone()).await?;
         Ok(Some((door, own)))
     }
 
-    fn load(&mut self, door: &'static str, tls: DoorTls, alpn: &[&[u8]]) -> Result<Arc<ReloadableTls>, ServeError> {
-        let tls = ReloadableTls::load_door(tls, alpn).map_err(|source| ServeError::Tls { door, source })?;
-        self.tls.push((door.to_owned(), TlsHandle::from(tls.clone())));
-        Ok(tls)
+    fn tls_of(&self, door: &'static str) -> Result<Arc<ReloadableTls>, ServeError> {
+        let found = self.tls.iter().find(|(section, _)| *section == door);
+        found.map(|(_, tls)| tls.clone()).ok_or(ServeError::NoTls(door))
     }
 
     async fn bind(
@@ -220,7 +219,7 @@ async fn serve_metrics(
     on_fatal: &OnFatal,
 ) -> Result<Option<Serving>, ServeError> {
     let Some(metrics) = &config.metrics else { return Ok(None) };
-    let mut opening = Opening { audit: &app.audit, tls: Vec::new(), counters: doors };
+    let mut opening = Opening { audit: &app.audit, tls: &[], counters: doors };
     let limits = DoorLimits { connections_max: METRICS_CONNECTIONS_MAX, ..DoorLimits::default() };
     let rules = perimeter.metrics.rules.clone();
     let door = opening.bind("metrics", metrics.listen, None, limits, rules, None).await?;

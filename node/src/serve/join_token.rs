@@ -2,7 +2,8 @@
 //!
 //! Read late because the operator may put the file there after the start, and take it away after the node has joined.
 
-use crate::files::open_private;
+use crate::files::open_secret_for;
+use consigner_keys::source::{LooseFiles, Reader};
 use consigner_raft::{JoinTokenHash, join_token_hash};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -15,14 +16,17 @@ const FILE_BYTES_MAX: usize = 1024;
 pub(super) fn reader(file: Option<PathBuf>) -> JoinTokenHash {
     std::sync::Arc::new(move || {
         let file = file.as_deref()?;
-        read(file).inspect_err(|why| tracing::warn!(why, "cluster.join-token-file cannot be used")).ok()
+        read(file, &Reader::this_process())
+            .inspect_err(|why| tracing::warn!(why, "cluster.join-token-file cannot be used"))
+            .ok()
     })
 }
 
-fn read(file: &Path) -> Result<[u8; 32], String> {
+pub(super) fn read(file: &Path, reader: &Reader) -> Result<[u8; 32], String> {
     // Reserved at once: a growing text would leave copies behind.
     let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX + 1));
-    let opened = open_private(file).map_err(|error| crate::report::one_line(&error))?;
+    let (opened, _) =
+        open_secret_for(reader, file, LooseFiles::Refuse).map_err(|error| crate::report::one_line(&error))?;
     let length = opened.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text);
     match length.map_err(|error| error.to_string())? {
         0 => Err(format!("{} is empty", file.display())),

@@ -6,7 +6,7 @@
 //!                                   |
 //!             readiness -> API door, key manager door        metrics door
 //! ```
-//! In: a checked [`Config`]. Out: a running [`Node`]. Deliberately absent: every decision; this file only connects.
+//! In: what [`preflight`] loaded. Out: a running [`Node`]. Deliberately absent: every decision; this file only connects.
 
 mod archive;
 mod assembly;
@@ -21,6 +21,7 @@ pub mod logging;
 pub mod network;
 mod perimeter;
 mod pid_file;
+pub mod preflight;
 pub mod readiness;
 mod refusals;
 mod reload;
@@ -34,23 +35,20 @@ use crate::config::Config;
 use assembly::{Parts, app, cluster_options, key_floor};
 use audit::NodeAudit;
 use consigner_api::App;
-use consigner_gate::oauth::OAuthError;
-use consigner_gate::{DoorError, TlsError};
+use consigner_gate::DoorError;
 use consigner_keys::Keyring;
 use consigner_raft::{Cluster, OpenError, PeerService};
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::AuditError;
 use doors::{Behind, Doors, Serving, open_doors};
 use import::Importer;
-use network::ChainError;
 use pid_file::PidFile;
+use preflight::Prepared;
 use readiness::Readiness;
 use reload::Reload;
-use sealers::SealersError;
 use sources::Sources;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use token::TokenFileError;
 use tokio_util::sync::CancellationToken;
 
 pub use stop::until_stopped;
@@ -74,29 +72,12 @@ pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 /// Why a node cannot run.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The chain is not known.
-    #[error(transparent)]
-    Chain(#[from] ChainError),
-    /// A sealer's configuration.
-    #[error(transparent)]
-    Sealers(#[from] SealersError),
-    /// The token of the key manager API.
-    #[error(transparent)]
-    Token(#[from] TokenFileError),
     /// No signing threads.
     #[error("signing threads cannot be started")]
     Keyring(#[source] std::io::Error),
-    /// The keys of an issuer of access tokens.
-    #[error("oauth")]
-    OAuth(#[from] OAuthError),
-    /// A certificate or key.
-    #[error("TLS of the {door} door")]
-    Tls {
-        /// `api`, `peer`, `keymanager`, `admin` or `token-door`.
-        door: &'static str,
-        /// Which file and why.
-        source: TlsError,
-    },
+    /// Cannot happen after the preflight; a listener must never open without its TLS.
+    #[error("the TLS files of the {0} door were not loaded")]
+    NoTls(&'static str),
     /// The data must not be used, or Raft does not start.
     #[error("the node's data")]
     Open(#[from] OpenError),
@@ -107,8 +88,8 @@ pub enum ServeError {
     #[error(transparent)]
     Door(#[from] DoorError),
     /// The pid file.
-    #[error("the pid file cannot be written")]
-    PidFile(#[source] std::io::Error),
+    #[error("node.pid-file: {} cannot be written", .0.display())]
+    PidFile(std::path::PathBuf, #[source] std::io::Error),
     /// Signals cannot be caught.
     #[error("signals cannot be caught")]
     Signals(#[source] std::io::Error),
@@ -136,15 +117,15 @@ impl Node {
     ///
     /// # Errors
     /// See [`ServeError`]; nothing is left open.
-    pub async fn start(config: Config, on_fatal: OnFatal) -> Result<Self, ServeError> {
-        let (chain, genesis_validators_root) = network::load(&config.network)?;
+    pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self, ServeError> {
+        let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
         let chain = Arc::new(chain);
         let identity = ClusterIdentity {
             cluster_id: config.cluster_id,
             network: chain.name().to_owned(),
             genesis_validators_root,
         };
-        let parts = Parts::new(&config).await?;
+        let parts = Parts::new(&config, secrets).await?;
         let readiness = Readiness::default();
         let options = cluster_options(&config, &parts, &readiness, &chain, on_fatal.clone());
         let (cluster, peers) = Cluster::open(options).await?;
@@ -255,12 +236,14 @@ async fn open(
     on_fatal: &OnFatal,
 ) -> Result<(Doors, Option<PidFile>), ServeError> {
     let (perimeter, token, audit) = (&*parts.perimeter, parts.token.as_ref(), parts.node_audit.as_ref());
-    let doors = open_doors(config, Behind { app, peers, perimeter, token, audit, readiness, on_fatal }).await?;
+    let tls = &parts.door_tls;
+    let doors = open_doors(config, Behind { app, peers, tls, perimeter, token, audit, readiness, on_fatal }).await?;
     Ok((doors, write_pid_file(config)?))
 }
 
 fn write_pid_file(config: &Config) -> Result<Option<PidFile>, ServeError> {
-    config.node.pid_file.as_deref().map(PidFile::write).transpose().map_err(ServeError::PidFile)
+    let write = |file: &std::path::Path| PidFile::write(file).map_err(|why| ServeError::PidFile(file.to_owned(), why));
+    config.node.pid_file.as_deref().map(write).transpose()
 }
 
 /// Runs until the stop what a node cannot do without: if it ended earlier, the node would only look alive.

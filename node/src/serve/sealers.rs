@@ -50,9 +50,6 @@ pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Seale
     let in_use = config.in_use.word();
     let position = sealers.iter().position(|sealer| sealer.kind() == in_use);
     let in_use = sealers.swap_remove(position.ok_or(SealersError::NotSetUp(in_use))?);
-    for sealer in std::iter::once(&in_use).chain(&sealers) {
-        tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
-    }
     Ok(Sealers::new(in_use, sealers))
 }
 

@@ -1,8 +1,8 @@
 //! A node in its own process: runs until a signal, the end of standard input, or a fatal error. SIGHUP reads its TLS
 //! files and tokens again.
 
+use super::preflight::Prepared;
 use super::{Node, OnFatal, ServeError};
-use crate::config::Config;
 use std::io::Read as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 /// # Errors
 /// See [`ServeError`]. A fatal error later (disk, divergence) ends the process at once with exit code 1: nothing may be
 /// acknowledged after it, and a tidy shutdown would write to the same disk.
-pub async fn until_stopped(config: Config, stop_with_stdin: bool) -> Result<(), ServeError> {
+pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<(), ServeError> {
     let hardening = consigner_keys::harden_process();
     if hardening.complete() {
         tracing::info!("{hardening}");
@@ -30,7 +30,7 @@ pub async fn until_stopped(config: Config, stop_with_stdin: bool) -> Result<(), 
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ServeError::Signals)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(ServeError::Signals)?;
     super::telemetry::recorder();
-    let node = Node::start(config, exit_on_fatal()).await?;
+    let node = Node::start(prepared, exit_on_fatal()).await?;
     let mut parent_gone = pin!(stdin_end(stop_with_stdin));
     let why = loop {
         tokio::select! {

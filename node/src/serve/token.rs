@@ -1,8 +1,8 @@
 //! The bearer token of the key manager API, from its file to its hash.
 
-use super::ServeError;
-use crate::files::{PrivateFileError, open_private};
+use crate::files::{PrivateFileError, open_secret_for};
 use consigner_api::{TOKEN_BYTES_MAX, TokenError, TokenHash};
+use consigner_keys::source::{LooseFiles, Reader};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -42,8 +42,8 @@ pub(super) struct TokenFile {
 }
 
 impl TokenFile {
-    pub(super) fn open(path: &Path) -> Result<Self, ServeError> {
-        Ok(Self { path: path.to_owned(), hash: read(path)? })
+    pub(super) fn open(path: &Path, reader: &Reader) -> Result<Self, TokenFileError> {
+        Ok(Self { path: path.to_owned(), hash: read(path, reader)? })
     }
 
     /// What callers are held against, also after it was read again.
@@ -52,20 +52,20 @@ impl TokenFile {
     }
 
     /// Takes the token that lies in the file now; if there is none, the old one stays.
-    pub(super) fn read_again(&self) -> Result<(), ServeError> {
-        self.hash.replace(&read(&self.path)?);
+    pub(super) fn read_again(&self) -> Result<(), TokenFileError> {
+        self.hash.replace(&read(&self.path, &Reader::this_process())?);
         Ok(())
     }
 }
 
 /// Reads the token; its text is erased.
-fn read(path: &Path) -> Result<TokenHash, ServeError> {
+fn read(path: &Path, reader: &Reader) -> Result<TokenHash, TokenFileError> {
     let failed = |source| TokenFileError::Read { path: path.to_owned(), source };
     // Reserved at once: a growing text would leave copies behind.
     let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX + 1));
-    let file = open_private(path).map_err(TokenFileError::from)?;
+    let (file, _) = open_secret_for(reader, path, LooseFiles::Refuse)?;
     file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(failed)?;
-    Ok(TokenHash::of(&text).map_err(|source| TokenFileError::Token { path: path.to_owned(), source })?)
+    TokenHash::of(&text).map_err(|source| TokenFileError::Token { path: path.to_owned(), source })
 }
 
 #[cfg(test)]
@@ -84,13 +84,13 @@ mod tests {
         std::fs::write(&file, "0123456789abcdef0123456789abcdef\n").unwrap();
         for mode in [0o640, 0o604, 0o620] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
-            let error = one_line(&read(&file).err().unwrap());
+            let error = one_line(&read(&file, &Reader::this_process()).err().unwrap());
             let (name, mode) = (file.display(), format!("{mode:o}"));
             assert!(error.contains("keymanager.token-file") && error.contains(&mode), "{error}");
             assert!(error.contains(&format!("chmod 600 {name}")), "{error}");
         }
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        assert!(read(&file).is_ok());
+        assert!(read(&file, &Reader::this_process()).is_ok());
     }
 
     #[test]
@@ -100,7 +100,7 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         for path in [&pipe, dir.path()] as [&Path; 2] {
-            let error = one_line(&read(path).err().unwrap());
+            let error = one_line(&read(path, &Reader::this_process()).err().unwrap());
             assert!(error.contains("is no file"), "{error}");
         }
     }

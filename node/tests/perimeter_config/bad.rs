@@ -5,7 +5,7 @@ use crate::site::{Site, ran, tool};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-const CONFIG: &str = "\
+pub const CONFIG: &str = "\
 node: {id: 1, name: node1, data-dir: data}
 cluster: {id: 000102030405060708090a0b0c0d0e0f}
 api:
@@ -64,15 +64,15 @@ const SECTIONS: &[(&str, &str, &str)] = &[
     ("oauth: {issuer: \"https://idp\", jwks-file: garbage}", "oauth.audience", "another service"),
 ];
 
-struct Place {
-    site: Site,
-    file: PathBuf,
+pub struct Place {
+    pub site: Site,
+    pub file: PathBuf,
 }
 
 impl Place {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let site = Site::new();
-        site.write("sealing.key", "11".repeat(32));
+        site.write("sealing.key", "0123456789abcdef".repeat(4));
         site.write("garbage", "neither nor\n");
         site.write("password", "secret\n");
         let open = site.write("open-password", "secret\n");
@@ -88,7 +88,9 @@ impl Place {
         let (code, _, said) = output(&["config", "check", "--config", file]);
         assert_eq!(code, 2, "{text}: {said}");
         let (code, _, said_by_run) = output(&["run", "--config", file]);
-        assert_eq!((code, &said_by_run), (2, &said), "{text}");
+        // A file that is not there may come later.
+        let expected = if text.contains("gone") { 1 } else { 2 };
+        assert_eq!((code, &said_by_run), (expected, &said), "{text}");
         said
     }
 

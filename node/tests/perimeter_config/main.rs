@@ -9,4 +9,5 @@ mod bad;
 mod identities;
 mod revocation;
 mod site;
+mod start;
 mod tokens;

@@ -183,12 +183,19 @@ impl Authority {
 
     /// A client's certificate with this serial number, in files of this stem.
     pub fn client(&self, stem: &str, name: &str, serial: u64) -> ClientTls {
+        self.issue(stem, name, |params| {
+            params.serial_number = Some(serial.into());
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        })
+    }
+
+    /// A certificate for every use and no host, unless `change` says otherwise.
+    pub fn issue(&self, stem: &str, name: &str, change: impl FnOnce(&mut CertificateParams)) -> ClientTls {
         let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
-        params.serial_number = Some(serial.into());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         let file = |end: &str| self.dir.join(format!("{stem}{end}.pem"));
         std::fs::write(file(""), params.signed_by(&key, &self.issuer).unwrap().pem()).unwrap();

@@ -135,7 +135,8 @@ pub enum MembershipRefusal {
     /// It shows nothing.
     #[error(
         "node {node} shows no join token: make one with `consigner cluster join-token --id {node}` and name its file \
-         in the node's cluster.join-token-file"
+         in the node's cluster.join-token-file; if the file is there, the node cannot use it (owner, mode): the node's \
+         log and `consigner config check` say why"
     )]
     NoToken {
         /// The node.

@@ -52,7 +52,7 @@ pub(super) const AUDIT: &[Key] = &[
     defaulted("audit.enabled", Form::Switch, "true", "Whether decisions are recorded in a signed chain of lines"),
     optional("audit.dir", Form::Path, "Directory of the record; audit below node.data-dir if not set"),
     defaulted("audit.rotate-size", Form::Bytes, "64MiB", "Size after which a new file is begun"),
-    defaulted("audit.files-max", Form::Count, "0", "Files that are kept; 0: all, and someone else takes them away"),
+    defaulted("audit.files-max", Form::Count, "0", "Files that are kept; 0: all. Do not remove any by hand"),
     defaulted(
         "audit.attestation-sample",
         Form::Count,

@@ -5,15 +5,24 @@ use crate::doctor::finding::{Finding, Status, Verdict};
 use crate::doctor::host::{self, entry};
 use crate::doctor::plan::Plan;
 use crate::doctor::{points, secrets};
+use crate::user;
 use std::path::Path;
 
 pub(super) fn examine(plan: &Plan) -> Vec<Finding> {
     let data_dir = plan.path("node.data-dir");
-    let node = host::node_user(data_dir.as_deref());
+    let node = match plan.user.found_by {
+        Some(_) => plan.user.reader.clone(),
+        None => host::node_user(data_dir.as_deref()),
+    };
     let named = secrets::named(plan);
     let sources = secrets::sources(plan);
     let look = |what: &str, path: &Path, need| match entry(path) {
-        Ok(entry) => files::permissions(what, &entry, need, &node),
+        Ok(entry) => match plan.user.obstacle(path, user::READ) {
+            Some(why) => {
+                Verdict::fail(format!("{what}: {} cannot be read {why}", path.display()), "let the node's user read it")
+            }
+            None => files::permissions(what, &entry, need, &node),
+        },
         Err(error) => files::missing(what, path, &error),
     };
     let data = match &data_dir {

@@ -32,8 +32,11 @@ pub fn examine(plan: &Plan, policy: Option<u64>) -> Vec<Finding> {
 
 fn valid(plan: &Plan) -> Verdict {
     let fix = "`consigner config check` says the same";
-    let problems = plan.refused.iter().map(|problem| Verdict::fail(problem.clone(), fix));
-    Verdict::worst(problems, "`consigner run` would take it")
+    let looks: Vec<Verdict> = match &plan.start {
+        Ok(warnings) => warnings.iter().map(|warning| Verdict::warn(warning, fix)).collect(),
+        Err(error) => error.0.iter().map(|problem| Verdict::fail(problem.to_string(), fix)).collect(),
+    };
+    Verdict::worst(looks, format!("`consigner run` would take it, as user {}", plan.user.name()))
 }
 
 fn keys_of(plan: &Plan, doors: &[DoorPlan]) -> Vec<Finding> {

@@ -7,6 +7,7 @@ use crate::doctor::finding::{Finding, Verdict};
 use crate::doctor::plan::Plan;
 use crate::doctor::points;
 use crate::doctor::x509::{self, Certificate};
+use crate::serve::preflight::usage_flaws;
 use consigner_gate::ReloadableTls;
 use consigner_gate::tls::{DoorTls, ServerIdentity};
 use std::path::Path;
@@ -74,7 +75,9 @@ fn certificates_of(plan: &Plan, door: &DoorPlan) -> (Verdict, Vec<Verdict>) {
         Ok(loaded) => {
             let ends = loaded.expiries();
             lengths.extend(ends.iter().map(|expiry| certificates::ends(section, expiry, now)));
-            (Verdict::pass(format!("{section}: key and certificate fit, CAs and lists can be used")), lengths)
+            let flaws = usage_flaws(&loaded.certificate(), section == "peer").into_iter();
+            let flaws = flaws.map(|flaw| Verdict::fail(format!("{section}: {flaw}"), "replace the certificate"));
+            (Verdict::worst(flaws, format!("{section}: key and certificate fit, CAs and lists can be used")), lengths)
         }
         Err(error) => {
             let reason = format!("{section}: {}", crate::report::one_line(&error));

@@ -1,0 +1,68 @@
+//! Problems and warnings about a configuration, collected key by key.
+
+use super::error::{ConfigError, Problem};
+use super::settings::Settings;
+use crate::report::one_line;
+use std::error::Error;
+use std::io;
+
+/// What was found so far. Each entry names the line, variable or flag that set its key.
+#[derive(Debug)]
+pub struct Findings<'s> {
+    settings: &'s Settings,
+    /// Why a node would not start.
+    pub problems: Vec<Problem>,
+    /// What a node would start with, but an operator should know.
+    pub warnings: Vec<String>,
+}
+
+impl<'s> Findings<'s> {
+    /// Nothing yet.
+    #[must_use]
+    pub const fn new(settings: &'s Settings) -> Self {
+        Self { settings, problems: Vec::new(), warnings: Vec::new() }
+    }
+
+    /// The node starts all the same.
+    pub fn warn(&mut self, key: &str, what: impl Into<String>) {
+        let warning = Problem::new(self.settings.origin(key), key, what.into()).to_string();
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// The node does not start until somebody mends this.
+    pub fn refuse(&mut self, key: &str, what: impl Into<String>) {
+        self.problems.push(Problem::new(self.settings.origin(key), key, what.into()));
+    }
+
+    /// The node does not start now, but may later.
+    pub fn refuse_for_now(&mut self, key: &str, what: impl Into<String>) {
+        self.problems.push(Problem { may_pass: true, ..Problem::new(self.settings.origin(key), key, what.into()) });
+    }
+
+    /// The node does not start: for now if a file could not be read, else until it is mended.
+    pub fn failed(&mut self, key: &str, error: &(dyn Error + 'static)) {
+        let said = one_line(error);
+        let what = said.strip_prefix(&format!("{key}: ")).unwrap_or(&said);
+        let mut causes = std::iter::successors(Some(error), |error| (*error).source());
+        if causes.any(|cause| cause.downcast_ref().is_some_and(may_pass)) {
+            self.refuse_for_now(key, what);
+        } else {
+            self.refuse(key, what);
+        }
+    }
+
+    /// The warnings.
+    ///
+    /// # Errors
+    /// The problems, if there are any.
+    pub fn finish(self) -> Result<Vec<String>, ConfigError> {
+        if self.problems.is_empty() { Ok(self.warnings) } else { Err(ConfigError(self.problems)) }
+    }
+}
+
+/// Whether the trouble is with reaching a file, not with what it holds.
+pub(super) fn may_pass(error: &io::Error) -> bool {
+    !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge)
+}

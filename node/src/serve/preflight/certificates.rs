@@ -1,0 +1,134 @@
+//! Loads the TLS files of every listener, and warns of certificates that clients or other nodes will refuse.
+
+use super::logged;
+use crate::config::{Config, Findings, TlsConfig};
+use crate::report::one_line;
+use consigner_gate::tls::{ALPN_API, ALPN_PEER, OwnCertificate};
+use consigner_gate::{ReloadableClientTls, ReloadableTls, TlsError};
+use std::path::Path;
+use std::sync::Arc;
+
+/// The TLS of a node.
+pub(in crate::serve) struct Certificates {
+    /// Of every listener that has any, by section.
+    pub doors: Vec<(&'static str, Arc<ReloadableTls>)>,
+    /// Towards the other nodes.
+    pub outgoing: Arc<ReloadableClientTls>,
+}
+
+impl Certificates {
+    /// `None` after a refusal.
+    pub(super) fn load(config: &Config, findings: &mut Findings<'_>) -> Option<Self> {
+        let api = listener("api", &config.api.tls, findings);
+        if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
+            let then = "clients that are redirected here cannot connect";
+            check_host("api.advertise-url", url, &api.certificate(), then, findings);
+        }
+        let mut doors = vec![("api", api.clone())];
+        for (section, own) in config.own_doors() {
+            // With the API's files it has the API's problems, which are said once.
+            let is_said = api.is_none() && own.tls.files() == config.api.tls.files();
+            doors.push((section, if is_said { None } else { listener(section, &own.tls, findings) }));
+        }
+        let (peer, outgoing) = peers(config, findings)?;
+        doors.push(("peer", Some(peer)));
+        let doors = doors.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<_>>()?;
+        Some(Self { doors, outgoing })
+    }
+}
+
+fn listener(section: &str, tls: &TlsConfig, findings: &mut Findings<'_>) -> Option<Arc<ReloadableTls>> {
+    let files = tls.files();
+    let door = loaded(section, &files, findings, || ReloadableTls::load_door(tls.door(), ALPN_API))?;
+    let certificate = door.certificate();
+    for flaw in usage_flaws(&certificate, false) {
+        findings.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
+    }
+    if certificate.lacks_tls12_suite {
+        let what = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS 1.3 (Teku, Nimbus) \
+                    are refused: list a TLS_ECDHE_ECDSA_* suite for an EC key, a TLS_ECDHE_RSA_* suite for an RSA key";
+        findings.warn(&format!("{section}.tls.cipher-suites"), what);
+    }
+    Some(door)
+}
+
+/// A cluster of one works with any certificate, so whatever the other nodes would refuse is a warning.
+fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
+    let tls = &config.peer.tls;
+    let (door, outgoing) = loaded("peer", &tls.files(), findings, || {
+        let door = ReloadableTls::load_door(tls.door(), ALPN_PEER)?;
+        Ok((door, ReloadableClientTls::load_outgoing(tls.outgoing(), ALPN_PEER)?))
+    })?;
+    let certificate = door.certificate();
+    for flaw in usage_flaws(&certificate, true) {
+        findings.warn("peer.tls.cert", flaw);
+    }
+    if let Some(why) = door.refusal_of_itself().filter(|_| certificate.may_call) {
+        let what = format!(
+            "nodes that trust {} refuse the certificate of {} ({why}): it must come from a CA in that file, be followed \
+             by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
+            tls.ca.display(),
+            certificate.name
+        );
+        findings.warn("peer.tls.cert", what);
+    }
+    if certificate.name != config.node.name {
+        let (name, common) = (&config.node.name, &certificate.name);
+        let what = format!(
+            "is {name}, but the common name of peer.tls.cert is {common}: other nodes refuse this one until they are equal"
+        );
+        findings.warn("node.name", what);
+    }
+    check_host("peer.advertise", &config.peer.advertise, &certificate, "other nodes cannot connect", findings);
+    Some((door, outgoing))
+}
+
+/// The uses that a listener's certificate does not allow; that of the peers' listener is a client's, too.
+#[must_use]
+pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
+    let (who, wanted) = if is_peer { ("other nodes", "serverAuth,clientAuth") } else { ("clients", "serverAuth") };
+    let lacking = [("serverAuth", !certificate.may_serve), ("clientAuth", is_peer && !certificate.may_call)];
+    let flaw = |(usage, _)| {
+        let name = &certificate.name;
+        format!("the certificate of {name} lacks {usage}, so {who} refuse it: issue it with extendedKeyUsage={wanted}")
+    };
+    lacking.into_iter().filter(|(_, lacks)| *lacks).map(flaw).collect()
+}
+
+/// Warns unless the certificate is made out for the host of `https://host:port` or `host:port`.
+fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str, findings: &mut Findings<'_>) {
+    let authority = address.strip_prefix("https://").unwrap_or(address);
+    let host = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let host = host.map_or(authority, |(host, _)| host);
+    if !certificate.is_for(host) {
+        let hosts = if certificate.hosts.is_empty() { "none".to_owned() } else { certificate.hosts.join(", ") };
+        let what = format!(
+            "{host} is not among the alternative names of the certificate ({hosts}), so {then}: advertise one of them, \
+             or issue it with {host} in subjectAltName"
+        );
+        findings.warn(key, what);
+    }
+}
+
+/// Loads the files of a section; a refusal names the key of the file at fault.
+fn loaded<T>(
+    section: &str,
+    files: &[(&'static str, &Path)],
+    findings: &mut Findings<'_>,
+    load: impl FnOnce() -> Result<T, TlsError>,
+) -> Option<T> {
+    let whole = format!("{section}.tls");
+    let error = match logged::as_warnings(findings, &whole, load) {
+        Ok(loaded) => return Some(loaded),
+        Err(error) => error,
+    };
+    let text = error.to_string();
+    let named = files.iter().find(|(_, file)| text.contains(&file.display().to_string()));
+    let key = named.map_or(whole, |(word, _)| format!("{section}.tls.{word}"));
+    if error.is_about_time() {
+        findings.refuse_for_now(&key, one_line(&error));
+    } else {
+        findings.failed(&key, &error);
+    }
+    None
+}

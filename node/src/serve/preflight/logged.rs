@@ -1,0 +1,35 @@
+//! Turns what a loader logs into warnings: it logs because it runs at every reload, too, and a check has no log.
+
+use crate::config::Findings;
+use std::fmt::{Debug, Write as _};
+use std::sync::mpsc::{Sender, channel};
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+/// Runs `load`; each line that it logs at WARN or ERROR becomes a warning about `key`.
+pub(super) fn as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl FnOnce() -> T) -> T {
+    let (sender, lines) = channel();
+    let loaded = tracing::subscriber::with_default(tracing_subscriber::registry().with(Lines(sender)), load);
+    lines.try_iter().for_each(|line| findings.warn(key, line));
+    loaded
+}
+
+struct Lines(Sender<String>);
+
+impl<S: Subscriber> Layer<S> for Lines {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() > Level::WARN {
+            return;
+        }
+        let (mut message, mut fields) = (String::new(), String::new());
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            let _infallible = match field.name() {
+                "message" => write!(message, "{value:?}"),
+                name => write!(fields, " {name}={value:?}"),
+            };
+        });
+        let line = if fields.is_empty() { message } else { format!("{message} ({})", fields.trim_start()) };
+        let _nobody_listens = self.0.send(line);
+    }
+}

@@ -1,0 +1,141 @@
+//! Everything of a start that comes before sockets and the lock on the data directory.
+//!
+//! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw the result away, so what
+//! they pass, starts. What a node can work with is a warning; so is every line that a loader logs at WARN.
+
+mod certificates;
+mod logged;
+mod places;
+
+pub use certificates::usage_flaws;
+
+use super::sealers::{self, SealersError};
+use super::token::TokenFile;
+use super::{import, join_token, network};
+use crate::config::{self, Config, ConfigError, Findings, Settings};
+use crate::report::one_line;
+use crate::user::{self, User};
+use certificates::Certificates;
+use consigner_gate::oauth::{KeySet, OAuthError, TokenVerifier};
+use consigner_keys::Sealers;
+use consigner_rules::Network;
+use consigner_rules::primitives::Root;
+use std::sync::Arc;
+
+/// A configuration and all that its files hold: what a node starts with.
+pub struct Prepared {
+    /// The configuration.
+    pub config: Config,
+    /// What an operator should know, each with file, line and key.
+    pub warnings: Vec<String>,
+    pub(super) chain: (Network, Root),
+    pub(super) secrets: Secrets,
+}
+
+/// What a node proves itself with, and checks others by.
+pub(super) struct Secrets {
+    pub(super) certificates: Certificates,
+    pub(super) sealers: Sealers,
+    pub(super) token: Option<TokenFile>,
+    pub(super) oauth: Option<Arc<TokenVerifier>>,
+}
+
+/// Loads and checks all that a node of `user` needs. Changes nothing.
+///
+/// # Errors
+/// Every problem of the settings; if there is none, every file that cannot be read; then everything else.
+pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigError> {
+    // Secrets are read from here on. The node says later whether this worked.
+    let _hardening = consigner_keys::harden_process();
+    let config = config::resolve(settings)?.config;
+    let mut findings = Findings::new(settings);
+    if let Some(why) = user.obstacle(&settings.file, user::READ) {
+        findings.refuse_for_now("", format!("cannot be read {why}"));
+    }
+    config.look_at_files(user, &mut findings);
+    if !findings.problems.is_empty() {
+        return Err(ConfigError(findings.problems));
+    }
+    let chain = logged::as_warnings(&mut findings, "network", || network::load(&config.network));
+    let chain = chain.inspect_err(|error| findings.failed("network", error)).ok();
+    let secrets = secrets(&config, user, &mut findings).await;
+    places::check(&config, user, &mut findings);
+    warn(&config, user, &mut findings);
+    for problem in &mut findings.problems {
+        problem.may_pass |= config.has_empty_file(&problem.key);
+    }
+    match (chain, secrets) {
+        (Some(chain), Some(secrets)) => Ok(Prepared { config, warnings: findings.finish()?, chain, secrets }),
+        _ => Err(ConfigError(findings.problems)),
+    }
+}
+
+/// [`load`] for callers that start nothing, inside a runtime or not. Returns the warnings.
+///
+/// # Errors
+/// As [`load`].
+pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigError> {
+    let loading = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+            ConfigError(vec![config::Problem::new(settings.origin(""), "", format!("cannot be checked: {error}"))])
+        })?;
+        runtime.block_on(load(settings, user)).map(|prepared| prepared.warnings)
+    };
+    std::thread::scope(|scope| scope.spawn(loading).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// What does not keep a node from starting, but from doing all of its work.
+fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
+    // It need not be there: it comes before the node joins, and goes afterwards.
+    if let Some(file) = config.node.join_token_file.as_deref().filter(|file| file.try_exists().unwrap_or(true)) {
+        let unreadable = user.obstacle(file, user::READ).map(|why| format!("{} cannot be read {why}", file.display()));
+        if let Some(why) = unreadable.or_else(|| join_token::read(file, &user.reader).err()) {
+            findings.warn("cluster.join-token-file", format!("{why}; the node cannot join with it"));
+        }
+    }
+    let keys = &config.keys.import;
+    if let Some(file) = &keys.raw_keys_file
+        && let Err(error @ import::ImportError::Secret { .. }) = import::raw_secrets(file, keys.loose)
+    {
+        findings.warn("keys.import.raw-keys-file", format!("{}; no key of it is imported", one_line(&error)));
+    }
+}
+
+/// `None` after a refusal.
+async fn secrets(config: &Config, user: &User, findings: &mut Findings<'_>) -> Option<Secrets> {
+    let certificates = Certificates::load(config, findings);
+    let token = config.keymanager.as_ref().and_then(|keymanager| keymanager.token_file.as_deref());
+    let token = token.map(|file| TokenFile::open(file, &user.reader)).transpose();
+    let token = token.inspect_err(|error| findings.failed("keymanager.token-file", error));
+    let oauth = oauth(config, findings);
+    let sealers = sealers::build(&config.keys.sealer, config.cluster_id).await;
+    let sealers = sealers.inspect_err(|error| match error {
+        SealersError::Local { key, source } => findings.failed(&format!("keys.sealer.local.{key}"), source),
+        // Region and credentials may come from the machine's surroundings, which may not be up yet.
+        SealersError::Remote { kind, source } => {
+            findings.refuse_for_now(&format!("keys.sealer.{kind}"), one_line(source));
+        }
+        SealersError::NotSetUp(_) => findings.failed("keys.sealer", error),
+    });
+    Some(Secrets { certificates: certificates?, sealers: sealers.ok()?, token: token.ok()?, oauth: oauth? })
+}
+
+/// `None` after a refusal.
+fn oauth(config: &Config, findings: &mut Findings<'_>) -> Option<Option<Arc<TokenVerifier>>> {
+    let Some(oauth) = &config.oauth else { return Some(None) };
+    let (key, file) = match &oauth.keys {
+        KeySet::File(file) => ("oauth.jwks-file", Some(file)),
+        KeySet::Url { ca, .. } => ("oauth.ca", ca.as_ref()),
+    };
+    let verifier = logged::as_warnings(findings, key, || TokenVerifier::new(oauth.clone()));
+    let refuse = |error: &OAuthError| {
+        let file = file.map_or_else(|| "the system's CAs".to_owned(), |file| file.display().to_string());
+        let what = format!("{file}: {}", one_line(error));
+        if matches!(error, OAuthError::Tls(why) if why.is_about_time()) {
+            findings.refuse_for_now(key, what);
+        } else {
+            findings.refuse(key, what);
+        }
+    };
+    verifier.inspect_err(refuse).ok().map(Some)
+}

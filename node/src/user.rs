@@ -1,0 +1,221 @@
+//! The user that a node runs as, and what that user may read and write: root checks a configuration on its behalf.
+
+use crate::config::Settings;
+use consigner_keys::source::Reader;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+/// Permission to read a file.
+pub const READ: u32 = 0o4;
+
+/// Permission to read and write a file.
+pub const CHANGE: u32 = 0o6;
+
+/// Permission to list a directory and open what is in it.
+pub const LIST: u32 = 0o5;
+
+/// Permission to make files in a directory, too.
+pub const FILL: u32 = 0o7;
+
+const ENTER: u32 = 0o1;
+
+/// The user of a node.
+#[derive(Debug, Clone)]
+pub struct User {
+    /// Its id and groups.
+    pub reader: Reader,
+    /// How it was found; `None` for the user of this process.
+    pub found_by: Option<String>,
+}
+
+impl User {
+    /// Whoever runs this command.
+    #[must_use]
+    pub fn this_process() -> Self {
+        Self { reader: Reader::this_process(), found_by: None }
+    }
+
+    /// Reads `--user`: a name, `UID` or `UID:GID`.
+    ///
+    /// # Errors
+    /// No such name.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let (user, group) = text.split_once(':').map_or((text, None), |(user, group)| (user, Some(group)));
+        let id = |file: &str, name: &str| {
+            let known = || entries(file).into_iter().find(|entry| entry[0] == name)?[2].parse().ok();
+            let unknown = || format!("{file} has no {name:?}: give a name from there, or a number (id {user})");
+            name.parse().ok().or_else(known).ok_or_else(unknown)
+        };
+        let mut reader = account(id(USERS, user)?);
+        reader.groups.extend(group.map(|group| id(GROUPS, group)).transpose()?);
+        Ok(Self { reader, found_by: Some("named by --user".to_owned()) })
+    }
+
+    /// For root: the user of the running node, else the owner of the data directory. Everybody else checks for themselves.
+    #[must_use]
+    pub fn of_node(settings: &Settings) -> Self {
+        let own = Self::this_process();
+        if own.reader.uid != 0 {
+            return own;
+        }
+        let data_dir = settings.path("node.data-dir");
+        let written = || fs::read_to_string(settings.path("node.pid-file")?).ok()?.trim().parse().ok();
+        let holder = || lock_holder(&data_dir.as_ref()?.join("lock"));
+        let owner = || {
+            let dir = data_dir.as_ref()?;
+            let metadata = fs::metadata(dir).ok()?;
+            let mut reader = account(metadata.uid());
+            if reader.groups.is_empty() {
+                reader.groups.push(metadata.gid());
+            }
+            Some(Self { reader, found_by: Some(format!("the owner of {}", dir.display())) })
+        };
+        let found = written().and_then(running).or_else(|| holder().and_then(running)).or_else(owner);
+        found.filter(|user| user.reader.uid != 0).unwrap_or(own)
+    }
+
+    /// Its name, or its number.
+    #[must_use]
+    pub fn name(&self) -> String {
+        name_in(USERS, self.reader.uid)
+    }
+
+    /// What keeps another user than this process's from a file, as the end of "cannot be read ..". `None` for this
+    /// process, which can simply try, and for what is not there.
+    #[must_use]
+    pub fn obstacle(&self, path: &Path, needed: u32) -> Option<String> {
+        let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
+        // A link is reached through its own directories, its target through others.
+        let (written, real) = (std::path::absolute(path).ok()?, fs::canonicalize(path).ok()?);
+        let above = written.ancestors().skip(1).chain(real.ancestors().skip(1)).map(|dir| (dir, ENTER));
+        above.chain([(real.as_path(), needed)]).find_map(|(path, needed)| {
+            let metadata = fs::metadata(path).ok()?;
+            let (mode, owner, group) = (metadata.mode() & 0o777, metadata.uid(), metadata.gid());
+            (!allows(&self.reader, (mode, owner, group), &acl(path), needed)).then(|| {
+                let (name, owner, group) = (self.name(), name_in(USERS, owner), name_in(GROUPS, group));
+                let path = path.display();
+                format!(
+                    "by user {name} ({found_by}): {path} belongs to {owner}:{group} and has mode {mode:03o}; \
+                     give {name} access, e.g. chown {name} {path}"
+                )
+            })
+        })
+    }
+}
+
+const USERS: &str = "/etc/passwd";
+const GROUPS: &str = "/etc/group";
+
+/// The lines of passwd(5) or group(5), each with at least four fields.
+fn entries(file: &str) -> Vec<Vec<String>> {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let lines = text.lines().map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
+    lines.filter(|fields| fields.len() >= 4).collect()
+}
+
+fn entry_of(file: &str, id: u32) -> Option<Vec<String>> {
+    entries(file).into_iter().find(|entry| entry[2].parse() == Ok(id))
+}
+
+fn name_in(file: &str, id: u32) -> String {
+    entry_of(file, id).map_or_else(|| id.to_string(), |mut entry| entry.swap_remove(0))
+}
+
+/// A user with the groups that a login would give it.
+fn account(uid: u32) -> Reader {
+    let Some(user) = entry_of(USERS, uid) else { return Reader { uid, groups: Vec::new() } };
+    let listed = entries(GROUPS).into_iter().filter(|group| group[3].split(',').any(|member| member == user[0]));
+    let groups = std::iter::once(user[3].parse()).chain(listed.map(|group| group[2].parse()));
+    Reader { uid, groups: groups.flatten().collect() }
+}
+
+/// The user of a process, if it is a node.
+fn running(pid: u32) -> Option<User> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::split_whitespace);
+    field("Name:")?.next().filter(|name| name.starts_with("consigner"))?;
+    // The second of each line is the effective id.
+    let groups = field("Gid:")?.nth(1).into_iter().chain(field("Groups:")?).filter_map(|id| id.parse().ok());
+    let reader = Reader { uid: field("Uid:")?.nth(1)?.parse().ok()?, groups: groups.collect() };
+    Some(User { reader, found_by: Some(format!("who runs process {pid}")) })
+}
+
+/// The process that holds the lock on a file, from lines like `1: FLOCK ADVISORY WRITE 812 fd:01:1311 0 EOF`.
+fn lock_holder(file: &Path) -> Option<u32> {
+    let metadata = fs::metadata(file).ok()?;
+    let (major, minor) = (rustix::fs::major(metadata.dev()), rustix::fs::minor(metadata.dev()));
+    let wanted = format!("{major:02x}:{minor:02x}:{}", metadata.ino());
+    fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
+        let mut fields = line.split_whitespace().skip(4);
+        let pid = fields.next()?.parse().ok()?;
+        (fields.next()? == wanted).then_some(pid)
+    })
+}
+
+/// An entry of an access control list: tag, permissions, user or group.
+type AclEntry = (u16, u32, u32);
+
+const NAMED_USER: u16 = 0x02;
+const OWNING_GROUP: u16 = 0x04;
+const NAMED_GROUP: u16 = 0x08;
+
+/// The list of acl(5); empty where there is none.
+fn acl(path: &Path) -> Vec<AclEntry> {
+    let mut bytes = [0_u8; 4096];
+    let length = rustix::fs::getxattr(path, "system.posix_acl_access", &mut bytes[..]).unwrap_or(0);
+    // A version number comes first.
+    let (entries, _) = bytes.get(4..length).unwrap_or_default().as_chunks::<8>();
+    let entry = |&[t0, t1, bits, _, i0, i1, i2, i3]: &[u8; 8]| {
+        (u16::from_le_bytes([t0, t1]), u32::from(bits), u32::from_le_bytes([i0, i1, i2, i3]))
+    };
+    entries.iter().map(entry).collect()
+}
+
+/// The access check of acl(5). With a list, the group's bits of the mode are its mask.
+fn allows(reader: &Reader, (mode, owner, group): (u32, u32, u32), acl: &[AclEntry], needed: u32) -> bool {
+    let has = |bits: u32| bits & needed == needed;
+    if reader.uid == owner {
+        return has(mode >> 6);
+    }
+    let mask = mode >> 3;
+    if let Some((_, bits, _)) = acl.iter().find(|(tag, _, id)| *tag == NAMED_USER && *id == reader.uid) {
+        return has(bits & mask);
+    }
+    let owning = acl.iter().find(|(tag, ..)| *tag == OWNING_GROUP).map_or(mask, |(_, bits, _)| *bits);
+    let named = acl.iter().filter(|(tag, ..)| *tag == NAMED_GROUP).map(|(_, bits, id)| (*bits, *id));
+    let mut joined = named.chain([(owning, group)]).filter(|(_, id)| reader.groups.contains(id)).peekable();
+    if joined.peek().is_some() { joined.any(|(bits, _)| has(bits & mask)) } else { has(mode) }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    #[test]
+    fn modes_groups_and_access_lists_decide_as_the_kernel_does() {
+        let reader = Reader { uid: 1000, groups: vec![1000, 2000] };
+        let cases: [(u32, u32, u32, &[AclEntry], bool); 9] = [
+            (0o600, 1000, 0, &[], true),
+            (0o044, 1000, 1000, &[], false),
+            (0o600, 0, 1000, &[], false),
+            (0o640, 0, 2000, &[], true),
+            (0o604, 0, 2000, &[], false),
+            (0o604, 0, 3000, &[], true),
+            (0o640, 0, 0, &[(NAMED_USER, READ, 1000)], true),
+            (0o600, 0, 0, &[(NAMED_GROUP, READ, 2000)], false),
+            (0o640, 0, 2000, &[(NAMED_USER, READ, 7), (OWNING_GROUP, 0, u32::MAX)], false),
+        ];
+        for (mode, owner, group, acl, readable) in cases {
+            assert_eq!(allows(&reader, (mode, owner, group), acl, READ), readable, "{mode:o} {owner}:{group} {acl:?}");
+        }
+    }
+
+    #[test]
+    fn users_are_named_or_numbered() {
+        assert_eq!(User::parse("root").unwrap().reader.uid, 0);
+        assert_eq!(User::parse("54321:54322").unwrap().reader, Reader { uid: 54321, groups: vec![54322] });
+        assert!(User::parse("no-such-user").unwrap_err().contains("/etc/passwd has no \"no-such-user\""));
+    }
+}
