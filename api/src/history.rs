@@ -3,7 +3,7 @@
 use crate::admission::now_ms;
 use crate::app::App;
 use crate::error::{ApiError, with_causes};
-use consigner_raft::restore::{FarAhead, check_ahead};
+use consigner_raft::restore::{FarAhead, RESUME_MARGIN, ahead, check_ahead, current_epoch};
 use consigner_raft::{Cluster, ProposeError};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Command, HistoryImport, Outcome, PublicKey, Root, State};
@@ -33,6 +33,18 @@ pub(crate) fn check_future<'h>(
         let rising = histories.into_iter().filter(|history| rises(state, history));
         check_ahead(&app.network, begun_s, now_ms(), rising)
     })
+}
+
+/// What is said of a history that is taken although it ends in the future.
+pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<String> {
+    let clock = app.key_floor.clock.as_deref()?;
+    let current = current_epoch(clock, now_ms())?;
+    // Whoever moves a validator raises it a little ahead on purpose.
+    let ahead = ahead(clock, history, current.saturating_add(RESUME_MARGIN + 1))?;
+    Some(format!(
+        "warning: epoch {} lies in the future, at {} (now is epoch {current}): nothing below it is signed",
+        ahead.epoch, ahead.date
+    ))
 }
 
 /// Whether this node knows everything that the validators signed: who took less for whole would sign it again.

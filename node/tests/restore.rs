@@ -148,6 +148,7 @@ async fn the_drill_of_the_document() {
     let last = signing.await.unwrap() + 1;
     let newest = attestation(&chain, key, last, 1);
     assert!(matches!(patiently(&signer, &newest).await, Signed::Signature(_)));
+    let poisoned = poison(&drill, &signer, &chain, &keys).await;
     refusals_of_backups(&drill);
 
     drill.step("lose");
@@ -159,6 +160,7 @@ async fn the_drill_of_the_document() {
     for said in ["survivor, base", "backup", "4 keys sealed anew", "cluster resume --at-epoch", "revoke its access"] {
         assert!(printed.contains(said), "{said}: {printed}");
     }
+    assert!(named(&printed, &keys) == poisoned && !printed.contains("42187501"), "{printed}");
     drill.step("run");
     let (signer, admin) = (drill.client("client"), drill.client("admin"));
     // Not a word before it was told a floor.
@@ -169,10 +171,10 @@ async fn the_drill_of_the_document() {
         assert_eq!(admin.probe(path, Duration::from_secs(30)).await.map(|status| status.as_u16()), Some(503), "{path}");
     }
 
-    drill.step("resume");
-    // Another signer is told one slot and epoch more, because the floor has no signing root.
-    let told = history::highest(&admin).await.unwrap();
-    let floor = history::Highest { target: told.target - 1, slot: told.slot - 1 };
+    let printed = drill.step("resume");
+    assert_eq!(named(&printed, &keys), poisoned, "{printed}");
+    assert!(printed.contains("is 2 epochs after the clock's") && printed.contains("2534-"), "{printed}");
+    let floor = marks(&drill, key);
     assert!(floor.target > chain.newest_fork_epoch() + 10 + last, "above everything that was signed: {floor:?}");
     assert_eq!(floor.slot + 1, chain.first_slot(floor.target + 1));
     for old in [newest, attestation(&chain, key, last, 2), vote(&chain, key, floor.target - 1, floor.target)] {
@@ -180,6 +182,10 @@ async fn the_drill_of_the_document() {
     }
     for key in keys {
         let duty = vote(&chain, key, floor.target, floor.target + 1);
+        if poisoned.contains(&key) {
+            assert!(matches!(patiently(&signer, &duty).await, Signed::Refused(_)), "it keeps its records");
+            continue;
+        }
         let Signed::Signature(signature) = patiently(&signer, &duty).await else { panic!("not signed") };
         assert!(chain.verify(&duty, &signature).unwrap());
     }
@@ -191,6 +197,44 @@ async fn the_drill_of_the_document() {
     let twice = vote(&chain, key, floor.target, floor.target + 2);
     assert!(matches!(patiently(&third, &twice).await, Signed::Refused(_)));
     assert_eq!(drill.done, steps().0, "every command of the document was run, in its order");
+}
+
+/// Puts the records of two validators into the future, by a watermark and by a vote.
+async fn poison(drill: &Drill, signer: &ClusterClient, chain: &Chain, keys: &[PublicKey]) -> Vec<PublicKey> {
+    let (old, key) = (drill.path("old").display().to_string(), keys[1].to_string());
+    let mut raise = vec!["history", "watermark", "raise", "--dir", &old, "--keys", &key, "--yes"];
+    raise.extend(["--slot", "1350000000", "--source", "42000000", "--target", "42000001"]);
+    refuses(&raise, "ends in epoch 42187500 (2534-");
+    raise.push("--allow-future");
+    let (code, printed, said) = output(&raise);
+    assert!(code == 0 && printed.contains("lies in the future, at 2534-"), "{printed} {said}");
+    let far = vote(chain, keys[2], 9_000_000, 9_000_001);
+    assert!(matches!(patiently(signer, &far).await, Signed::Signature(_)));
+    // The disk that is going to be left has both.
+    let survivor = format!("https://127.0.0.1:{}", drill.base_port + 20);
+    let shown = ["history", "watermark", "show", "--endpoint", &survivor];
+    let file = |name: &str| format!("{old}/certs/{name}.pem");
+    let access = ["--ca", &file("ca"), "--cert", &file("admin"), "--key", &file("admin-key")];
+    let shown: Vec<&str> = shown.into_iter().chain(access).collect();
+    eventually("the vote on node 3", DEADLINE, || output(&shown).1.contains("9000001").then_some(()));
+    keys[1..3].to_vec()
+}
+
+/// The validators of which a command says that they lie in the future.
+fn named(printed: &str, keys: &[PublicKey]) -> Vec<PublicKey> {
+    keys.iter().copied().filter(|key| printed.contains(&format!("{key} has records in the future"))).collect()
+}
+
+/// The watermarks of one validator in the new cluster.
+fn marks(drill: &Drill, key: PublicKey) -> history::Highest {
+    let file = |name: &str| drill.path(&format!("new/certs/{name}.pem")).display().to_string();
+    let (endpoint, key) = (format!("https://127.0.0.1:{}", drill.base_port), key.to_string());
+    let shown = ["history", "watermark", "show", "--json", "--keys", &key, "--endpoint", &endpoint];
+    let access = ["--ca", &file("ca"), "--cert", &file("admin"), "--key", &file("admin-key")];
+    let (_, printed, said) = output(&shown.into_iter().chain(access).collect::<Vec<_>>());
+    let answer: serde_json::Value = serde_json::from_str(&printed).expect(&said);
+    let mark = |name: &str| answer["data"][0][name].as_str().unwrap().parse().unwrap();
+    history::Highest { target: mark("target_epoch"), slot: mark("slot") }
 }
 
 /// Waits until every node tells that all three vote; one that is kept from answering is left out of a status.
@@ -274,6 +318,7 @@ fn refusals_of_restores(drill: &Drill) {
     restore(&config, &["--survivor", &text("old")], "is no data directory");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "100"], "is too early");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "9000000"], "never lowered again");
+    restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "42187501"], "begins at 2534-");
     let policy = text("policy.yaml");
     std::fs::write(&policy, "version: 1\nroles:\n  vc: {keys: all, operations: [duties]}\nclients: []\n").unwrap();
     restore(&config, &["--survivor", &survivor, "--policy", &policy], "nobody could resume the new cluster");
@@ -281,6 +326,16 @@ fn refusals_of_restores(drill: &Drill) {
     let other = Interchange::minimal(consigner_rules::Root([1; 32]), Vec::new()).to_json();
     std::fs::write(&foreign, other).unwrap();
     restore(&config, &["--survivor", &survivor, "--interchange", &foreign], "belongs to the chain");
+    // A file has no date: its records alone tell of a clock that is behind.
+    let network = mainnet().network().clone();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let soon = consigner_raft::restore::current_epoch(&network, now * 1000).unwrap() + 10;
+    for (target, reason) in [(soon, "or the clock is behind"), (soon + 1_000, "only with --allow-future")] {
+        let history = consigner_rules::command::Floor { slot: 1, source: 1, target }.as_import(PublicKey([9; 48]));
+        let file = Interchange::minimal(network.genesis_validators_root().unwrap(), vec![history]);
+        std::fs::write(&foreign, file.to_json()).unwrap();
+        restore(&config, &["--interchange", &foreign, "--resume-at-epoch", "now"], reason);
+    }
     // Over what is there, and as who the old cluster was.
     restore(&text("old/node3/config.yaml"), &["--backup", &backup, "--passphrase-file", &pass], "is not empty");
     restore(&text("old/node1/config.yaml"), &["--survivor", &survivor], "needs a new one");

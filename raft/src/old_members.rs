@@ -49,6 +49,12 @@ pub enum NotYet {
         #[source]
         source: CallError,
     },
+    /// It would refuse the floor that the others take.
+    #[error(
+        "some validators have records above the floor, and node {0} does not answer or runs a version that cannot resume \
+         then: start it, upgrade it or remove it, and repeat"
+    )]
+    OldVersion(u64),
     /// The note is there and no help.
     #[error("what the restore noted in the data directory (`restored`) cannot be read")]
     Note(#[from] io::Error),
@@ -133,6 +139,17 @@ impl Cluster {
         check_clock(&restored, now_ms)?;
         let links = &self.inner.links;
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
+    }
+
+    /// Whether every member takes a floor that lies below a history. Versions that do not tell their network refuse one, and
+    /// their state would part from the others'.
+    ///
+    /// # Errors
+    /// [`NotYet::OldVersion`].
+    pub async fn may_resume_below_histories(&self) -> Result<(), NotYet> {
+        let mut members = self.cluster_status().await.into_iter();
+        let old = members.find(|(_, status)| !status.as_ref().is_ok_and(|status| status.description.network.is_some()));
+        old.map_or(Ok(()), |(node, _)| Err(NotYet::OldVersion(node)))
     }
 
     /// What this node's disk says of the restore.

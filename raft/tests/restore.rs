@@ -10,7 +10,7 @@ use consigner_raft::{
     AuthorizeError, Cluster, ClusterOptions, Leadership, Member, NotYet, PeerService, Timing, ask_old_members,
     read_backup,
 };
-use consigner_rules::command::{ClusterIdentity, DataKey, Floor, Rejection};
+use consigner_rules::command::{ClusterIdentity, DataKey, Floor};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::Rebirth;
 use consigner_rules::{Command, Outcome};
@@ -129,10 +129,6 @@ async fn signs_only_above_a_floor(cluster: &Cluster) {
         let floor = Floor { slot, source: epoch, target: epoch };
         cluster.propose(vec![Command::Resume(floor)], DEADLINE).await.unwrap().remove(0)
     };
-    for (slot, epoch) in [(102, 50), (1_599, 34)] {
-        assert_eq!(resume(slot, epoch).await, Outcome::Rejected(Rejection::FloorBelowHistory(KEY)));
-    }
-    assert!(matches!(try_sign(cluster, &attestation(60, 61, 1)).await, Err(AuthorizeError::Unavailable { .. })));
     assert_eq!(resume(1_599, 50).await, Outcome::Resumed { raised: 1 });
     // What the old cluster signed last, and what it may have signed since, whatever the root.
     for old in [attestation(34, 35, 1), attestation(49, 50, 1), attestation(10, 51, 1), block(103, 1), block(1_599, 1)]

@@ -305,9 +305,8 @@ proptest! {
             let applied = cluster.apply(&batch);
             prop_assert!(!applied.changes.iter().any(|change| change.signed().is_some()));
         }
-        if cluster.one(Command::Resume(floor)) == Outcome::Rejected(Rejection::FloorBelowHistory(key(1))) {
-            prop_assert!(cluster.state.awaiting_floor());
-        }
+        cluster.one(Command::Resume(floor));
+        prop_assert_eq!(cluster.state.floor(), Some(floor));
         for batch in &after {
             cluster.apply(batch);
         }

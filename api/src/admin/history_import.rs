@@ -7,10 +7,10 @@
 
 use super::{history_query, history_turn};
 use crate::admission::{Admin, BodyRules, read_body};
-use crate::app::Shared;
+use crate::app::{App, Shared};
 use crate::audit;
 use crate::error::{ApiError, with_causes};
-use crate::history::{Merged, check_future, merge};
+use crate::history::{Merged, check_future, future_warning, merge};
 use crate::json::Json;
 use crate::offload::{compute, to_its_end};
 use axum::extract::{RawQuery, Request, State};
@@ -108,7 +108,7 @@ async fn merge_all(
     };
     let lines: Vec<Line> = reports
         .iter()
-        .map(|report| line(report, maxima.get(&report.public_key), results.remove(&report.public_key)))
+        .map(|report| line(app, report, maxima.get(&report.public_key), results.remove(&report.public_key)))
         .collect();
     let count = |status| lines.iter().filter(|line| line.status == status).count();
     let (merged, unchanged, failed) = (count(Status::Merged), count(Status::Unchanged), count(Status::Error));
@@ -124,7 +124,7 @@ fn understand(text: &[u8], root: &Root) -> Result<(Vec<HistoryImport>, Vec<Valid
     Ok((file.reduce(), file.report()))
 }
 
-fn line(report: &ValidatorReport, maxima: Option<&HistoryImport>, result: Option<Merged>) -> Line {
+fn line(app: &App, report: &ValidatorReport, maxima: Option<&HistoryImport>, result: Option<Merged>) -> Line {
     let (status, mut message) = match result {
         Some(Ok(true)) => (Status::Merged, counts(report)),
         Some(Ok(false)) => (Status::Unchanged, format!("{}: nothing newer than what is known", counts(report))),
@@ -137,6 +137,10 @@ fn line(report: &ValidatorReport, maxima: Option<&HistoryImport>, result: Option
     for warning in &report.warnings {
         message.push_str("; warning: ");
         message.push_str(&warning.to_string());
+    }
+    if let Some(warning) = maxima.and_then(|maxima| future_warning(app, maxima)) {
+        message.push_str("; ");
+        message.push_str(&warning);
     }
     if report.two_signers {
         message.push_str("; two signers ran with this key: stop one of them");

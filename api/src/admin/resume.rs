@@ -1,9 +1,8 @@
 //! `POST /admin/v1/cluster/resume`: ends the wait of a restored cluster: it signs from an epoch on.
 //!
-//! In: `{"at": 1234}` or `{"at": "now"}`. Out: `{"epoch":1234,"floor":{"slot":..,"source_epoch":..,"target_epoch":..},
-//! "raised":N}`. All histories are raised to the floor first, in the same command; a floor at or below anything that is
-//! known, or too near to the current epoch, is refused; so is any while this machine's clock is behind the sources of the
-//! restore, or a node of the old cluster answers. Deliberately absent: a way to lower it again.
+//! In: `{"at": 1234}` or `{"at": "now"}`. Out: the floor, how far away it is, and the validators whose records lie above it.
+//! All histories are raised to the floor in the same command. Refused: a floor that is too near to the clock or far from it,
+//! and any while the clock is behind the sources of the restore or a node of the old cluster answers.
 
 use crate::admission::{Admin, BodyRules, now_ms, read_body};
 use crate::app::Shared;
@@ -14,8 +13,7 @@ use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
-use consigner_raft::Maxima;
-use consigner_raft::restore::{ResumeAt, resume_floor};
+use consigner_raft::restore::{ResumeAt, Resumption, resume_floor};
 use consigner_rules::command::Floor;
 use consigner_rules::{Command, Epoch, Outcome};
 use serde::Deserialize;
@@ -33,6 +31,9 @@ const DEADLINE: Duration = Duration::from_secs(20);
 #[serde(deny_unknown_fields)]
 struct Resume {
     at: At,
+    /// The clock is right, although most validators have records ahead of it.
+    #[serde(default)]
+    allow_future: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -48,34 +49,39 @@ pub(crate) async fn post(
     request: Request,
 ) -> Result<Response, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let at = understand(&body).map_err(ApiError::BadRequest)?;
+    let (at, allow_future) = understand(&body).map_err(ApiError::BadRequest)?;
     let done = to_its_end(async move {
         let app = &shared.app;
         app.cluster.barrier(BARRIER_DEADLINE).await?;
         admin.still(&shared).await?;
         admin.reach(&shared)?.every_key()?;
-        let (waits, known) = app.cluster.read(|state| (state.awaiting_floor(), Maxima::of(state)));
-        if !waits {
+        if !app.cluster.read(consigner_rules::State::awaiting_floor) {
             return Err(ApiError::Conflict("the cluster does not wait for a floor: its keys sign".to_owned()));
         }
         app.cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(with_causes(&why)))?;
-        let (epoch, floor) = resume_floor(&app.network, at, now_ms(), &known)
-            .map_err(|error| ApiError::BadRequest(error.to_string()))?;
+        let clock = app.key_floor.clock.as_deref();
+        let resumption = app.cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
+        let Resumption { epoch, floor, wait, ahead } =
+            resumption.map_err(|error| ApiError::BadRequest(error.to_string()))?;
+        if !ahead.is_empty() {
+            app.cluster.may_resume_below_histories().await.map_err(|why| ApiError::Conflict(why.to_string()))?;
+        }
         let raised = resume(&shared, &admin, epoch, floor).await?;
         let Floor { slot, source, target } = floor;
         let floor = json!({"slot": slot, "source_epoch": source, "target_epoch": target});
-        Ok(json!({"epoch": epoch, "floor": floor, "raised": raised}))
+        Ok(json!({"epoch": epoch, "floor": floor, "raised": raised, "wait": wait, "ahead": ahead}))
     });
     Ok(Json(done.await?).into_response())
 }
 
-fn understand(body: &[u8]) -> Result<ResumeAt, String> {
-    let Resume { at } =
+fn understand(body: &[u8]) -> Result<(ResumeAt, bool), String> {
+    let Resume { at, allow_future } =
         serde_json::from_slice(body).map_err(|why| format!("expected {{\"at\": epoch or \"now\"}}: {why}"))?;
-    match at {
-        At::Epoch(epoch) => Ok(ResumeAt::Epoch(epoch)),
-        At::Word(word) => word.parse().map_err(|why| format!("at: {why}")),
-    }
+    let at = match at {
+        At::Epoch(epoch) => ResumeAt::Epoch(epoch),
+        At::Word(word) => word.parse().map_err(|why| format!("at: {why}"))?,
+    };
+    Ok((at, allow_future))
 }
 
 async fn resume(shared: &Shared, admin: &Admin, epoch: Epoch, floor: Floor) -> Result<u64, ApiError> {
@@ -116,9 +122,9 @@ mod tests {
 
     #[test]
     fn an_epoch_or_now_and_nothing_else() {
-        assert_eq!(understand(br#"{"at": 12}"#).unwrap(), ResumeAt::Epoch(12));
-        assert_eq!(understand(br#"{"at": "12"}"#).unwrap(), ResumeAt::Epoch(12));
-        assert_eq!(understand(br#"{"at": "now"}"#).unwrap(), ResumeAt::Now);
+        assert_eq!(understand(br#"{"at": 12}"#).unwrap(), (ResumeAt::Epoch(12), false));
+        assert_eq!(understand(br#"{"at": "12"}"#).unwrap(), (ResumeAt::Epoch(12), false));
+        assert_eq!(understand(br#"{"at": "now", "allow_future": true}"#).unwrap(), (ResumeAt::Now, true));
         for bad in [r#"{}"#, r#"{"at": -1}"#, r#"{"at": "soon"}"#, r#"{"at": 1, "force": true}"#, "7"] {
             assert!(understand(bad.as_bytes()).is_err(), "{bad}");
         }

@@ -1,11 +1,10 @@
-//! From which epoch on a restored cluster may sign.
-//!
-//! In: what the operator asks for, the network, the time, the greatest marks that are known. Out: the floor, or why not.
-//! Deliberately absent: reading the clock.
+//! From which epoch on a restored cluster may sign: the clock says it; a future record binds its own validator alone.
 
-use crate::backup::Maxima;
+use crate::clock::iso_8601;
 use consigner_rules::command::Floor;
-use consigner_rules::{Epoch, HistoryImport, Network, PublicKey};
+use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Epochs between the one that the clock shows and the first one that is signed for: the old cluster may have signed
 /// for the current epoch, and for the next one where a validator client runs ahead; clocks may differ.
@@ -36,7 +35,7 @@ impl std::str::FromStr for ResumeAt {
 }
 
 /// Why there is no floor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FloorError {
     /// The clock says nothing without it.
     #[error("the genesis time of the network is not known; set genesis-time in the configuration")]
@@ -54,40 +53,113 @@ pub enum FloorError {
         /// The earliest that is allowed.
         least: Epoch,
     },
-    /// Something was signed for it already.
-    #[error("epoch {asked} is too early: a source knows of signatures for epoch {known}; the earliest is {least}")]
-    BelowSource {
+    /// Most validators have signed for it already, which is what a slow clock looks like.
+    #[error(
+        "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of {validators} validators have \
+         records for that epoch or a later one. Set the clock and repeat; if it is right, resume at epoch {least}, or give \
+         --allow-future (\"allow_future\": true), with which only these validators wait"
+    )]
+    SlowClock {
         /// What was asked for.
         asked: Epoch,
-        /// The greatest epoch of a block, source or target in any source.
-        known: Epoch,
+        /// By the clock.
+        now: String,
+        /// Validators with records from that epoch on.
+        ahead: usize,
+        /// All validators.
+        validators: usize,
         /// The earliest that is allowed.
         least: Epoch,
     },
     /// Probably a slip.
     #[error(
-        "epoch {asked} is more than {AHEAD_MAX} epochs after the earliest possible one, {least}; a floor is never \
-         lowered again"
+        "epoch {asked} begins at {begins}, more than {AHEAD_MAX} epochs after the earliest possible one, {least}: no \
+         validator would sign until then, and a floor is never lowered again. Name an earlier epoch, or `now`"
     )]
     TooLate {
         /// What was asked for.
         asked: Epoch,
-        /// The earliest that is allowed.
+        /// Its date.
+        begins: String,
+        /// The earliest that the clock allows.
         least: Epoch,
     },
 }
 
+/// When a restored cluster signs again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Resumption {
+    /// The first epoch that is signed for.
+    pub epoch: Epoch,
+    /// What lies below it.
+    pub floor: Floor,
+    /// How far away that is.
+    pub wait: Wait,
+    /// Who signs later than that.
+    pub ahead: Vec<Ahead>,
+}
+
+/// How long it is until an epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wait {
+    /// The epoch by the clock.
+    pub current_epoch: Epoch,
+    /// Epochs after that one.
+    pub epochs: u64,
+    /// Seconds from now.
+    pub seconds: u64,
+    /// The date.
+    pub until: String,
+}
+
+impl std::fmt::Display for Wait {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { current_epoch, epochs, seconds, until } = self;
+        let minutes = seconds.div_ceil(60);
+        let hours = if minutes < 60 { String::new() } else { format!("{} h ", minutes / 60) };
+        write!(
+            formatter,
+            "{epochs} epochs after the clock's {current_epoch}: at {until}, in {hours}{} min",
+            minutes % 60
+        )
+    }
+}
+
+/// A validator whose records lie in the future.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ahead {
+    /// The validator.
+    pub pubkey: PublicKey,
+    /// The greatest epoch that its history names.
+    pub epoch: Epoch,
+    /// The date of that epoch.
+    pub date: String,
+}
+
+impl std::fmt::Display for Ahead {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { pubkey, epoch, date } = self;
+        write!(
+            formatter,
+            "{pubkey} has records in the future, up to epoch {epoch} ({date}), and signs nothing below them"
+        )
+    }
+}
+
 /// A history that would keep its validator from signing for long.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the history of {public_key} ends in epoch {epoch}, and by the clock epoch {latest} is the last that can be believed: it \
-     would keep the validator from signing until then, and nothing lowers it again"
+    "the history of {public_key} ends in epoch {epoch}{}, and by the clock epoch {latest} is the last that can be believed: \
+     it would keep the validator from signing until then, and nothing lowers it again",
+    date.as_ref().map(|date| format!(" ({date})")).unwrap_or_default()
 )]
 pub struct FarAhead {
     /// The validator.
     pub public_key: PublicKey,
     /// The greatest epoch that its history names.
     pub epoch: Epoch,
+    /// The date of that epoch, if the network has a clock.
+    pub date: Option<String>,
     /// The last that is taken.
     pub latest: Epoch,
 }
@@ -115,7 +187,12 @@ pub fn check_ahead<'h>(
     let latest = network.epoch_at_slot(slot).saturating_add(AHEAD_MAX);
     for history in histories {
         if let Some(epoch) = newest_epoch(network, history).filter(|epoch| *epoch > latest) {
-            return Err(FarAhead { public_key: history.public_key, epoch, latest });
+            return Err(FarAhead {
+                public_key: history.public_key,
+                epoch,
+                date: begin_ms(network, epoch).map(date),
+                latest,
+            });
         }
     }
     Ok(())
@@ -144,32 +221,64 @@ pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
     Some(Floor { source: epoch.saturating_sub(1), ..floor_before(network, epoch.saturating_add(1)) })
 }
 
-/// The epoch from which on keys may sign, and the floor below it.
+/// When an epoch begins, milliseconds since the Unix epoch.
+fn begin_ms(network: &Network, epoch: Epoch) -> Option<u64> {
+    let since = epoch.saturating_mul(network.slots_per_epoch()).saturating_mul(network.slot_duration_ms());
+    Some(network.genesis_time()?.saturating_mul(1000).saturating_add(since))
+}
+
+fn date(ms: u64) -> String {
+    iso_8601(UNIX_EPOCH + Duration::from_millis(ms))
+}
+
+/// The validator of a history that reaches `from` or a later epoch.
+#[must_use]
+pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<Ahead> {
+    let epoch = newest_epoch(network, history).filter(|epoch| *epoch >= from)?;
+    Some(Ahead { pubkey: history.public_key, epoch, date: date(begin_ms(network, epoch)?) })
+}
+
+/// The epoch from which on keys may sign, and the floor below it. `clock` is the network, if its genesis time is known.
 ///
 /// # Errors
-/// [`FloorError`]: below the current epoch and a margin, at or below what any source knows, or absurdly far ahead.
+/// [`FloorError`]: below the current epoch and a margin, far ahead of it, or, unless `allow_future`, by a clock that most
+/// validators contradict.
 pub fn resume_floor(
-    network: &Network,
+    clock: Option<&Network>,
     at: ResumeAt,
     now_ms: u64,
-    known: &Maxima,
-) -> Result<(Epoch, Floor), FloorError> {
+    state: &State,
+    allow_future: bool,
+) -> Result<Resumption, FloorError> {
+    let network = clock.ok_or(FloorError::NoGenesisTime)?;
     let current = current_epoch(network, now_ms).ok_or(FloorError::NoGenesisTime)?;
-    let by_clock = current.saturating_add(RESUME_MARGIN);
+    let least = current.saturating_add(RESUME_MARGIN);
     let asked = match at {
-        ResumeAt::Now => by_clock,
+        ResumeAt::Now => least,
         ResumeAt::Epoch(epoch) => epoch,
     };
-    let known = known.target.max(known.source).max(known.slot.map(|slot| network.epoch_at_slot(slot)));
-    let least = known.map_or(by_clock, |known| by_clock.max(known.saturating_add(1)));
-    if asked < by_clock {
+    let begins_ms = begin_ms(network, asked).ok_or(FloorError::NoGenesisTime)?;
+    if asked < least {
         return Err(FloorError::TooEarly { asked, current, least });
     }
-    if let Some(known) = known.filter(|known| asked <= *known) {
-        return Err(FloorError::BelowSource { asked, known, least });
-    }
     if asked - least > AHEAD_MAX {
-        return Err(FloorError::TooLate { asked, least });
+        return Err(FloorError::TooLate { asked, begins: date(begins_ms), least });
     }
-    Ok((asked, floor_before(network, asked)))
+    let ahead: Vec<Ahead> = state.histories().filter_map(|history| ahead(network, &history, asked)).collect();
+    // An interchange file carries no date, and the old cluster's clocks may have been as slow as this one. Then the
+    // records of every active validator lie a little ahead; a mistake hits a few, or lies much further away.
+    let near: Vec<Epoch> = ahead.iter().map(|one| one.epoch).filter(|epoch| *epoch - least < AHEAD_MAX).collect();
+    let validators = state.validators().len();
+    if let Some(newest) = near.iter().max().filter(|_| near.len() * 2 > validators && !allow_future) {
+        return Err(FloorError::SlowClock {
+            asked,
+            now: date(now_ms),
+            ahead: near.len(),
+            validators,
+            least: newest + 1,
+        });
+    }
+    let seconds = begins_ms.saturating_sub(now_ms) / 1000;
+    let wait = Wait { current_epoch: current, epochs: asked - current, seconds, until: date(begins_ms) };
+    Ok(Resumption { epoch: asked, floor: floor_before(network, asked), wait, ahead })
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
 use crate::types::Member;
 use consigner_rules::command::{
-    ClusterIdentity, DataKey, HistoryImport, ImportedAttestation, ImportedBlock, SignIntent,
+    ClusterIdentity, DataKey, Floor, HistoryImport, ImportedAttestation, ImportedBlock, SignIntent,
 };
 use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::slashing::{AgreedDuty, Ruling};
@@ -263,41 +263,65 @@ fn sources_of_another_cluster_or_chain_are_refused() {
     assert!(matches!(combine(Vec::new(), Vec::new()), Err(MergeError::NoSource)));
 }
 
+/// Epoch 500 of [`clock`] has just begun.
+const NOW_MS: u64 = 1_000_000 + 500 * 32 * 12_000;
+
+fn clock() -> Network {
+    Network::by_name("mainnet").unwrap().with_genesis_time(1_000)
+}
+
+/// The four validators of [`born`] and more: 1, 2, .. with last votes for these targets.
+fn voted(targets: &[u64]) -> State {
+    let mut state = born();
+    let history = |(number, target): (u8, &u64)| {
+        Command::ImportHistory(Floor { slot: 1, source: 1, target: *target }.as_import(key(number)))
+    };
+    apply(&mut state, (1..).zip(targets).map(history).collect());
+    state
+}
+
 #[test]
-fn a_floor_lies_above_the_clock_and_every_source() {
-    let network = Network::by_name("mainnet").unwrap().with_genesis_time(1_000);
-    let epoch_ms = 32 * 12_000;
-    let now = 1_000_000 + 500 * epoch_ms + 1;
-    assert_eq!(current_epoch(&network, now), Some(500));
-    assert_eq!(current_epoch(&network, 5), Some(0), "before genesis");
-    let none = Maxima::default();
-    let floor = |at, known: &Maxima| resume_floor(&network, at, now, known);
-    let (epoch, least) = floor(ResumeAt::Now, &none).unwrap();
-    assert_eq!((epoch, least.slot, least.source, least.target), (502, 502 * 32 - 1, 501, 501));
-    assert_eq!(
-        floor(ResumeAt::Epoch(501), &none).unwrap_err(),
-        FloorError::TooEarly { asked: 501, current: 500, least: 502 }
-    );
-    for known in [
-        Maxima { slot: Some(600 * 32), ..none },
-        Maxima { target: Some(600), ..none },
-        Maxima { source: Some(600), ..none },
-    ] {
-        let error = floor(ResumeAt::Now, &known).unwrap_err();
-        assert_eq!(error, FloorError::BelowSource { asked: 502, known: 600, least: 601 });
-        assert_eq!(
-            floor(ResumeAt::Epoch(600), &known).unwrap_err(),
-            FloorError::BelowSource { asked: 600, known: 600, least: 601 }
-        );
-        assert_eq!(floor(ResumeAt::Epoch(601), &known).unwrap().1.slot, 601 * 32 - 1);
+fn records_in_the_future_are_named_and_move_no_floor() {
+    let mut state = voted(&[501, 502, 42_000_001, u64::MAX, 499]);
+    let block = Floor { slot: 1_350_000_000, source: 1, target: 2 };
+    apply(&mut state, vec![Command::ImportHistory(block.as_import(PublicKey([6; 48])))]);
+    let resumed = resume_floor(Some(&clock()), ResumeAt::Now, NOW_MS, &state, false).unwrap();
+    assert_eq!((resumed.epoch, resumed.floor.target), (502, 501));
+    let named: Vec<_> = resumed.ahead.iter().map(|one| (one.pubkey.0[0], one.epoch)).collect();
+    assert_eq!(named, [(2, 502), (3, 42_000_001), (4, u64::MAX), (6, 42_187_500)]);
+    assert_eq!(resumed.ahead[0].date, "1970-01-03T05:49:28Z");
+    let above = resume_floor(Some(&clock()), ResumeAt::Epoch(42_187_501), NOW_MS, &state, true);
+    assert!(matches!(above, Err(FloorError::TooLate { least: 502, .. })), "{above:?}");
+}
+
+#[test]
+fn a_clock_that_most_validators_contradict_gives_no_floor() {
+    let floor = |at, allow_future| {
+        resume_floor(Some(&clock()), at, NOW_MS, &voted(&[509, 510, 510]), allow_future).map(|resumed| resumed.epoch)
+    };
+    for at in [ResumeAt::Now, ResumeAt::Epoch(509)] {
+        assert!(matches!(floor(at, false), Err(FloorError::SlowClock { ahead: 3, validators: 4, least: 511, .. })));
     }
-    assert_eq!(
-        floor(ResumeAt::Epoch(5_020), &none).unwrap_err(),
-        FloorError::TooLate { asked: 5_020, least: 502 },
-        "a slip of a digit"
-    );
-    let unknown = Network::by_name("minimal").unwrap();
-    assert_eq!(resume_floor(&unknown, ResumeAt::Now, now, &none).unwrap_err(), FloorError::NoGenesisTime);
+    assert_eq!((floor(ResumeAt::Epoch(511), false), floor(ResumeAt::Now, true)), (Ok(511), Ok(502)));
+    assert_eq!(floor(ResumeAt::Epoch(510), false), Ok(510), "half are not most");
+}
+
+#[test]
+fn a_floor_lies_a_little_above_the_clock() {
+    assert_eq!(current_epoch(&clock(), NOW_MS), Some(500));
+    assert_eq!(current_epoch(&clock(), 5), Some(0), "before genesis");
+    let floor = |at| resume_floor(Some(&clock()), at, NOW_MS, &born(), false);
+    let Resumption { epoch, floor: least, wait, .. } = floor(ResumeAt::Now).unwrap();
+    assert_eq!((epoch, least.slot, least.source, least.target), (502, 502 * 32 - 1, 501, 501));
+    assert_eq!(wait.to_string(), "2 epochs after the clock's 500: at 1970-01-03T05:49:28Z, in 13 min");
+    assert!(floor(ResumeAt::Epoch(727)).unwrap().wait.to_string().ends_with("in 24 h 13 min"));
+    assert_eq!(floor(ResumeAt::Epoch(501)).unwrap_err(), FloorError::TooEarly { asked: 501, current: 500, least: 502 });
+    for slip in [728, 5_020, u64::MAX] {
+        assert!(matches!(floor(ResumeAt::Epoch(slip)), Err(FloorError::TooLate { least: 502, .. })), "{slip}");
+    }
+    for unknown in [None, Network::by_name("minimal").as_ref()] {
+        assert_eq!(resume_floor(unknown, ResumeAt::Now, NOW_MS, &born(), false), Err(FloorError::NoGenesisTime));
+    }
     assert_eq!("now".parse::<ResumeAt>().unwrap(), ResumeAt::Now);
     assert!("later".parse::<ResumeAt>().is_err());
 }

@@ -215,7 +215,7 @@ pub enum Rejection {
     /// The cluster was not restored, or was resumed already.
     #[error("the cluster does not wait for a floor: its keys sign")]
     NotAwaitingFloor,
-    /// The floor lies below something that was signed.
+    /// The floor lies below something that was signed. Only a leader of an earlier version answers this.
     #[error("the floor lies below what is known to be signed by {0}")]
     FloorBelowHistory(PublicKey),
     /// The archive's mark is not where the proposer knew it, or would not move on.

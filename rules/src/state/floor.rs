@@ -84,17 +84,13 @@ impl State {
 }
 
 impl Step<'_> {
-    /// All or nothing: a floor below what one validator signed was made without looking at that validator.
+    /// A history that lies above the floor stays as it is: it silences its own validator, and no other.
     pub(super) fn resume(&mut self, floor: &Floor) -> Outcome {
         match self.state.floor {
             Some(HeldFloor::Awaited) => {}
             // The same proposal, sent again because its answer was lost.
             Some(HeldFloor::Raised(raised)) if raised == *floor => return Outcome::Resumed { raised: 0 },
             Some(HeldFloor::Raised(_)) | None => return Outcome::Rejected(Rejection::NotAwaitingFloor),
-        }
-        let below = self.state.validators.iter().find(|(_, known)| !covers(floor, &known.history));
-        if let Some((public_key, _)) = below {
-            return Outcome::Rejected(Rejection::FloorBelowHistory(*public_key));
         }
         let before = self.state.floor.as_ref().map(records::floor_record);
         let held = HeldFloor::Raised(*floor);
@@ -116,10 +112,4 @@ impl Step<'_> {
         }
         raised
     }
-}
-
-/// Whether a floor lies at or above everything that one validator signed.
-fn covers(floor: &Floor, history: &History) -> bool {
-    history.block.is_none_or(|mark| mark.max_slot <= floor.slot)
-        && history.attestation.is_none_or(|mark| mark.max_source <= floor.source && mark.max_target <= floor.target)
 }

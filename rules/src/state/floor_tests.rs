@@ -100,28 +100,23 @@ fn nothing_is_signed_before_the_floor() {
 }
 
 #[test]
-fn a_floor_below_anything_that_was_signed_is_refused_whole() {
+fn a_history_above_the_floor_is_kept_and_silences_nobody_else() {
     let mut state = restored();
-    let before = state.digest();
-    let floors = [
-        (Floor { slot: 19, ..FLOOR }, KEY),
-        (Floor { source: 2, ..FLOOR }, KEY),
-        (Floor { target: 3, ..FLOOR }, KEY),
-        (Floor { slot: 6, ..FLOOR }, KEY),
-        (Floor { slot: 0, source: 0, target: 0 }, KEY),
-    ];
-    for (floor, key) in floors {
-        let outcome = one(&mut state, Command::Resume(floor));
-        assert_eq!(outcome, Outcome::Rejected(Rejection::FloorBelowHistory(key)), "{floor:?}");
-    }
-    assert_eq!((state.digest(), state.awaiting_floor()), (before, true));
-    // A validator whose key is not held counts as well.
-    one(&mut state, Command::ImportHistory(block_history(OTHER, 400, None)));
-    let outcome = one(&mut state, Command::Resume(FLOOR));
-    assert_eq!(outcome, Outcome::Rejected(Rejection::FloorBelowHistory(OTHER)));
-    // Equal is not below.
-    let exact = Floor { slot: 400, source: 3, target: 4 };
-    assert_eq!(one(&mut state, Command::Resume(exact)), Outcome::Resumed { raised: 2 });
+    one(&mut state, Command::ImportHistory(block_history(OTHER, 1_350_000_000, None)));
+    assert_eq!(one(&mut state, Command::Resume(FLOOR)), Outcome::Resumed { raised: 2 });
+    let ahead = state.validator(&OTHER).unwrap().history;
+    assert_eq!(ahead.block.unwrap().max_slot, 1_350_000_000);
+    assert_eq!(ahead.attestation.unwrap().max_target, FLOOR.target, "what lies below rises like everybody's");
+    let next = intent(AgreedDuty::Block { slot: FLOOR.slot + 1 }, &state);
+    assert_eq!(rule(&mut state, next), Ruling::Safe);
+}
+
+#[test]
+fn no_floor_lowers_a_history() {
+    let mut state = restored();
+    let before = state.validator(&KEY).unwrap().history;
+    one(&mut state, Command::Resume(Floor { slot: 0, source: 0, target: 0 }));
+    assert_eq!((state.awaiting_floor(), state.validator(&KEY).unwrap().history), (false, before));
 }
 
 #[test]

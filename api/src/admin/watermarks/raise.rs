@@ -4,11 +4,11 @@ use super::super::history_query::Number;
 use super::super::history_turn;
 use super::{BODY, Marks, understand};
 use crate::admission::{Admin, read_body};
-use crate::app::Shared;
+use crate::app::{App, Shared};
 use crate::audit;
 use crate::error::{ApiError, with_causes};
 use crate::eth2::BARRIER_DEADLINE;
-use crate::history::{check_future, merge};
+use crate::history::{check_future, future_warning, merge};
 use crate::json::Json;
 use crate::offload::{compute, to_its_end};
 use axum::extract::{Request, State};
@@ -132,7 +132,7 @@ pub(crate) async fn post(
     let dry_run = raise.dry_run;
     let lines = if dry_run {
         admin.is_still(&shared)?;
-        plans.iter().map(|plan| line(plan, Ok(plan.import().is_some()), true)).collect()
+        plans.iter().map(|plan| line(&shared.app, plan, Ok(plan.import().is_some()), true)).collect()
     } else {
         to_its_end(async move {
             let _turn = turn;
@@ -183,7 +183,7 @@ async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]
         }
     };
     let mut result = |plan: &Plan| merged.remove(&plan.public_key).unwrap_or(Ok(false));
-    let lines: Vec<Line> = plans.iter().map(|plan| line(plan, result(plan), false)).collect();
+    let lines: Vec<Line> = plans.iter().map(|plan| line(app, plan, result(plan), false)).collect();
     let count = |status| lines.iter().filter(|line| line.status == status).count();
     let (raised, unchanged, failed) = (count("raised"), count("unchanged"), count("error"));
     let outcome = if failed > 0 { audit::Outcome::Failed } else { audit::Outcome::Done };
@@ -192,10 +192,13 @@ async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]
     Ok(lines)
 }
 
-fn line(plan: &Plan, result: Result<bool, String>, dry_run: bool) -> Line {
+fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> Line {
+    let warning = plan.import().and_then(|import| future_warning(app, &import));
     let (status, message) = match result {
-        Ok(true) if dry_run => ("raised", "would be raised".to_owned()),
-        Ok(true) => ("raised", String::new()),
+        Ok(true) if dry_run => {
+            ("raised", format!("would be raised{}", warning.map(|warning| format!("; {warning}")).unwrap_or_default()))
+        }
+        Ok(true) => ("raised", warning.unwrap_or_default()),
         Ok(false) => ("unchanged", "already there or above".to_owned()),
         Err(why) => ("error", why),
     };

@@ -183,6 +183,11 @@ async fn raise(args: &RaiseArgs) -> Result<Exit, Exit> {
     } else {
         if rising > 0 {
             let [slot, source, target] = cells(&to);
+            let future =
+                plan.data.iter().find_map(|line| line.message.find("warning: ").and_then(|at| line.message.get(at..)));
+            if let Some(warning) = future {
+                output::complain(warning);
+            }
             let question = format!(
                 "{rising} of {} validators would never again sign a block at or below slot {slot}, nor an attestation \
                  below source epoch {source}, nor one at or below target epoch {target}.",

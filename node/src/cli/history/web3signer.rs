@@ -178,8 +178,10 @@ fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
     let network = networks.find(|network| network.genesis_validators_root() == Some(root))?;
     let slots = now_s.checked_sub(network.genesis_time()?)? * 1000 / network.slot_duration_ms();
     let votes = found.validators.iter().filter_map(|validator| validator.history.as_ref()?.attestation);
-    let newest = votes.map(|votes| votes.max_target_epoch).max()?;
-    Some(network.epoch_at_slot(slots).saturating_sub(newest))
+    let current = network.epoch_at_slot(slots);
+    // One vote in the future must not hide how old all others are.
+    let newest = votes.map(|votes| votes.max_target_epoch).filter(|target| *target <= current + 1).max()?;
+    Some(current.saturating_sub(newest))
 }
 
 /// How many, and the names of the first.
@@ -309,7 +311,7 @@ mod tests {
         let mut found = SignerRecords {
             genesis_validators_root: mainnet.genesis_validators_root(),
             high_watermark: None,
-            validators: vec![validator(7), validator(1000), validator(8)],
+            validators: vec![validator(7), validator(1000), validator(42_000_001)],
             unreadable: Vec::new(),
             unowned_attestations: false,
             other_sessions: 0,

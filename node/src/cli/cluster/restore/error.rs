@@ -119,7 +119,7 @@ pub(super) enum RestoreError {
     #[error("the keys cannot be sealed for the new cluster")]
     Reseal(#[from] ResealError),
     /// A file that would keep a validator from signing for long.
-    #[error("{name}")]
+    #[error("{name} is taken only with --allow-future, if the clock of this machine is right")]
     FarAhead {
         /// The file.
         name: String,

@@ -20,15 +20,18 @@ use clap::Args;
 use consigner_gate::ReloadableClientTls;
 use consigner_gate::tls::ALPN_PEER;
 use consigner_keys::backup::{Resealed, Side, reseal_for};
-use consigner_raft::restore::{Combined, NewNode, ResumeAt, check_clock, check_vacant, resume_floor, write};
+use consigner_raft::restore::{
+    Combined, FloorError, NewNode, ResumeAt, check_clock, check_vacant, resume_floor, write,
+};
 use consigner_raft::{Member, ask_old_members};
 use consigner_rules::command::{ClusterIdentity, Floor};
 use consigner_rules::state::Rebirth;
-use consigner_rules::{Command, CommandBatch, Epoch, Network, Outcome, PublicKey, State};
+use consigner_rules::{Command, CommandBatch, Outcome, PublicKey, State};
 use consigner_storage::backup::Restored;
 use error::RestoreError;
 use report::Report;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 #[derive(Debug, Args)]
@@ -59,6 +62,9 @@ pub(super) struct RestoreArgs {
     /// Sign from this epoch on, or `now`: the current epoch and two more. Without it `cluster resume` says so later
     #[arg(long, value_name = "EPOCH")]
     resume_at_epoch: Option<ResumeAt>,
+    /// The clock is right: take an --interchange that lies far ahead of it, and resume although most validators do a little
+    #[arg(long)]
+    allow_future: bool,
     /// Keys that were deleted after the backup, with commas: they sign elsewhere, and stay out
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     deleted: Vec<PublicKey>,
@@ -123,12 +129,21 @@ pub(super) async fn main(args: &RestoreArgs) -> Exit {
 async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreError> {
     check_vacant(&config.node.data_dir)?;
     let (chain, genesis_validators_root) = network::load(&config.network)?;
+    let chain = Arc::new(chain);
+    let clock = network::clock(&config.network, &chain);
     let identity =
         ClusterIdentity { cluster_id: config.cluster_id, network: chain.name().to_owned(), genesis_validators_root };
     let mut combined = sources::read(args, &chain, &identity).await?;
     check_clock(&combined.restored, now_ms())?;
     keys::leave_out(&mut combined, &args.deleted);
-    let floor = args.resume_at_epoch.map(|at| resume_floor(&chain, at, now_ms(), &combined.maxima)).transpose()?;
+    let floor_at = |at, allow_future| resume_floor(clock.as_deref(), at, now_ms(), &combined.state, allow_future);
+    let floor = args.resume_at_epoch.map(|at| floor_at(at, args.allow_future)).transpose()?;
+    let ahead = floor.clone().or_else(|| floor_at(ResumeAt::Now, true).ok()).map(|floor| floor.ahead);
+    let earliest = match floor_at(ResumeAt::Now, false) {
+        Ok(floor) => Some(floor.epoch),
+        Err(FloorError::SlowClock { least, .. }) => Some(least),
+        Err(FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. }) => None,
+    };
     if floor.is_some() {
         let tls = ReloadableClientTls::load_outgoing(config.peer.tls.outgoing(), ALPN_PEER)?;
         ask_old_members(&combined.restored.old_members, config.cluster_id, &tls.config()).await?;
@@ -143,11 +158,10 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
     let rebirth = Rebirth { identity, data_keys: resealed.data_keys, keys: resealed.keys };
     let mut state = state.reborn(rebirth);
     let administrators = policy::settle(&mut state, args.policy.as_deref())?;
-    if let Some((_, floor)) = floor {
-        resume(&mut state, floor)?;
+    if let Some(resumption) = &floor {
+        resume(&mut state, resumption.floor)?;
     }
     write(&new_node(config), &state, &restored)?;
-    let earliest = earliest(&chain, &maxima);
     Ok(Report {
         old_cluster: old.map(|old| old.cluster_id),
         new_cluster: config.cluster_id,
@@ -160,7 +174,9 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
         sealer: config.keys.sealer.in_use.word(),
         maxima,
         sources: reports,
-        signs_from_epoch: floor.map(|(epoch, _)| epoch),
+        signs_from_epoch: floor.as_ref().map(|floor| floor.epoch),
+        wait: floor.map(|floor| floor.wait),
+        ahead: ahead.unwrap_or_default(),
         earliest_epoch: earliest,
         administrators,
         digest: state.digest(),
@@ -180,7 +196,7 @@ async fn reseal(config: &Config, combined: &Combined) -> Result<Resealed, Restor
     Ok(reseal_for(old, new, &data_keys, keys).await?)
 }
 
-/// As the command of a running cluster does it: by the same rule, judged against every history.
+/// As the command of a running cluster does it, by the same rule.
 fn resume(state: &mut State, floor: Floor) -> Result<(), RestoreError> {
     let commands = vec![Command::Resume(floor)];
     let applied = state.apply(&CommandBatch { proposed_at_ms: now_ms(), checkpoint: None, commands });
@@ -201,20 +217,6 @@ fn new_node(config: &Config) -> NewNode {
             ..Member::default()
         },
         data_dir: config.node.data_dir.clone(),
-    }
-}
-
-/// The earliest epoch that `cluster resume` would take now, for the report.
-fn earliest(chain: &Network, maxima: &consigner_raft::Maxima) -> Option<Epoch> {
-    use consigner_raft::restore::FloorError;
-    match resume_floor(chain, ResumeAt::Now, now_ms(), maxima) {
-        Ok((epoch, _)) => Some(epoch),
-        Err(
-            FloorError::BelowSource { least, .. }
-            | FloorError::TooEarly { least, .. }
-            | FloorError::TooLate { least, .. },
-        ) => Some(least),
-        Err(FloorError::NoGenesisTime) => None,
     }
 }
 

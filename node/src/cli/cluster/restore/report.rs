@@ -4,7 +4,7 @@ use super::super::backup::describe;
 use super::policy::Administrators;
 use crate::cli::output;
 use consigner_raft::Maxima;
-use consigner_raft::restore::SourceReport;
+use consigner_raft::restore::{Ahead, SourceReport, Wait};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Epoch, PublicKey, Root};
 use serde::Serialize;
@@ -30,6 +30,10 @@ pub(super) struct Report {
     pub(super) sources: Vec<SourceReport>,
     /// `None`: nothing is signed before `cluster resume`.
     pub(super) signs_from_epoch: Option<Epoch>,
+    /// How far away that epoch is.
+    pub(super) wait: Option<Wait>,
+    /// Validators whose records lie in the future.
+    pub(super) ahead: Vec<Ahead>,
     /// The earliest that a resume would take now; `None` without a genesis time.
     pub(super) earliest_epoch: Option<Epoch>,
     /// `None`: the restored cluster has no policy.
@@ -68,6 +72,9 @@ impl Report {
             let keys: Vec<String> = self.missing_keys.iter().map(ToString::to_string).collect();
             let keys = keys.join(" ");
             output::line(&format!("held at the end, and without a signer until `consigner keys import`: {keys}"));
+        }
+        for validator in &self.ahead {
+            output::line(&format!("warning: {validator}"));
         }
         output::line(&format!("{}: cluster {new_cluster}, restored from {old}, node {node} alone", data_dir.display()));
         for (number, step) in (1..).zip(self.next_steps()) {
@@ -113,15 +120,12 @@ impl Report {
             ),
             format!("consigner run --config {config}"),
         ];
-        match (self.signs_from_epoch, self.earliest_epoch) {
-            (Some(epoch), _) => steps.push(format!("it signs from epoch {epoch} on")),
-            (None, Some(least)) => {
-                steps.push(format!(
-                    "it signs nothing before: consigner cluster resume --at-epoch EPOCH, {least} or later"
-                ));
-            }
-            (None, None) => steps.push("it signs nothing before: consigner cluster resume --at-epoch EPOCH".to_owned()),
-        }
+        let resume = "it signs nothing before: consigner cluster resume --at-epoch";
+        steps.push(match (self.signs_from_epoch.zip(self.wait.as_ref()), self.earliest_epoch) {
+            (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
+            (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
+            (None, None) => format!("{resume} now, which needs genesis-time in the configuration"),
+        });
         steps.push("grow it: consigner cluster join-token and consigner cluster add, once per node".to_owned());
         steps
     }

@@ -4,10 +4,11 @@ use super::super::backup;
 use super::RestoreArgs;
 use super::archive;
 use super::error::RestoreError;
-use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine};
+use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::interchange::Interchange;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Reads all sources and puts them together; the first that cannot be used ends it.
@@ -23,7 +24,10 @@ pub(super) async fn read(args: &RestoreArgs, chain: &Network, new: &ClusterIdent
         check(source, new)?;
     }
     let mut records: Vec<Records> =
-        args.interchanges.iter().map(|file| interchange(file, chain, new)).collect::<Result<_, _>>()?;
+        args.interchanges.iter().map(|file| interchange(file, new)).collect::<Result<_, _>>()?;
+    if !args.allow_future {
+        check_future(&records, &sources, chain)?;
+    }
     if let Some(file) = &args.archive {
         records.push(archive::read(file, sources.first().map(|source| &source.identity), new).await?);
     }
@@ -55,7 +59,23 @@ fn check(source: &Source, new: &ClusterIdentity) -> Result<(), RestoreError> {
     Ok(())
 }
 
-fn interchange(file: &Path, chain: &Network, new: &ClusterIdentity) -> Result<Records, RestoreError> {
+/// Refuses a file that brings a record far ahead of the clock. One that a backup or a survivor has, too, changes nothing.
+fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<(), RestoreError> {
+    let mut known = BTreeMap::new();
+    for history in sources.iter().flat_map(|source| source.state.histories()) {
+        let newest = known.entry(history.public_key).or_default();
+        *newest = newest_epoch(chain, &history).max(*newest);
+    }
+    for Records { name, histories, .. } in files {
+        let news =
+            histories.iter().filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
+        check_ahead(chain, chain.genesis_time().unwrap_or_default(), super::now_ms(), news)
+            .map_err(|source| RestoreError::FarAhead { name: name.clone(), source })?;
+    }
+    Ok(())
+}
+
+fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records, RestoreError> {
     let name = file.display().to_string();
     let text = match std::fs::read(file) {
         Ok(text) => text,
@@ -69,9 +89,6 @@ fn interchange(file: &Path, chain: &Network, new: &ClusterIdentity) -> Result<Re
         Ok(histories) => histories,
         Err(source) => return Err(RestoreError::Interchange { name, source }),
     };
-    if let Err(source) = check_ahead(chain, chain.genesis_time().unwrap_or_default(), super::now_ms(), &histories) {
-        return Err(RestoreError::FarAhead { name, source });
-    }
     let kind = RecordsKind::Interchange;
     Ok(Records { name, kind, histories, identity: None, newest_ms: 0, removed: Vec::new(), held: Vec::new() })
 }
