@@ -344,7 +344,7 @@ fn refusals_of_restores(drill: &Drill) {
     let yaml = std::fs::read_to_string(&config).unwrap();
     let hoodi = text("new/node1/hoodi.yaml");
     std::fs::write(&hoodi, yaml.replace("network: mainnet", "network: hoodi")).unwrap();
-    restore(&hoodi, &["--survivor", &survivor], "signs for the chain");
+    restore(&hoodi, &["--survivor", &survivor], "network hoodi is not network mainnet");
     // A key file that opens nothing of the old cluster.
     let strange = text("new/node1/strange.yaml");
     std::fs::write(&strange, yaml.replace("../sealing.key", "../other.key")).unwrap();

@@ -4,6 +4,8 @@
 mod common;
 #[path = "run/log.rs"]
 mod log;
+#[path = "run/network.rs"]
+mod network;
 
 use bytes::Bytes;
 use common::{consigner, output};

@@ -157,6 +157,7 @@ impl Cluster {
                 return Err(AuthorizeError::UnknownKey(request.public_key));
             }
         }
+        self.signs_for_its_network().map_err(|error| unavailable(&error.reason))?;
         let expected = self.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
         match (request.genesis_validators_root, expected) {
             (Some(got), Some(expected)) if got != expected => Err(AuthorizeError::OtherChain { expected, got }),

@@ -26,10 +26,12 @@ use crate::peer::link::Links;
 use crate::peer::wire::{self, Failure, Pong};
 use crate::recover::Recovered;
 use crate::rounds::Rounds;
+use crate::same_network::SameNetwork;
 use crate::settle::OnSettle;
 use crate::typ::{Metrics, Raft};
 use crate::types::{Leadership, Member, Timing};
 use consigner_gate::tls::ClientConfig;
+use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, State};
 use consigner_storage::log::Wal;
@@ -46,6 +48,8 @@ pub struct ClusterOptions {
     pub node_id: u64,
     /// The cluster this node belongs to.
     pub cluster_id: ClusterId,
+    /// The network that it signs for; with `None` it neither tells nor compares one, as earlier versions do.
+    pub network: Option<NetworkSpec>,
     /// How this node advertises itself.
     pub member: Member,
     /// Where log, state and snapshots lie.
@@ -129,6 +133,8 @@ pub(crate) struct Inner {
     pub witness: Witness,
     /// Whether histories are to be raised before anything is signed.
     pub floor: DueFloor,
+    /// Whether this node has the network of its cluster.
+    pub network: SameNetwork,
     pub disk: DiskGuard,
     pub outbox: OutboxGuard,
     pub stopping: AtomicBool,
@@ -255,6 +261,7 @@ impl Cluster {
         if self.read(|state| state.identity().is_none()) {
             return Err(Unavailable::because("the cluster is not initialised"));
         }
+        self.signs_for_its_network()?;
         if let Some(reason) = self.inner.entry.waits_for() {
             return Err(Unavailable::because(reason));
         }

@@ -3,6 +3,7 @@
 //! In: the answers of whoever assembled the node ([`crate::ClusterOptions::describe`]). Out: plain values that travel
 //! between nodes. Deliberately absent: anything secret, and waiting: it is asked for every status.
 
+use consigner_rules::network::NetworkSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +47,9 @@ pub struct Description {
     /// Links that are too long or lossy, and a disk that is too slow, with their figures.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The network that it signs for.
+    #[serde(default)]
+    pub network: Option<NetworkSpec>,
 }
 
 /// A sealer and whether it opens what it should.

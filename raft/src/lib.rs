@@ -25,6 +25,7 @@
 //! | `quorum` | what one is, and how far the nearest is |
 //! | `rounds` | callers that ask the same question share one answer |
 //! | `recover` | what a start must find before anything is served |
+//! | `same_network` | a node signs only for the network of its cluster |
 //! | `versions` | rules are raised once every member knows them, and used only then |
 //! | `warnings` | links and disks that are too bad to serve on |
 //! | `runtime` | tokio for openraft, with deadlines that suit distance and slow disks |
@@ -64,6 +65,7 @@ mod recover;
 pub mod restore;
 mod rounds;
 mod runtime;
+mod same_network;
 mod settle;
 #[cfg(test)]
 mod simulation;
@@ -99,6 +101,7 @@ pub use outbox::{Recorded, RecordedError};
 pub use peer::service::PeerService;
 pub use propose::{InitialiseError, ProposeError};
 pub use recover::OpenError;
+pub use same_network::{WrongNetwork, check_noted_network};
 pub use settle::{OnSettle, Settlement};
 pub use types::{Election, Leadership, Logged, Member, NodeStatus, Role, Timing};
 

@@ -30,6 +30,7 @@ use crate::peer::wire::{self, Pong};
 use crate::placement;
 use crate::recover::{self, OpenError, Recovered};
 use crate::rounds::Rounds;
+use crate::same_network::SameNetwork;
 use crate::settle::SETTLES_MAX;
 use crate::typ::Raft;
 use crate::types::{Election, Leadership, Member, NodeStatus, Role, Timing};
@@ -99,8 +100,7 @@ impl Cluster {
 
     async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), OpenError> {
         let config = Arc::new(raft_config(&options.timing, options.snapshot_every)?);
-        let mut recovered = recover_blocking(&options).await?;
-        recover::renounce_leadership(&recovered.wal, options.node_id).await?;
+        let (mut recovered, same_network) = recover_checked(&options).await?;
         let shared = Arc::new(Shared::new(std::mem::take(&mut recovered.state), recovered.standing.clone()));
         shared.accept_digest(options.accept_digest);
         let (durable, covered) = watch::channel(recovered.snapshots.latest_info().and_then(|info| info.position));
@@ -143,6 +143,7 @@ impl Cluster {
             forwarder: Forwarder::start(Arc::clone(&links), &options.on_fatal),
             guard: Guard::new(me, Arc::clone(&wal), Arc::clone(&shared), Arc::clone(&boots), Arc::clone(&links.moved)),
             floor,
+            network: same_network,
             entry,
             boots,
             floors,
@@ -172,6 +173,7 @@ impl Cluster {
     fn spawn_tasks(&self, electorate: Electorate) {
         crate::observe::start_at_zero();
         self.spawn_task("entry", hello::introduce(self.clone(), electorate));
+        self.spawn_task("network", self.clone().watch_network());
         self.spawn_task("tunnels", tunnel::lend_tunnels(self.clone()));
         self.spawn_task("probes", self.clone().probe_links());
         self.spawn_task("voters", witness::watch_voters(self.clone()));
@@ -224,6 +226,21 @@ impl Cluster {
         let recovered = self.inner.recovered.lock().ok().and_then(|mut recovered| recovered.take());
         if let Some(recovered) = recovered {
             close(recovered).await;
+        }
+    }
+}
+
+/// The node's past, if it is of this network, without a claim to lead.
+async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNetwork), OpenError> {
+    let recovered = recover_blocking(options).await?;
+    match SameNetwork::open(options.network.clone(), &options.data_dir, &recovered.state) {
+        Ok(network) => {
+            recover::renounce_leadership(&recovered.wal, options.node_id).await?;
+            Ok((recovered, network))
+        }
+        Err(wrong) => {
+            close(recovered).await;
+            Err(wrong.into())
         }
     }
 }

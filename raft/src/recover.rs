@@ -61,6 +61,9 @@ pub enum OpenError {
     /// The snapshot's body is damaged inside a valid checksum.
     #[error("the snapshot cannot be read")]
     SnapshotBody(#[from] Truncated),
+    /// The data are those of another network.
+    #[error(transparent)]
+    Network(#[from] crate::WrongNetwork),
     /// The timers do not fit together.
     #[error("raft timers: {0}")]
     Timing(String),

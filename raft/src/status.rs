@@ -35,6 +35,7 @@ impl Cluster {
             lease_us: Some(micros(self.inner.lease.length())),
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
             warnings: self.warnings().into_values().collect(),
+            network: self.inner.network.own.clone(),
             ..(self.inner.describe)()
         };
         let (digest, keys, rules, applied) = self.inner.shared.read_standing(|state, standing| {
@@ -76,6 +77,14 @@ impl Cluster {
         let members: Vec<(u64, Member)> = self.inner.shared.read_standing(|_, standing| {
             standing.membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
         });
+        self.status_of(members).await
+    }
+
+    /// The status of these members, and of this node.
+    pub(crate) async fn status_of(
+        &self,
+        members: impl IntoIterator<Item = (u64, Member)>,
+    ) -> BTreeMap<u64, Result<NodeStatus, String>> {
         let asked = members.into_iter().map(|(id, member)| async move {
             if id == self.node_id() {
                 return (id, Ok(self.status()));

@@ -29,6 +29,7 @@ pub enum Trouble {
     Far(u64),
     Lossy(u64),
     SlowDisk,
+    OtherNetwork(u64),
 }
 
 /// A probe that has ended.
@@ -69,9 +70,13 @@ impl Cluster {
         others.map(|node| (node, self.inner.links.probes.quality(node))).collect()
     }
 
-    /// What is too far, lossy or slow right now, in words.
+    /// What is too far, lossy, slow or on another fork schedule right now, in words.
     pub(crate) fn warnings(&self) -> BTreeMap<Trouble, String> {
-        warnings(&self.link_qualities(), self.inner.links.paces.usual(self.node_id(), Work::Write))
+        let mut all = warnings(&self.link_qualities(), self.inner.links.paces.usual(self.node_id(), Work::Write));
+        all.extend(
+            self.inner.network.differing().iter().map(|(node, how)| (Trouble::OtherNetwork(*node), how.clone())),
+        );
+        all
     }
 
     /// Runs until it is cancelled.

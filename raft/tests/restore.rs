@@ -43,6 +43,7 @@ async fn open_with_service(lab: &Lab, node: &NewNode) -> (Cluster, PeerService) 
     let options = ClusterOptions {
         node_id: node.node_id,
         cluster_id: node.cluster_id,
+        network: None,
         member: node.member.clone(),
         data_dir: node.data_dir.clone(),
         peer_tls: client_config(&tls(lab), ALPN_PEER).unwrap(),

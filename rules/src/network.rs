@@ -8,6 +8,7 @@ mod builtin;
 mod config;
 mod fork;
 mod preset;
+mod spec;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use crate::primitives::{Epoch, Root, Slot};
 pub use config::NetworkError;
 pub use fork::{Fork, ForkEntry, Version};
 pub use preset::Preset;
+pub use spec::{NetworkSpec, OtherNetwork};
 
 /// The epoch that never comes (consensus specification: `FAR_FUTURE_EPOCH`); a fork there is known, not scheduled.
 pub const FAR_FUTURE_EPOCH: Epoch = u64::MAX;

@@ -20,6 +20,7 @@ pub mod disk;
 pub mod disk_space;
 pub mod identity;
 pub mod log;
+pub mod network;
 pub mod outbox;
 #[cfg(feature = "postgres")]
 mod postgres;

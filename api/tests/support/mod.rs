@@ -251,6 +251,7 @@ impl Site {
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER_ID,
+            network: None,
             member: member.clone(),
             data_dir: self.dir.path().join(&name),
             peer_tls: client_config(&self.pki.client(&name), ALPN_PEER).unwrap(),

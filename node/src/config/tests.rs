@@ -46,7 +46,8 @@ fn leaves(path: &str, tree: &Tree, found: &mut Vec<String>) {
 
 #[test]
 fn the_example_file_documents_every_key_and_no_other() {
-    let text = std::fs::read_to_string(EXAMPLE).unwrap();
+    // These are commented out: a copy for another network must not keep them.
+    let text = std::fs::read_to_string(EXAMPLE).unwrap().replace("\n#genesis-", "\ngenesis-");
     let mut found = Vec::new();
     leaves("", &Tree::parse(&text).unwrap(), &mut found);
     let known: Vec<&str> = KEYS.iter().map(|key| key.path).collect();

@@ -95,6 +95,7 @@ pub(super) fn cluster_options(
     ClusterOptions {
         node_id: config.node.id,
         cluster_id: config.cluster_id,
+        network: Some(network::spec(&config.network, chain)),
         member: Member {
             name: config.node.name.clone(),
             peer_addr: config.peer.advertise.clone(),

@@ -1,11 +1,13 @@
 //! The chain of the configuration, with its genesis validators root known.
 
-use crate::config::NetworkConfig;
+use crate::config::{Config, Findings, NetworkConfig};
+use consigner_raft::{check_noted_network, iso_8601};
 use consigner_rules::Network;
-use consigner_rules::network::NetworkError;
+use consigner_rules::network::{NetworkError, NetworkSpec};
 use consigner_rules::primitives::Root;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Why there is no chain to sign for.
 #[derive(Debug, thiserror::Error)]
@@ -43,31 +45,104 @@ pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
         Some(network) => network,
         None => read(PathBuf::from(&config.name_or_file))?,
     };
-    let known = network.genesis_validators_root();
-    if let (Some(known), Some(asked)) = (known, config.genesis_validators_root)
-        && known != asked
-    {
-        // A development chain with the schedule of a public one. A mistake fails closed: every request is refused.
-        tracing::warn!(network = network.name(), %known, %asked, "signing for another chain than the network's own");
-    }
-    let root = config.genesis_validators_root.or(known);
+    let root = config.genesis_validators_root.or(network.genesis_validators_root());
     let root = root.ok_or_else(|| ChainError::NoRoot(network.name().to_owned()))?;
     let network = network.with_genesis_validators_root(root);
-    let network = match config.genesis_time {
+    let network = match public_genesis_time(&network).or(config.genesis_time) {
         Some(seconds) => network.with_genesis_time(seconds),
         None => network,
     };
     Ok((network, root))
 }
 
-/// The network, if it is known when this chain began. A chain that borrows the schedule of a public one has another
-/// begin, which only `genesis-time` tells.
+/// Loads a node's network, warns of settings that do not fit it, and compares it with the data directory. `None` after a
+/// refusal.
+pub(super) fn check(config: &Config, findings: &mut Findings<'_>) -> Option<(Network, Root)> {
+    let (network, root) = load(&config.network).inspect_err(|error| findings.failed("network", error)).ok()?;
+    for (key, warning) in warnings(&config.network, &network) {
+        findings.warn(key, warning);
+    }
+    let noted = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
+    noted.inspect_err(|error| findings.failed("network", error)).ok().map(|_| (network, root))
+}
+
+/// The keys that do not fit the network that was loaded from them, and why.
+fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
+    let (name, mut warnings) = (network.name(), Vec::new());
+    if let Some(root) = config.genesis_validators_root.filter(|_| is_borrowed(config, network)) {
+        let owner = public().find(|public| public.genesis_validators_root() == Some(root));
+        let owner = owner.map_or_else(|| "another chain".to_owned(), |owner| owner.name().to_owned());
+        warnings.push((
+            "genesis-validators-root",
+            format!(
+                "{root} is that of {owner}, not of {name}, whose duties are refused; remove the key \
+             unless this is a chain of your own"
+            ),
+        ));
+    }
+    let Some((asked, own)) = config.genesis_time.zip(network.genesis_time()) else { return warnings };
+    let dated = |seconds: u64| {
+        let date = UNIX_EPOCH.checked_add(Duration::from_secs(seconds)).map(iso_8601);
+        format!("{seconds} ({})", date.unwrap_or_default())
+    };
+    let owner = public().find(|public| public.genesis_time() == Some(asked));
+    if asked != own {
+        warnings.push((
+            "genesis-time",
+            format!(
+                "{} does not fit network {name}, which began at {}; the network's own time is used: remove the key",
+                dated(asked),
+                dated(own)
+            ),
+        ));
+    } else if let Some(owner) = owner.filter(|_| public_genesis_time(network).is_none()) {
+        warnings.push((
+            "genesis-time",
+            format!(
+                "{} is when {} began, which is another chain; set the time of this one (`curl \
+             BEACON-NODE/eth/v1/beacon/genesis`)",
+                dated(asked),
+                owner.name()
+            ),
+        ));
+    }
+    warnings
+}
+
+fn public() -> impl Iterator<Item = Network> {
+    Network::NAMES.iter().filter_map(|name| Network::by_name(name))
+}
+
+/// When the public network began that this one is, by name or as a file. A public root beside the schedule of another public
+/// network is a line that was left standing, and makes no chain of one's own.
+fn public_genesis_time(network: &Network) -> Option<u64> {
+    let root = network.genesis_validators_root()?;
+    public().find(|public| public.genesis_validators_root() == Some(root))?;
+    let schedule = |network: &Network| (network.genesis_fork_version(), network.slot_duration_ms());
+    public().find(|public| schedule(public) == schedule(network))?.genesis_time()
+}
+
+/// Whether a chain of another root borrows the schedule of a public network.
+fn is_borrowed(config: &NetworkConfig, network: &Network) -> bool {
+    let public = Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
+    public.is_some() && network.genesis_validators_root() != public
+}
+
+/// A chain that borrows the schedule of a public one has another begin, which only `genesis-time` tells.
+fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
+    config.genesis_time.is_some() || (network.genesis_time().is_some() && !is_borrowed(config, network))
+}
+
+/// The network, if it is known when this chain began.
 #[must_use]
 pub fn clock(config: &NetworkConfig, network: &Arc<Network>) -> Option<Arc<Network>> {
-    let public = Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
-    let is_borrowed = public.is_some() && network.genesis_validators_root() != public;
-    let is_known = config.genesis_time.is_some() || (network.genesis_time().is_some() && !is_borrowed);
-    is_known.then(|| network.clone())
+    has_clock(config, network).then(|| network.clone())
+}
+
+/// What a node tells the others of its network.
+#[must_use]
+pub fn spec(config: &NetworkConfig, network: &Network) -> NetworkSpec {
+    NetworkSpec::of(network, has_clock(config, network))
 }
 
 fn read(path: PathBuf) -> Result<Network, ChainError> {
@@ -92,6 +167,29 @@ mod tests {
         assert_eq!(load(&config).unwrap().0.genesis_time(), Some(1_700_000_000));
         let mainnet = NetworkConfig::new("mainnet".to_owned(), None);
         assert!(load(&mainnet).unwrap().0.genesis_time().is_some(), "public networks know");
+    }
+
+    #[test]
+    fn a_public_network_keeps_its_own_time_and_warns_of_another() {
+        let mainnet = Network::by_name("mainnet").unwrap();
+        let loaded = |name: &str, root| {
+            let genesis_time = mainnet.genesis_time();
+            let config = NetworkConfig { genesis_time, ..NetworkConfig::new(name.to_owned(), root) };
+            let (network, _) = load(&config).unwrap();
+            (
+                network.genesis_time().unwrap(),
+                warnings(&config, &network).into_iter().map(|(_, said)| said).collect::<String>(),
+            )
+        };
+        assert_eq!(loaded("mainnet", mainnet.genesis_validators_root()), (1_606_824_023, String::new()));
+        let (time, said) = loaded("hoodi", None);
+        assert!(time == 1_742_213_400 && said.contains("does not fit network hoodi"), "{time} {said}");
+        let (time, said) = loaded("hoodi", mainnet.genesis_validators_root());
+        assert!(time == 1_742_213_400 && said.contains("is that of mainnet, not of hoodi"), "{time} {said}");
+        for (name, root) in [("lukso", None), ("minimal", Some(Root([7; 32])))] {
+            let (time, said) = loaded(name, root);
+            assert!(time == 1_606_824_023 && said.contains("is when mainnet began"), "{time} {said}");
+        }
     }
 
     #[test]

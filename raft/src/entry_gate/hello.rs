@@ -63,6 +63,7 @@ pub type Said = BTreeMap<u64, (clock::Instant, Holdings)>;
 
 /// Asks to be let in, then keeps telling those who were away. Runs until it is cancelled.
 pub async fn introduce(cluster: Cluster, electorate: Electorate) {
+    cluster.compare_network_at_start().await;
     if !cluster.inner.entry.is_open() {
         if electorate.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(LISTEN).await;

@@ -8,6 +8,7 @@ use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::wire;
 use crate::types::Member;
+use consigner_rules::network::NetworkSpec;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -26,7 +27,7 @@ pub struct Identify {
     pub challenge: [u8; 32],
 }
 
-/// A node's answer to [`Identify`].
+/// A node's answer to [`Identify`]; it travels with the names of its fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identified {
     /// Its id.
@@ -41,6 +42,9 @@ pub struct Identified {
     pub version: String,
     /// Shows that it has a join token; absent if it has none.
     pub join_proof: Option<[u8; 32]>,
+    /// The network that it is configured for; earlier versions do not say.
+    #[serde(default)]
+    pub network: Option<NetworkSpec>,
 }
 
 /// What a node that has the token of this hash answers.
@@ -71,6 +75,7 @@ impl Cluster {
             fresh: self.is_fresh(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             join_proof,
+            network: inner.network.own.clone(),
         }
     }
 
@@ -120,6 +125,45 @@ impl Cluster {
             ))
             .into());
         }
+        // No refusal of its own: an older node that passes the change on could not read one.
+        if let Err(differs) = self.inner.network.check_newcomer(identified.network.as_ref()) {
+            return Err(other(format!(
+                "it is configured for another network than node {}: {differs}. Give all nodes the same network, \
+                 genesis-validators-root and genesis-time",
+                self.node_id()
+            ))
+            .into());
+        }
         Ok((identified, question))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use consigner_rules::Network;
+    use consigner_rules::codec::{decode, encode, encode_named};
+
+    /// As versions have it that do not tell their network.
+    #[derive(Serialize, Deserialize)]
+    struct Earlier {
+        node: u64,
+        member: Member,
+        rules_max: u32,
+        fresh: bool,
+        version: String,
+        join_proof: Option<[u8; 32]>,
+    }
+
+    #[test]
+    fn earlier_versions_read_the_answer_and_are_understood() {
+        let member = Member { name: "node4".to_owned(), incarnation: "0a".repeat(16), ..Member::default() };
+        let network = Some(NetworkSpec::of(&Network::by_name("hoodi").unwrap(), true));
+        let (version, join_proof) = ("0.1.0".to_owned(), Some([7; 32]));
+        let now = Identified { node: 4, member, rules_max: 4, fresh: true, version, join_proof, network };
+        assert_eq!(decode::<Identified>(&encode_named(&now)).unwrap(), now);
+        let earlier: Earlier = decode(&encode_named(&now)).unwrap();
+        assert_eq!(decode::<Identified>(&encode(&earlier)).unwrap(), Identified { network: None, ..now });
     }
 }

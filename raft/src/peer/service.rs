@@ -216,7 +216,7 @@ impl PeerService {
         let (cluster, question) = (self.cluster.clone(), read(body)?);
         let identified = tokio::task::spawn_blocking(move || cluster.identify_myself(question)).await;
         let failed = |_| Refused(StatusCode::INTERNAL_SERVER_ERROR, "this node cannot say who it is".to_owned());
-        answer(&identified.map_err(failed)?)
+        Ok(codec::encode_named(&identified.map_err(failed)?).into())
     }
 
     async fn recorded(&self, body: &Bytes) -> Result<Bytes, Refused> {

@@ -180,6 +180,7 @@ impl Lab {
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER,
+            network: None,
             member: member.clone(),
             data_dir,
             peer_tls: client_config(&tls, ALPN_PEER).unwrap(),

@@ -56,8 +56,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     if !findings.problems.is_empty() {
         return Err(ConfigError(findings.problems));
     }
-    let chain = logged::as_warnings(&mut findings, "network", || network::load(&config.network));
-    let chain = chain.inspect_err(|error| findings.failed("network", error)).ok();
+    let chain = network::check(&config, &mut findings);
     let secrets = secrets(&config, user, &mut findings).await;
     places::check(&config, user, &mut findings);
     warn(&config, user, &mut findings);

@@ -8,8 +8,8 @@ use consigner_gate::tls::TlsError;
 use consigner_keys::backup::ResealError;
 use consigner_raft::NotYet;
 use consigner_raft::restore::{ClockBehind, FarAhead, FloorError, MergeError, SourceError, WriteError};
-use consigner_rules::Root;
 use consigner_rules::interchange::InterchangeError;
+use consigner_rules::network::OtherNetwork;
 use consigner_rules::primitives::ClusterId;
 
 #[derive(Debug, thiserror::Error)]
@@ -100,14 +100,12 @@ pub(super) enum RestoreError {
     )]
     SameCluster(ClusterId),
     /// Another chain.
-    #[error("{name} signs for the chain {found}, the configuration for {expected}")]
+    #[error("{name} signs for the chain of another network than the configuration names")]
     OtherChain {
         /// The source.
         name: String,
-        /// Its genesis validators root.
-        found: Root,
-        /// That of the configuration.
-        expected: Root,
+        /// Both networks, and how they differ.
+        source: OtherNetwork,
     },
     /// The floor.
     #[error("--resume-at-epoch")]

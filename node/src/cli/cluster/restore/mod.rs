@@ -133,7 +133,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
     let clock = network::clock(&config.network, &chain);
     let identity =
         ClusterIdentity { cluster_id: config.cluster_id, network: chain.name().to_owned(), genesis_validators_root };
-    let mut combined = sources::read(args, &chain, &identity).await?;
+    let spec = network::spec(&config.network, &chain);
+    let mut combined = sources::read(args, &chain, &spec, &identity).await?;
     check_clock(&combined.restored, now_ms())?;
     keys::leave_out(&mut combined, &args.deleted);
     let floor_at = |at, allow_future| resume_floor(clock.as_deref(), at, now_ms(), &combined.state, allow_future);
@@ -162,6 +163,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
         resume(&mut state, resumption.floor)?;
     }
     write(&new_node(config), &state, &restored)?;
+    // The node notes it at its first start otherwise.
+    let _best_effort = consigner_storage::network::write(&config.node.data_dir, &spec);
     Ok(Report {
         old_cluster: old.map(|old| old.cluster_id),
         new_cluster: config.cluster_id,

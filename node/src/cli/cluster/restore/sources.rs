@@ -8,11 +8,17 @@ use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahea
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::interchange::Interchange;
+use consigner_rules::network::NetworkSpec;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Reads all sources and puts them together; the first that cannot be used ends it.
-pub(super) async fn read(args: &RestoreArgs, chain: &Network, new: &ClusterIdentity) -> Result<Combined, RestoreError> {
+pub(super) async fn read(
+    args: &RestoreArgs,
+    chain: &Network,
+    spec: &NetworkSpec,
+    new: &ClusterIdentity,
+) -> Result<Combined, RestoreError> {
     let mut sources = backups(args)?;
     for dir in &args.survivors {
         let named = |source| RestoreError::Source { name: dir.display().to_string(), source };
@@ -21,7 +27,13 @@ pub(super) async fn read(args: &RestoreArgs, chain: &Network, new: &ClusterIdent
         sources.push(read.map_err(named)?);
     }
     for source in &sources {
-        check(source, new)?;
+        check(source, spec, new)?;
+    }
+    for dir in &args.survivors {
+        if let Ok(Some(noted)) = consigner_storage::network::read(dir) {
+            let other = |source| RestoreError::OtherChain { name: dir.display().to_string(), source };
+            spec.check(&noted, super::now_ms()).map_err(other)?;
+        }
     }
     let mut records: Vec<Records> =
         args.interchanges.iter().map(|file| interchange(file, new)).collect::<Result<_, _>>()?;
@@ -29,7 +41,10 @@ pub(super) async fn read(args: &RestoreArgs, chain: &Network, new: &ClusterIdent
         check_future(&records, &sources, chain)?;
     }
     if let Some(file) = &args.archive {
-        records.push(archive::read(file, sources.first().map(|source| &source.identity), new).await?);
+        let archived = archive::read(file, sources.first().map(|source| &source.identity), new).await?;
+        let other = |source| RestoreError::OtherChain { name: archived.name.clone(), source };
+        archived.identity.iter().try_for_each(|identity| spec.check_identity(identity)).map_err(other)?;
+        records.push(archived);
     }
     Ok(combine(sources, records)?)
 }
@@ -48,11 +63,9 @@ fn backups(args: &RestoreArgs) -> Result<Vec<Source>, RestoreError> {
     Ok(sources)
 }
 
-fn check(source: &Source, new: &ClusterIdentity) -> Result<(), RestoreError> {
-    let (found, expected) = (source.identity.genesis_validators_root, new.genesis_validators_root);
-    if found != expected {
-        return Err(RestoreError::OtherChain { name: source.name.clone(), found, expected });
-    }
+fn check(source: &Source, spec: &NetworkSpec, new: &ClusterIdentity) -> Result<(), RestoreError> {
+    let name = source.name.clone();
+    spec.check_identity(&source.identity).map_err(|source| RestoreError::OtherChain { name, source })?;
     if source.identity.cluster_id == new.cluster_id {
         return Err(RestoreError::SameCluster(new.cluster_id));
     }

@@ -1,0 +1,173 @@
+//! A node with another network than its cluster's: at init, at every start, and when it is added.
+
+use crate::common::{Dev, START, STOP, attestation, consigner, deployment, eventually, free_base_port, output};
+use crate::common::{mainnet, patiently};
+use consigner_node::client::signing::{Signed, public_keys};
+use std::path::PathBuf;
+use std::process::Child;
+
+const BOTH_NAMES: &str = "network hoodi is not network mainnet";
+
+/// The files of three nodes, without data.
+struct Site {
+    dir: tempfile::TempDir,
+    port: u16,
+}
+
+/// Killed when the test is done with it.
+struct Running(Child, PathBuf);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ended = self.0.kill();
+        let _reaped = self.0.wait();
+    }
+}
+
+impl Running {
+    fn log(&self) -> String {
+        std::fs::read_to_string(&self.1).unwrap()
+    }
+
+    fn ends_with(mut self, code: i32, reason: &str) {
+        let status = eventually("the end of the odd node", START, || self.0.try_wait().unwrap());
+        assert!(status.code() == Some(code) && self.log().contains(reason), "{status}: {}", self.log());
+    }
+}
+
+impl Site {
+    fn new() -> Self {
+        let (dir, port) = (tempfile::tempdir().unwrap(), free_base_port(3));
+        let mut dev = Dev::start(dir.path(), &["--nodes", "3", "--validators", "1", "--base-port", &port.to_string()]);
+        dev.until_ready();
+        dev.signal(rustix::process::Signal::TERM);
+        assert_eq!(dev.ended(STOP).code(), Some(0));
+        let site = Self { dir, port };
+        for node in 1..=3 {
+            std::fs::remove_dir_all(site.file(node, "data")).unwrap();
+        }
+        site
+    }
+
+    fn file(&self, node: u16, name: &str) -> PathBuf {
+        self.dir.path().join(format!("node{node}/{name}"))
+    }
+
+    /// Starts a node with these lines in the place of its network.
+    fn run(&self, node: u16, network: &str) -> Running {
+        let text = std::fs::read_to_string(self.file(node, "config.yaml")).unwrap();
+        let (config, log) = (self.file(node, "changed.yaml"), self.file(node, "run.log"));
+        std::fs::write(&config, text.replace("network: mainnet", network)).unwrap();
+        let stderr = std::fs::File::create(&log).unwrap();
+        Running(consigner().args(["run", "--config"]).arg(config).stderr(stderr).spawn().unwrap(), log)
+    }
+
+    fn start(&self, node: u16, network: &str) -> Running {
+        let running = self.run(node, network);
+        eventually("the start of a node", START, || running.log().contains("node started").then_some(()));
+        running
+    }
+
+    fn addresses(&self, node: u16) -> (String, String) {
+        let api = self.port + 10 * (node - 1);
+        (format!("127.0.0.1:{}", api + 1), format!("https://127.0.0.1:{api}"))
+    }
+
+    /// `consigner cluster ..` through node 1, again and again until it ends with this code and says this.
+    fn cluster(&self, command: &str, code: i32, says: &str) {
+        let certs = self.dir.path().join("certs").display().to_string();
+        let access = format!("--ca {certs}/ca.pem --cert {certs}/admin.pem --key {certs}/admin-key.pem");
+        let line = format!("cluster {command} --endpoint {} {access}", self.addresses(1).1);
+        let begun = std::time::Instant::now();
+        loop {
+            let (ended, stdout, stderr) = output(&line.split(' ').collect::<Vec<_>>());
+            if ended == code && (stdout.contains(says) || stderr.contains(says)) {
+                return;
+            }
+            assert!(begun.elapsed() < START, "{command}: {ended} {stdout} {stderr}");
+        }
+    }
+
+    fn init(&self, nodes: u16) -> String {
+        let member = |node| {
+            let (peer, api) = self.addresses(node);
+            format!(" --member {node},node{node},{peer},{api}")
+        };
+        format!("init{}", (1..=nodes).map(member).collect::<String>())
+    }
+
+    fn until_noted(&self, node: u16) {
+        eventually("the note of the network", START, || self.file(node, "data/network").exists().then_some(()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
+    let site = Site::new();
+    let _right = [1, 2].map(|node| site.start(node, "network: mainnet"));
+    let odd = site.start(3, "network: hoodi\ngenesis-time: 1606824023");
+    assert!(odd.log().contains("does not fit network hoodi"), "{}", odd.log());
+    site.cluster(&site.init(3), 1, BOTH_NAMES);
+    drop(odd);
+    let third = site.start(3, "network: mainnet");
+    site.cluster(&site.init(3), 0, "is initialised");
+    site.until_noted(3);
+    drop(third);
+
+    // The root of mainnet, left standing in the file, does not hide it.
+    let root = mainnet().network().genesis_validators_root().unwrap();
+    let hidden = format!("network: hoodi\ngenesis-validators-root: \"{root}\"");
+    site.run(3, "network: hoodi").ends_with(2, BOTH_NAMES);
+    site.run(3, &hidden).ends_with(2, BOTH_NAMES);
+    // As on data of an earlier version.
+    std::fs::remove_file(site.file(3, "data/network")).unwrap();
+    site.run(3, &hidden).ends_with(1, BOTH_NAMES);
+    // Only the members know better than this file.
+    let file =
+        "CONFIG_NAME: gnosis-preset\nPRESET_BASE: gnosis\nGENESIS_FORK_VERSION: 0x00000000\nSECONDS_PER_SLOT: 12\n";
+    std::fs::write(site.file(3, "odd.yaml"), file).unwrap();
+    let odd = site.run(3, &format!("network: odd.yaml\ngenesis-validators-root: \"{root}\""));
+    odd.ends_with(1, "network gnosis-preset is not network mainnet: SLOTS_PER_EPOCH is 16, not 32");
+
+    let signer = deployment(site.dir.path()).signer(1).unwrap();
+    let signer = signer.only(&site.addresses(1).1);
+    let has_key = async || public_keys(&signer).await.is_ok_and(|keys| !keys.is_empty());
+    crate::common::until("the key", START, has_key).await;
+    let key = public_keys(&signer).await.unwrap()[0];
+    let signed = patiently(&signer, &attestation(&mainnet(), key, 1, 1)).await;
+    assert!(matches!(signed, Signed::Signature(_)), "the right nodes go on: {signed:?}");
+    let _mended = site.start(3, "network: mainnet");
+    site.until_noted(3);
+}
+
+#[test]
+fn a_node_joins_with_one_more_fork_to_come_and_with_no_other_difference() {
+    let site = Site::new();
+    let network = |name: &str, more: &str| {
+        let file = site.dir.path().join(format!("{name}.yaml"));
+        std::fs::write(&file, format!("GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n{more}")).unwrap();
+        let root = "07".repeat(32);
+        format!("network: {}\ngenesis-validators-root: \"0x{root}\"\ngenesis-time: 1700000000", file.display())
+    };
+    let altair = |epoch: u64| format!("ALTAIR_FORK_VERSION: 0x01000009\nALTAIR_FORK_EPOCH: {epoch}\n");
+    let _first = site.start(1, &network("devnet", ""));
+    site.cluster(&site.init(1), 0, "is initialised");
+    let config = std::fs::read_to_string(site.file(2, "config.yaml")).unwrap();
+    std::fs::write(
+        site.file(2, "config.yaml"),
+        config.replace("\ncluster:\n", "\ncluster:\n  join-token-file: token\n"),
+    )
+    .unwrap();
+    site.cluster(&format!("join-token --id 2 --to {}", site.file(2, "token").display()), 0, "");
+    let (peer, api) = site.addresses(2);
+    let add = format!("add --id 2 --peer-addr {peer} --api-url {api}");
+
+    let odd = site.start(2, &network("forked", &altair(5)));
+    site.cluster(&add, 1, "network devnet is not network forked: fork ALTAIR is unscheduled");
+    drop(odd);
+    let newer = site.start(2, &network("newer", &altair(90_000_000)));
+    site.cluster(&add, 0, "");
+    let warning = "the network of node 1 differs: fork ALTAIR is unscheduled there";
+    eventually("the warning", START, || newer.log().contains(warning).then_some(()));
+    site.cluster("status", 0, warning);
+}

@@ -1,0 +1,197 @@
+//! What all members of a cluster must agree on about their network, and how two such views differ.
+
+use super::{Fork, Network};
+use crate::command::ClusterIdentity;
+use crate::primitives::Epoch;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+const ROOT: &str = "genesis-validators-root";
+const GENESIS_TIME: &str = "genesis-time";
+const GENESIS_VERSION: &str = "GENESIS_FORK_VERSION";
+const SLOT_DURATION: &str = "SLOT_DURATION_MS";
+const SLOTS_PER_EPOCH: &str = "SLOTS_PER_EPOCH";
+
+/// A network as nodes tell it to each other and note it on disk. Keyed by text: versions may know more or fewer keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkSpec {
+    /// For people; never compared.
+    pub name: String,
+    /// What never changes in the life of a chain, by the key of the configuration or the network file.
+    pub values: BTreeMap<String, String>,
+    /// Version and first epoch of each fork that has a date.
+    pub forks: BTreeMap<String, (String, Epoch)>,
+}
+
+/// Two networks that cannot sign for one cluster.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("network {found} is not network {expected}: {key} is {found_value}, not {expected_value}")]
+pub struct OtherNetwork {
+    /// Name of the one that is judged.
+    pub found: String,
+    /// Name of the one that it should be.
+    pub expected: String,
+    key: String,
+    found_value: String,
+    expected_value: String,
+}
+
+impl NetworkSpec {
+    /// `has_clock`: whether the network's genesis time is that of this chain.
+    #[must_use]
+    pub fn of(network: &Network, has_clock: bool) -> Self {
+        let preset = network.preset();
+        let numbers = [
+            (SLOT_DURATION, network.slot_duration_ms()),
+            (SLOTS_PER_EPOCH, preset.slots_per_epoch),
+            ("MAX_COMMITTEES_PER_SLOT", preset.max_committees_per_slot),
+            ("MAX_VALIDATORS_PER_COMMITTEE", preset.max_validators_per_committee),
+            ("SYNC_COMMITTEE_SIZE", preset.sync_committee_size),
+        ];
+        let values = numbers
+            .into_iter()
+            .chain(network.genesis_time().filter(|_| has_clock).map(|time| (GENESIS_TIME, time)))
+            .map(|(key, number)| (key, number.to_string()))
+            .chain(network.genesis_validators_root().map(|root| (ROOT, root.to_string())))
+            .chain([(GENESIS_VERSION, network.genesis_fork_version().to_string())]);
+        let dated = |fork: &Fork| {
+            let version = network.fork_version(*fork).filter(|_| network.is_scheduled(*fork))?;
+            Some((fork.name().to_owned(), (version.to_string(), network.fork_epoch(*fork))))
+        };
+        Self {
+            name: network.name().to_owned(),
+            values: values.map(|(key, value)| (key.to_owned(), value)).collect(),
+            forks: Fork::ALL.iter().skip(1).filter_map(dated).collect(),
+        }
+    }
+
+    /// Compares with the little that a cluster's state says of its network: the root, and a name.
+    ///
+    /// # Errors
+    /// [`OtherNetwork`].
+    pub fn check_identity(&self, identity: &ClusterIdentity) -> Result<(), OtherNetwork> {
+        let root = identity.genesis_validators_root;
+        let mut values = BTreeMap::from([(ROOT.to_owned(), root.to_string())]);
+        // A network file may carry a public network's name with values of its own.
+        if !self.name.eq_ignore_ascii_case(&identity.network)
+            && let Some(public) = Network::by_name(&identity.network)
+        {
+            values.insert(GENESIS_VERSION.to_owned(), public.genesis_fork_version().to_string());
+        }
+        self.check(&Self { name: identity.network.clone(), values, forks: BTreeMap::new() }, 0)
+    }
+
+    /// Whether this may stand in for `expected` at a time, milliseconds since the Unix epoch. It may know more, and may
+    /// differ about forks that are still to come: schedules change one node at a time.
+    ///
+    /// # Errors
+    /// [`OtherNetwork`] with the first difference that matters now.
+    pub fn check(&self, expected: &Self, now_ms: u64) -> Result<(), OtherNetwork> {
+        let other = |key: &str, found_value: String, expected_value: String| OtherNetwork {
+            found: self.name.clone(),
+            expected: expected.name.clone(),
+            key: key.to_owned(),
+            found_value,
+            expected_value,
+        };
+        for key in [ROOT, GENESIS_VERSION].into_iter().chain(self.values.keys().map(String::as_str)) {
+            if let (Some(found), Some(wanted)) = (self.values.get(key), expected.values.get(key))
+                && found != wanted
+            {
+                return Err(other(key, found.clone(), wanted.clone()));
+            }
+        }
+        let now = self.epoch_at(now_ms).or_else(|| expected.epoch_at(now_ms));
+        for (fork, wanted) in &expected.forks {
+            let found = self.forks.get(fork);
+            let first = found.map_or(wanted.1, |found| found.1.min(wanted.1));
+            // Without a clock, two dates for one fork may both have passed; a fork that one side lacks is taken to be new.
+            let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
+            if found != Some(wanted) && has_begun {
+                return Err(other(&format!("fork {fork}"), schedule(found), schedule(Some(wanted))));
+            }
+        }
+        Ok(())
+    }
+
+    /// What this and another view of one network do not share yet, for people.
+    #[must_use]
+    pub fn differences(&self, other: &Self) -> Vec<String> {
+        let forks: BTreeSet<&String> = self.forks.keys().chain(other.forks.keys()).collect();
+        let forks = forks.into_iter().filter_map(|fork| {
+            let (here, there) = (self.forks.get(fork), other.forks.get(fork));
+            (here != there).then(|| format!("fork {fork} is {} there and {} here", schedule(there), schedule(here)))
+        });
+        let [here, there] = [self, other].map(|spec| spec.values.get(GENESIS_TIME).map_or("not set", String::as_str));
+        forks.chain((here != there).then(|| format!("{GENESIS_TIME} is {there} there and {here} here"))).collect()
+    }
+
+    fn epoch_at(&self, now_ms: u64) -> Option<Epoch> {
+        let number = |key| self.values.get(key)?.parse::<u64>().ok();
+        let since_ms = now_ms.saturating_sub(number(GENESIS_TIME)?.saturating_mul(1000));
+        since_ms.checked_div(number(SLOT_DURATION)?)?.checked_div(number(SLOTS_PER_EPOCH)?)
+    }
+}
+
+fn schedule(fork: Option<&(String, Epoch)>) -> String {
+    fork.map_or_else(|| "unscheduled".to_owned(), |(version, epoch)| format!("{version} from epoch {epoch}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use crate::primitives::{ClusterId, Root};
+
+    /// Epoch 100 of [`devnet`].
+    const NOW_MS: u64 = 1_000 + 100 * 32 * 12_000;
+    const ALTAIR: &str = "ALTAIR_FORK_VERSION: 0x01000009\nALTAIR_FORK_EPOCH:";
+
+    fn devnet(more: &str, has_clock: bool) -> NetworkSpec {
+        let text = format!("GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n{more}\n");
+        let network = Network::from_yaml(&text, "devnet").unwrap();
+        NetworkSpec::of(&network.with_genesis_validators_root(Root([7; 32])).with_genesis_time(1), has_clock)
+    }
+
+    #[test]
+    fn what_never_changes_must_be_equal() {
+        for (more, said) in [
+            ("SLOT_DURATION_MS: 6000", "SLOT_DURATION_MS is 6000, not 12000"),
+            ("PRESET_BASE: gnosis", "SLOTS_PER_EPOCH is 16, not 32"),
+            ("SYNC_COMMITTEE_SIZE: 32", "SYNC_COMMITTEE_SIZE is 32, not 512"),
+        ] {
+            let refused = devnet(more, true).check(&devnet("", true), NOW_MS).unwrap_err();
+            assert!(refused.to_string().ends_with(said), "{refused}");
+        }
+        assert_eq!(devnet("CONFIG_NAME: renamed", false).check(&devnet("", true), NOW_MS), Ok(()));
+    }
+
+    #[test]
+    fn schedules_may_differ_about_the_future_alone() {
+        let fits = |found: Option<u64>, expected: Option<u64>, has_clock| {
+            let spec = |at: Option<u64>| devnet(&at.map(|at| format!("{ALTAIR} {at}")).unwrap_or_default(), has_clock);
+            assert_eq!(spec(found).differences(&spec(expected)).len(), 1);
+            spec(found).check(&spec(expected), NOW_MS).is_ok()
+        };
+        assert!(fits(Some(101), None, true) && fits(None, Some(101), true) && fits(Some(101), Some(200), true));
+        assert!(fits(Some(100), None, true), "a node is upgraded late");
+        assert!(!fits(None, Some(100), true) && !fits(Some(100), Some(200), true) && !fits(Some(200), Some(9), true));
+        assert!(fits(None, Some(9), false) && !fits(Some(200), Some(300), false) && !fits(None, Some(0), false));
+    }
+
+    #[test]
+    fn the_name_in_the_state_tells_public_networks_apart_whatever_the_root() {
+        let mainnet = Network::by_name("mainnet").unwrap();
+        let genesis_validators_root = mainnet.genesis_validators_root().unwrap();
+        let identity =
+            ClusterIdentity { cluster_id: ClusterId([1; 16]), network: "mainnet".to_owned(), genesis_validators_root };
+        let check = |network: &Network| NetworkSpec::of(network, true).check_identity(&identity);
+        assert_eq!(check(&mainnet), Ok(()));
+        let hoodi = Network::by_name("hoodi").unwrap();
+        assert_eq!(check(&hoodi).unwrap_err().key, ROOT);
+        assert_eq!(
+            check(&hoodi.with_genesis_validators_root(genesis_validators_root)).unwrap_err().to_string(),
+            "network hoodi is not network mainnet: GENESIS_FORK_VERSION is 0x10000910, not 0x00000000"
+        );
+    }
+}
