@@ -459,7 +459,14 @@ fn a_killed_restore_leaves_nothing_that_starts() {
     refuses(&["run", "--config", &config], reason);
     refuses(&restore, reason);
     std::fs::remove_dir_all(&data).unwrap();
+    // As root, for a node that has a user of its own.
+    std::fs::create_dir(&data).unwrap();
+    if rustix::process::geteuid().is_root() {
+        std::os::unix::fs::chown(&data, Some(4_242), Some(4_242)).unwrap();
+    }
     let (code, printed, stderr) = output(&restore);
     assert_eq!(code, 0, "{stderr}");
+    let owner = |name: &str| std::os::unix::fs::MetadataExt::uid(&data.join(name).metadata().unwrap());
+    assert_eq!(["initialized", "log", "network"].map(owner), [owner("."); 3]);
     assert!(printed.contains("cluster resume --at-epoch"), "{printed}");
 }

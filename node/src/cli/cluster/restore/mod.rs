@@ -8,6 +8,7 @@
 mod archive;
 mod error;
 mod keys;
+mod owner;
 mod policy;
 mod report;
 mod sources;
@@ -182,6 +183,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
         ahead: ahead.unwrap_or_default(),
         earliest_epoch: earliest,
         administrators,
+        owner_warning: owner::hand_over(&config.node.data_dir),
         digest: state.digest(),
     })
 }

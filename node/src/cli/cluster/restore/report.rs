@@ -38,6 +38,8 @@ pub(super) struct Report {
     pub(super) earliest_epoch: Option<Epoch>,
     /// `None`: the restored cluster has no policy.
     pub(super) administrators: Option<Administrators>,
+    /// What to do about files that belong to root.
+    pub(super) owner_warning: Option<String>,
     pub(super) digest: Root,
 }
 
@@ -112,14 +114,13 @@ impl Report {
 
     fn next_steps(&self) -> Vec<String> {
         let config = self.config.display();
-        let mut steps = vec![
-            format!(
-                "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, lock its disks and its key \
+        let mut steps = vec![format!(
+            "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, lock its disks and its key \
                  file away; erase no disk before the new cluster signs",
-                self.old()
-            ),
-            format!("consigner run --config {config}"),
-        ];
+            self.old()
+        )];
+        steps.extend(self.owner_warning.clone());
+        steps.push(format!("consigner run --config {config}"));
         let resume = "it signs nothing before: consigner cluster resume --at-epoch";
         steps.push(match (self.signs_from_epoch.zip(self.wait.as_ref()), self.earliest_epoch) {
             (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),

@@ -1,0 +1,37 @@
+//! A restore that runs as root leaves files that the node's own user can open, or says that it does not.
+
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::Path;
+
+/// Gives what root has restored to the owner of the data directory, or of the directory around it. Answers what is left
+/// for the operator to do.
+pub(super) fn hand_over(dir: &Path) -> Option<String> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    let dir = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let owner = dir.ancestors().take(2).filter_map(|place| place.metadata().ok()).find(|found| found.uid() != 0);
+    let why = match owner.map(|owner| give(&dir, owner.uid(), owner.gid())) {
+        Some(Ok(())) => return None,
+        Some(Err(error)) => format!(" and cannot be given away ({error})"),
+        None => String::new(),
+    };
+    Some(format!(
+        "the restored files belong to root{why}; if the node runs as another user: chown -R USER: {}",
+        dir.display()
+    ))
+}
+
+/// The content first, so that no directory is the user's while root still works in it. Links are not followed.
+fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            let entry = entry?;
+            if entry.file_name() != "lost+found" {
+                give(&entry.path(), user, group)?;
+            }
+        }
+    }
+    lchown(path, Some(user), Some(group))
+}
