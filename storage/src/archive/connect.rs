@@ -4,6 +4,7 @@ use std::fs::OpenOptions;
 use std::io::Read as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 use tokio::time::timeout;
 use tokio_postgres::config;
@@ -16,6 +17,9 @@ use crate::postgres::{self, ConnectFault, Target};
 /// The longest password that is read, in bytes; stops a path that points at a device.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
+/// For reading password and certificates, beside the deadline that the servers share.
+const FILES_DEADLINE: Duration = Duration::from_secs(1);
+
 /// Bits of a file's mode that let everybody on the machine read or change it. A group may read: that is how orchestrators
 /// hand secrets to a process that is not root.
 const LOOSE: u32 = 0o027;
@@ -26,20 +30,31 @@ impl ArchiveDb {
     /// # Errors
     /// [`ArchiveError::Url`].
     pub fn check_url(&self) -> Result<(), ArchiveError> {
-        postgres::check_url(&self.url, &self.server).map_err(|fault| match fault {
-            ConnectFault::Url(why) => ArchiveError::Url(why),
-            ConnectFault::File { path, problem } => ArchiveError::File { path, problem },
-            ConnectFault::Connect(source) => ArchiveError::Unreachable(source),
-        })
+        postgres::check_url(&self.url, &self.server).map_err(|fault| self.error(fault))
     }
 
-    /// Connects, with what certificates and password are now.
+    /// Connects, with what certificates and password are now. Of several servers the primary is preferred, because a
+    /// standby may lag.
     ///
     /// # Errors
     /// Of the classes `address`, `tls`, `auth`, `deadline`.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
-        let (asked, limit) = (self.clone(), self.deadline);
-        let what = "answer the call for a connection";
+        match self.open(postgres::has_several_hosts(&self.url, &self.server)).await {
+            Err(ArchiveError::ReadOnly(_)) => self.open(false).await,
+            opened => opened,
+        }
+    }
+
+    /// Connects to the first server that takes writes.
+    ///
+    /// # Errors
+    /// As [`ArchiveDb::connect`]; [`ArchiveError::ReadOnly`] if only others answer.
+    pub async fn connect_to_primary(&self) -> Result<Archive, ArchiveError> {
+        self.open(true).await
+    }
+
+    async fn open(&self, writable: bool) -> Result<Archive, ArchiveError> {
+        let (asked, deadline) = (self.clone(), self.deadline);
         let opening = async move {
             // Files may lie on something that hangs.
             let read = tokio::task::spawn_blocking(move || asked.read_secrets());
@@ -49,15 +64,23 @@ impl ArchiveDb {
                 ChannelBinding::Prefer => config::ChannelBinding::Prefer,
             };
             let (url, server, application) = (self.url.as_str(), &self.server, self.application);
-            let target = Target { url, password: password.as_ref(), server, channel_binding, application };
-            postgres::connect(&target).await.map_err(|fault| match fault {
-                ConnectFault::Url(why) => ArchiveError::Url(why),
-                ConnectFault::File { path, problem } => ArchiveError::File { path, problem },
-                ConnectFault::Connect(error) => session::not_connected(limit, error),
-            })
+            let password = password.as_ref();
+            let target = Target { url, password, server, channel_binding, application, deadline, writable };
+            postgres::connect(&target).await.map_err(|fault| self.error(fault))
         };
-        let session = timeout(limit, opening).await.map_err(|_| ArchiveError::Deadline { what, limit })??;
-        Ok(Archive { session, deadline: limit, validators: ValidatorIds::default() })
+        let opened = timeout(deadline + FILES_DEADLINE, opening).await;
+        let session = opened.map_err(|_| self.error(ConnectFault::Silent(deadline)))??;
+        Ok(Archive { session, deadline, validators: ValidatorIds::default() })
+    }
+
+    fn error(&self, fault: ConnectFault) -> ArchiveError {
+        match fault {
+            ConnectFault::Url(why) => ArchiveError::Url(why),
+            ConnectFault::File { path, problem } => ArchiveError::File { path, problem },
+            ConnectFault::Connect(error) => session::not_connected(self.deadline, error),
+            ConnectFault::ReadOnly(error) => ArchiveError::ReadOnly(error),
+            ConnectFault::Silent(limit) => ArchiveError::Deadline { what: "answer the call for a connection", limit },
+        }
     }
 
     fn read_secrets(&self) -> Result<Option<Zeroizing<String>>, ArchiveError> {

@@ -51,7 +51,8 @@ pub enum ArchiveError {
     /// The password exchange could not be bound to the TLS channel.
     #[error(
         "the password exchange with the archive's database failed before it was sent: the server offers no channel \
-         binding (PgBouncer: set channel-binding to prefer), or asks for another kind of password"
+         binding (PgBouncer), or its certificate is signed with Ed25519, RSA-PSS or ECDSA with SHA-512, which cannot be \
+         bound (for both, set channel-binding to prefer); or it asks for another kind of password"
     )]
     Exchange(#[source] tokio_postgres::Error),
     /// The role lacks a right.
@@ -159,6 +160,12 @@ pub enum SchemaFault {
     /// There are none.
     #[error("the database has no archive schema; run `consigner archive migrate`")]
     Missing,
+    /// A table, column or function is gone.
+    #[error(
+        "the archive's schema is damaged: {0}; restore the database from a backup, or make an empty one and migrate \
+         that: the nodes then write again what they still have"
+    )]
+    Damaged(String),
     /// They are older than this binary needs.
     #[error("the archive has schema version {found}, this binary needs {needed}; run `consigner archive migrate`")]
     Older {
@@ -189,6 +196,18 @@ pub enum ServerFault {
     /// It is for another name than the URL's.
     #[error("its certificate is for another name than the host of the URL")]
     OtherName,
+    /// It names its host in the common name at most.
+    #[error(
+        "its certificate has no subject alternative name (the common name does not count); issue it again with \
+         subjectAltName=DNS:HOST for the host of the URL"
+    )]
+    NoAlternativeName,
+    /// It is a CA's own certificate, as `openssl req -x509` makes them.
+    #[error(
+        "its certificate is that of a CA (CA:TRUE); issue one for the server with CA:FALSE and subjectAltName=DNS:HOST \
+         for the host of the URL"
+    )]
+    OfCa,
     /// Its time is over.
     #[error("its certificate has expired")]
     Expired,

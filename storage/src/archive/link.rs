@@ -25,6 +25,10 @@ const LINK: &str = "INSERT INTO consigner.batches
 
 const NEWEST: &str = "SELECT coalesce((extract(epoch FROM max(written_at)) * 1000)::bigint, 0) FROM consigner.batches";
 
+/// Any role may count the standbys, though not see which is synchronous; a commit waits only if the setting names some.
+const ASYNCHRONOUS: &str = "SELECT count(*) FROM pg_catalog.pg_stat_replication
+    WHERE current_setting('synchronous_standby_names') = ''";
+
 const WHAT: &str = "link a batch";
 
 impl Archive {
@@ -41,6 +45,22 @@ impl Archive {
         };
         let answer = timeout(limit, work).await;
         ended(&self.session, "say where its head is", limit, answer)
+    }
+
+    /// How many standbys follow the server while its commits wait for none: a failover to one may lose confirmed rows.
+    ///
+    /// # Errors
+    /// Those of every call.
+    pub async fn asynchronous_standbys(&mut self) -> Result<u64, ArchiveError> {
+        const WHAT: &str = "count its standbys";
+        let limit = self.deadline;
+        let client = &mut self.session.client;
+        let work = async {
+            let rows = ask(&begin(client, limit).await?, WHAT, limit, ASYNCHRONOUS, &[]).await?;
+            rows.first().map_or(Ok(0), |row| column(row, 0).map(i64::unsigned_abs))
+        };
+        let answer = timeout(limit, work).await;
+        ended(&self.session, WHAT, limit, answer)
     }
 
     /// When the newest rows were written, of whatever lineage, by the database's clock; milliseconds since the Unix epoch,

@@ -24,6 +24,9 @@ const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 const THERE: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n
     ON n.oid = c.relnamespace WHERE n.nspname = 'consigner' AND c.relname = 'schema_version')";
 
+const ABSENT: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_class c
+    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'consigner' AND c.relname = name)";
+
 const APPLIED: &str = "SELECT version, checksum FROM consigner.schema_version ORDER BY version";
 
 const RECORD: &str = "INSERT INTO consigner.schema_version (version, name, checksum) VALUES ($1, $2, $3)";
@@ -217,7 +220,19 @@ async fn found(transaction: &Transaction<'_>, limit: Duration) -> Result<i32, Ar
     if newest > VERSION {
         return Err(SchemaFault::Newer { found: newest, known: VERSION }.into());
     }
+    if newest == VERSION {
+        check_tables(transaction, limit).await?;
+    }
     Ok(newest)
+}
+
+/// A table that was dropped took its rows along, and no migration brings them back.
+async fn check_tables(transaction: &Transaction<'_>, limit: Duration) -> Result<(), ArchiveError> {
+    let tables = [Table::ALL.map(Table::name).as_slice(), &OTHER_TABLES].concat();
+    let absent = ask(transaction, "list its tables", limit, ABSENT, &[(&tables, Type::TEXT_ARRAY)]).await?;
+    let name = |row| Ok(format!("table consigner.{} is missing", column::<&str>(row, 0)?));
+    let absent = absent.iter().map(name).collect::<Result<Vec<_>, ArchiveError>>()?;
+    if absent.is_empty() { Ok(()) } else { Err(SchemaFault::Damaged(absent.join(", ")).into()) }
 }
 
 async fn check_roles(

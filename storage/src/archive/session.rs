@@ -13,7 +13,7 @@ use crate::postgres::Session;
 
 /// Limits of this transaction only: a pooler may give the next one to another server process. Nobody may hold the locks
 /// of a transaction that its client forgot. A commit that is reported is on the server's disk (and, where the operator
-/// set `remote_apply`, visible on the standbys): the cluster forgets its own copy once it is.
+/// set `remote_apply`, visible on the standbys): the cluster's mark moves once it is.
 const LIMITS: &str = "SELECT set_config('statement_timeout', $1, true), set_config('lock_timeout', $1, true),
     set_config('idle_in_transaction_session_timeout', $1, true),
     set_config('synchronous_commit',
@@ -128,7 +128,8 @@ pub(super) fn failed(what: &'static str, limit: Duration, source: Error) -> Arch
     } else if *code == SqlState::INSUFFICIENT_PRIVILEGE {
         ArchiveError::Denied { what, source }
     } else if UNKNOWN.contains(code) {
-        ArchiveError::Schema(SchemaFault::Missing)
+        let said = source.as_db_error().map_or("", |error| error.message());
+        ArchiveError::Schema(SchemaFault::Damaged(said.to_owned()))
     } else if LATE.contains(code) {
         ArchiveError::Deadline { what, limit }
     } else if AWAY.contains(code) || of_pooler(&source) {
@@ -203,7 +204,16 @@ fn rustls_fault(error: &rustls::Error) -> Fault {
 }
 
 fn certificate_fault(fault: &CertificateError) -> ServerFault {
-    if matches!(fault, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) {
+    // rustls passes on what it has no name for as an error of a type that is not ours to name.
+    let is_other = |name: &str| matches!(fault, CertificateError::Other(other) if format!("{other:?}").contains(name));
+    let has_no_names =
+        matches!(fault, CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty());
+    // Version 1, which `openssl x509 -req` makes, has no extensions at all.
+    if has_no_names || is_other("UnsupportedCertVersion") {
+        ServerFault::NoAlternativeName
+    } else if is_other("CaUsedAsEndEntity") {
+        ServerFault::OfCa
+    } else if matches!(fault, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) {
         ServerFault::OtherName
     } else if matches!(fault, CertificateError::Expired | CertificateError::ExpiredContext { .. }) {
         ServerFault::Expired

@@ -4,22 +4,21 @@
 //! of the certificate or of its name. It looks safe and is not; who wants less says so by naming no TLS at all. Files
 //! are read at every call, so that a certificate that was renewed on the disk is used by the next connection.
 
+mod hosts;
 mod tls;
 mod url;
 
+use std::error::Error as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinHandle;
-use tokio_postgres::config::{ChannelBinding, SslMode};
-use tokio_postgres::{Client, Connection, NoTls};
+use tokio_postgres::config::{ChannelBinding, SslMode, TargetSessionAttrs};
+use tokio_postgres::{Client, Config, Connection, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
-
-/// For one address of the server; the deadline for everything together is the caller's.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A server that vanished without a word is noticed after about a minute, not after the system's two hours.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
@@ -49,6 +48,10 @@ pub(crate) struct Target<'a> {
     pub(crate) channel_binding: ChannelBinding,
     /// What `pg_stat_activity` shows.
     pub(crate) application: &'a str,
+    /// For all addresses together.
+    pub(crate) deadline: Duration,
+    /// Whether servers that take no writes are passed over.
+    pub(crate) writable: bool,
 }
 
 /// Why there is no connection.
@@ -59,6 +62,10 @@ pub(crate) enum ConnectFault {
     File { path: PathBuf, problem: String },
     /// The server is not there, is not the right one, or does not let us in.
     Connect(tokio_postgres::Error),
+    /// The server takes no writes.
+    ReadOnly(tokio_postgres::Error),
+    /// No answer came within this time.
+    Silent(Duration),
 }
 
 /// A client and the task that moves its bytes.
@@ -85,28 +92,54 @@ pub(crate) fn check_url(url: &str, server: &ServerProof) -> Result<(), ConnectFa
     url::config(url, server).map(drop)
 }
 
+/// Whether a URL names more than one server.
+pub(crate) fn has_several_hosts(url: &str, server: &ServerProof) -> bool {
+    url::config(url, server).is_ok_and(|config| config.get_hosts().len() > 1)
+}
+
 pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault> {
     let mut config = url::config(target.url, target.server)?;
-    config.application_name(target.application).connect_timeout(CONNECT_TIMEOUT);
+    if target.writable {
+        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+    }
+    let tls = match target.server {
+        ServerProof::Tls { ca, identity } => Some(MakeRustlsConnect::new(tls_config(ca, identity.as_ref()).await?)),
+        ServerProof::None => None,
+    };
+    hosts::first_that_answers(&config, target.deadline, |address| open(address, target, tls.clone())).await
+}
+
+/// Connects to one address.
+async fn open(
+    mut config: Config,
+    target: &Target<'_>,
+    tls: Option<MakeRustlsConnect>,
+) -> Result<Session, ConnectFault> {
+    config.application_name(target.application);
     config.keepalives_idle(KEEPALIVE_IDLE).keepalives_interval(KEEPALIVE_INTERVAL);
     config.keepalives_retries(KEEPALIVE_RETRIES);
     if let Some(password) = target.password {
         config.password(password.as_bytes());
     }
-    match target.server {
-        ServerProof::Tls { ca, identity } => {
+    match tls {
+        Some(tls) => {
             config.ssl_mode(SslMode::Require).channel_binding(target.channel_binding);
-            let tls = MakeRustlsConnect::new(tls_config(ca, identity.as_ref()).await?);
-            let (client, connection) = config.connect(tls).await.map_err(ConnectFault::Connect)?;
+            let (client, connection) = config.connect(tls).await.map_err(refused)?;
             Ok(driven(client, connection))
         }
-        ServerProof::None => {
+        None => {
             // Without TLS there is no channel to bind to.
             config.ssl_mode(SslMode::Disable).channel_binding(ChannelBinding::Disable);
-            let (client, connection) = config.connect(NoTls).await.map_err(ConnectFault::Connect)?;
+            let (client, connection) = config.connect(NoTls).await.map_err(refused)?;
             Ok(driven(client, connection))
         }
     }
+}
+
+/// The driver tells a server that takes no writes from one that is away by its text alone.
+fn refused(error: tokio_postgres::Error) -> ConnectFault {
+    let is_read_only = error.source().is_some_and(|source| source.to_string() == "database does not allow writes");
+    if is_read_only { ConnectFault::ReadOnly(error) } else { ConnectFault::Connect(error) }
 }
 
 /// Files may lie where reading them takes long, and the threads of the runtime sign.

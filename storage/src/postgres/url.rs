@@ -35,6 +35,10 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<Config, ConnectF
     if config.get_user().is_none() || config.get_dbname().is_none() || config.get_hosts().is_empty() {
         return refuse("it must name user, host and database");
     }
+    let (hosts, ports, addresses) = (config.get_hosts().len(), config.get_ports().len(), config.get_hostaddrs().len());
+    if (ports > 1 && ports != hosts) || (addresses > 0 && addresses != hosts) {
+        return refuse("it must name as many ports, and as many of hostaddr, as hosts: HOST:PORT,HOST:PORT");
+    }
     let local = config.get_hosts().iter().any(|host| matches!(host, Host::Unix(_)));
     if local && *server != ServerProof::None {
         return refuse("TLS cannot be spoken over a local socket; name a host");
@@ -68,6 +72,7 @@ mod tests {
             ("jdbc:postgresql://db/web3signer", "JDBC"),
             ("postgres://signer:hunter2@db/web3signer", "password"),
             ("postgres://db/web3signer", "user, host and database"),
+            ("postgres://signer@one,two/web3signer?hostaddr=10.0.0.1", "as many"),
             ("postgres://signer@db/web3signer?sslmode=disable", "sslmode"),
             ("postgres://signer@db/web3signer?sslmode=prefer", "sslmode"),
             ("postgres://signer@db/web3signer?sslrootcert=/x", "settings of their own"),

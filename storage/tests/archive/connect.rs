@@ -5,7 +5,7 @@ use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, Sche
 use std::time::Duration;
 
 use crate::common::{Door, Servers, told};
-use crate::support::postgres::{READER, ServerCertificate, WRITER};
+use crate::support::postgres::{READER, START, ServerCertificate, WRITER, wait_for};
 
 fn tls(servers: &Servers, ca: &str, certificate: Option<&str>) -> ServerProof {
     let file = |name: String| servers.postgres.path(&name);
@@ -71,6 +71,7 @@ async fn direct(servers: &Servers) {
     refused("no variable", ArchiveDb { password: unset, ..right() }, "auth", "CONSIGNER_TEST_UNSET").await;
     for (certificate, named) in [
         (ServerCertificate::OtherName, "another name"),
+        (ServerCertificate::CommonNameOnly, "no subject alternative name"),
         (ServerCertificate::Expired, "has expired"),
         (ServerCertificate::NotYet, "not valid yet"),
         (ServerCertificate::UnknownCa, "no CA that is given"),
@@ -125,4 +126,36 @@ async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadli
     let deadline = Duration::from_millis(200);
     let db = ArchiveDb { url, deadline, ..servers.writer(Door::Direct, "roles") };
     refused("a silent server", db, "deadline", "200 ms").await;
+    several_servers(&servers, silent.local_addr().unwrap().port()).await;
+}
+
+/// A silent server takes only its part of the deadline, and a standby is passed over.
+async fn several_servers(servers: &Servers, silent: u16) {
+    let (primary, standby) = (&servers.postgres, servers.postgres.standby());
+    let db = |ports: &[u16], query: &str, seconds| {
+        let hosts: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        let url = format!("postgres://{WRITER}@{}/roles{query}", hosts.join(","));
+        ArchiveDb { url, deadline: Duration::from_secs(seconds), ..servers.writer(Door::Direct, "roles") }
+    };
+    let all = [silent, standby.port, primary.port];
+    let mut archive = db(&all, "", 12).connect_to_primary().await.unwrap();
+    wait_for("the standby", START, || {
+        (primary.sql("postgres", "SELECT count(*) FROM pg_stat_replication").trim() == "1").then_some(())
+    });
+    assert_eq!(archive.asynchronous_standbys().await.unwrap(), 1, "the primary has one, the standby none");
+    let mut preferred = db(&all[1..], "", 60).connect().await.unwrap();
+    assert_eq!(preferred.asynchronous_standbys().await.unwrap(), 1);
+    refused("the URL's own limit", db(&[silent], "?connect_timeout=1", 60), "deadline", "1000 ms").await;
+
+    primary.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = '*'");
+    primary.restart();
+    wait_for("the standby", START, || {
+        (primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication").trim() == "sync").then_some(())
+    });
+    let mut archive = db(&[primary.port], "", 60).connect().await.unwrap();
+    assert_eq!(archive.asynchronous_standbys().await.unwrap(), 0);
+
+    primary.kill();
+    assert_eq!(told(db(&all[1..], "", 60).connect_to_primary().await).0, "read_only");
+    db(&all[1..], "", 60).connect().await.unwrap();
 }

@@ -60,6 +60,10 @@ async fn versions(servers: &Servers, database: &str, archive: &mut consigner_sto
     let sql = |text: &str| servers.postgres.sql(database, text);
     archive.check_schema().await.unwrap();
     let version: i32 = sql("SELECT max(version) FROM consigner.schema_version").trim().parse().unwrap();
+    sql("ALTER TABLE consigner.refusals RENAME TO gone");
+    let damaged = archive.check_schema().await.unwrap_err().to_string();
+    assert!(damaged.contains("table consigner.refusals is missing; restore the database"), "{damaged}");
+    sql("ALTER TABLE consigner.gone RENAME TO refusals");
     sql("INSERT INTO consigner.schema_version VALUES (1000, 'of the future', 'x')");
     let fault = SchemaFault::Newer { found: 1000, known: version };
     let newer = archive.check_schema().await.unwrap_err();

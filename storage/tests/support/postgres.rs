@@ -48,6 +48,8 @@ pub enum ServerCertificate {
     NotYet,
     /// Issued by a CA that is not `ca.pem`.
     UnknownCa,
+    /// With `localhost` as its common name, and no subject alternative name.
+    CommonNameOnly,
 }
 
 impl Postgres {
@@ -82,6 +84,40 @@ impl Postgres {
             postgres.kill();
         }
         panic!("no free port: {}", postgres.log());
+    }
+
+    /// Starts an asynchronous standby of this server on a port of its own, with the same certificates.
+    pub fn standby(&self) -> Self {
+        let dir = self.path("standby");
+        let data = dir.join("data");
+        std::fs::create_dir_all(&data).unwrap();
+        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o755)).unwrap();
+        give(&data, self.user);
+        std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let mut copy = as_user(&self.bin.join("pg_basebackup"), self.user);
+        copy.args(["-U", "postgres", "-p", &self.port.to_string(), "-R", "--checkpoint=fast", "--no-sync"]);
+        let copied = copy.arg("-h").arg(self.path("data")).arg("-D").arg(&data).output().unwrap();
+        assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
+        let (issuer, bin) = (authority("issues nothing", &dir.join("unused-ca.pem")), self.bin.clone());
+        let mut standby = Self { child: Mutex::new(None), bin, dir, port: 0, user: self.user, issuer };
+        for _ in 0..20 {
+            standby.port = free_port();
+            // Read after the primary's `test.conf`.
+            let own = data.join("conf.d/the-standby.conf");
+            std::fs::write(&own, format!("port = {}\nunix_socket_directories = '{}'\n", standby.port, data.display()))
+                .unwrap();
+            give(&own, self.user);
+            if standby.try_go() {
+                return standby;
+            }
+            standby.kill();
+        }
+        panic!("no free port: {}", standby.log());
+    }
+
+    /// Makes a standby the primary.
+    pub fn promote(&self) {
+        assert_eq!(self.sql("postgres", "SELECT pg_promote()").trim(), "t");
     }
 
     /// Starts it again on the same port, after [`Postgres::stop`] or [`Postgres::kill`].
@@ -240,6 +276,7 @@ impl Postgres {
             ServerCertificate::Right
             | ServerCertificate::Expired
             | ServerCertificate::NotYet
+            | ServerCertificate::CommonNameOnly
             | ServerCertificate::UnknownCa => &["localhost", "127.0.0.1"],
         };
         let mut leaf = leaf(names[0], names, ExtendedKeyUsagePurpose::ServerAuth);
@@ -250,6 +287,7 @@ impl Postgres {
                 let other = authority("another CA", &self.path("other-ca.pem"));
                 return write_pair(&self.dir, file, &leaf, &other);
             }
+            ServerCertificate::CommonNameOnly => leaf.subject_alt_names.clear(),
             ServerCertificate::Right | ServerCertificate::OtherName => {}
         }
         write_pair(&self.dir, file, &leaf, &self.issuer);
@@ -339,7 +377,8 @@ fn configure(dir: &Path, port: u16, user: Option<(u32, u32)>) {
         std::fs::write(&main, text + "\ninclude_dir = 'conf.d'\n").unwrap();
     }
     // No connection without TLS, the password and a certificate of that name.
-    let doors = "local all postgres trust\nhostssl all all 127.0.0.0/8 scram-sha-256 clientcert=verify-full\n";
+    let doors = "local all postgres trust\nlocal replication postgres trust\n\
+                 hostssl all all 127.0.0.0/8 scram-sha-256 clientcert=verify-full\n";
     let file = data.join("pg_hba.conf");
     std::fs::write(&file, doors).unwrap();
     give(&file, user);
@@ -408,7 +447,7 @@ pub(super) fn signal(child: &Child, signal: rustix::process::Signal) {
 }
 
 /// Looks until there is something to see.
-pub(super) fn wait_for<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let until = Instant::now() + deadline;
     loop {
         if let Some(seen) = look() {

@@ -106,7 +106,7 @@ pub(super) async fn tell_last_writer(archive: &mut Archive, adopted: &ClusterId)
     match archive.other_writer(adopted, None).await {
         Ok(Some(other)) => output::complain(&one_must_stop(&other)),
         // Nobody can have written; that there is nothing to adopt is said later.
-        Ok(None) | Err(ArchiveError::Schema(SchemaFault::Missing)) => {}
+        Ok(None) | Err(ArchiveError::Schema(SchemaFault::Missing | SchemaFault::Damaged(_))) => {}
         Err(error) => return Err(error),
     }
     Ok(())
