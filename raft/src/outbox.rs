@@ -101,7 +101,7 @@ impl Cluster {
         outbox.ok_or_else(|| Unavailable::because("the node is stopping"))
     }
 
-    /// Entries with a row here, in store and segments, as the keeper saw them last: the outbox itself may wait for a disk
+    /// Entries that wait here, in store and segments, as the keeper saw them last: the outbox itself may wait for a disk
     /// that hangs, and statuses are told on async threads.
     pub(crate) fn outbox_rows(&self) -> u64 {
         self.inner.outbox.status().rows

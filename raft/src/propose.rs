@@ -66,7 +66,7 @@ pub enum ProposeError {
     },
 }
 
-/// Whether a command gets through where the disk or the outbox keeps everything else out: it is what empties them. The
+/// Whether a command gets through where a full disk keeps everything else out: it is what empties the outbox. The
 /// rules are raised because moving the mark may need newer ones.
 const fn heals_the_outbox(command: &Command) -> bool {
     matches!(command, Command::AdvanceArchive { .. } | Command::RaiseRules { .. })

@@ -1,11 +1,11 @@
-//! The outbox by the mark of the archive: what leaves it, what must not, what a full one refuses, and how holes heal.
+//! The outbox by the mark of the archive: what leaves it, what must not, that a full one stops nothing, and how holes heal.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 mod support;
 
 use consigner_raft::{
-    AdvanceError, AuthorizeError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions, Recorded,
-    RecordedError, Retention, SpillLimits,
+    AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions, Recorded, RecordedError,
+    Retention, SpillLimits,
 };
 use consigner_rules::Command;
 use consigner_rules::archive::{ArchiveMark, archive_rows};
@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use support::{DEADLINE, GENESIS, Lab, attestation, sign, steady, try_sign, until};
+use support::{DEADLINE, GENESIS, Lab, attestation, sign, steady, until};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -179,7 +179,7 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_outbox_stops_proposals_and_the_moved_mark_frees_it() {
+async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
     let disks: Vec<Arc<AtomicU64>> = (0..3).map(|_| Arc::new(AtomicU64::new(100 * GIB))).collect();
     let disk_of = |id: u64| &disks[usize::try_from(id).unwrap() - 1];
     let mut lab = Lab::new(3, 10_000);
@@ -189,47 +189,29 @@ async fn a_full_outbox_stops_proposals_and_the_moved_mark_frees_it() {
     lab.found().await;
     until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3)).await;
     attest(lab.cluster(1), 1..=2).await;
-    // Only an archive that has taken something is waited for.
     let first = mark_over(lab.cluster(1), &rows(lab.cluster(1), 0));
     lab.cluster(1).advance_archive(0, first).await.unwrap();
     attest(lab.cluster(1), 3..=10).await;
     all_level(&lab).await;
 
     // A disk of which a fifth is less than these rows take.
-    let full = lab.leader().await;
-    disk_of(full).store(1_000, Ordering::Relaxed);
-    until("it is full", || lab.cluster(full).outbox_status().level == OutboxLevel::Full).await;
-    let leads = |id: &u64| lab.cluster(*id).leadership() == Leadership::This;
-    let others: Vec<u64> = lab.nodes.keys().copied().filter(|id| *id != full).collect();
-    until("a node with room leads", || others.iter().any(leads)).await;
-    refused_as_full(lab.cluster(full)).await;
-    let not_ready = |cluster: &Cluster| cluster.ready().err().map(|error| error.reason).unwrap_or_default();
-    until("it says why", || not_ready(lab.cluster(full)).contains("20 % of the file system")).await;
-    attest(lab.cluster(others[0]), 11..=11).await;
-
-    for id in &others {
-        disk_of(*id).store(1_000, Ordering::Relaxed);
+    disks.iter().for_each(|disk| disk.store(1_000, Ordering::Relaxed));
+    let all_are = |level| lab.nodes.values().all(|node| node.cluster.outbox_status().level == level);
+    until("all are full", || all_are(OutboxLevel::Full)).await;
+    for (id, target) in lab.nodes.keys().zip(11..) {
+        attest(lab.cluster(*id), target..=target).await;
+        until("it is ready", || lab.cluster(*id).ready().is_ok()).await;
     }
-    until("all are full", || others.iter().all(|id| lab.cluster(*id).outbox_status().level == OutboxLevel::Full)).await;
-    for node in lab.nodes.values() {
-        refused_as_full(&node.cluster).await;
-        let proposed = node.cluster.propose(vec![Command::RenewPolicy], DEADLINE).await;
-        assert!(proposed.unwrap_err().to_string().contains("the outbox of this node is full"));
-    }
-    // Somebody leads all the same, and what empties the outboxes comes through from any node.
     all_level(&lab).await;
+    assert!(all_are(OutboxLevel::Full));
     let mut mark = first;
-    for entry in rows(lab.cluster(full), first.index) {
+    for entry in rows(lab.cluster(1), first.index) {
         for row in archive_rows(entry.index, entry.proposed_at_ms, entry.changes) {
             mark.add(&row);
         }
     }
-    lab.cluster(full).advance_archive(first.index, mark).await.unwrap();
-    until("all are ready again", || lab.nodes.values().all(|node| node.cluster.ready().is_ok())).await;
-    disks.iter().for_each(|disk| disk.store(100 * GIB, Ordering::Relaxed));
-    for (id, target) in lab.nodes.keys().zip(20..) {
-        attest(lab.cluster(*id), target..=target).await;
-    }
+    lab.cluster(1).advance_archive(first.index, mark).await.unwrap();
+    until("all have room again", || all_are(OutboxLevel::Fine)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -279,19 +261,6 @@ async fn where_the_rows_are_the_archive_retention_alone_removes_them() {
     assert_eq!(there[..], here[here.len() - there.len()..], "what stays is whole");
     assert!(there.first().is_none_or(|oldest| since < oldest.index));
     assert_eq!(lab.cluster(2).outbox_status().healing, None, "nobody asks for what was let go of on purpose");
-}
-
-/// Requests to sign are refused for that reason, as soon as no other one stands before it.
-async fn refused_as_full(cluster: &Cluster) {
-    let began = Instant::now();
-    loop {
-        let refused = try_sign(cluster, &attestation(90, 91, 9)).await.unwrap_err();
-        let AuthorizeError::Unavailable { reason } = refused else { panic!("{refused:?}") };
-        if reason.contains("the outbox of this node is full") {
-            return;
-        }
-        assert!(began.elapsed() < DEADLINE, "{reason}");
-    }
 }
 
 /// A disk of so many bytes, of which nothing is used.

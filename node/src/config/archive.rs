@@ -18,6 +18,8 @@ pub struct ArchiveConfig {
     pub retention: Option<Duration>,
     /// How much of them stays, bytes; `None` is everything.
     pub retention_bytes: Option<u64>,
+    /// How long rows stay after the database has confirmed them.
+    pub keep_confirmed: Duration,
     /// The database.
     pub postgres: Option<PostgresConfig>,
 }
@@ -78,9 +80,11 @@ const DEADLINE_MIN: Duration = Duration::from_millis(500);
 /// Longer, and a new leader would wait too long for the locks of one that hangs.
 const DEADLINE_MAX: Duration = Duration::from_secs(120);
 
+const HOUR: Duration = Duration::from_secs(60 * 60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 const URL: &str = "archive.postgres.url";
+const KEEP: &str = "archive.postgres.keep-confirmed-hours";
 
 /// What means nothing without the URL.
 const OF_POSTGRES: &[&str] = &[
@@ -93,6 +97,7 @@ const OF_POSTGRES: &[&str] = &[
     "insecure-no-tls",
     "batch-rows",
     "flush-interval",
+    "keep-confirmed-hours",
     "deadline",
 ];
 
@@ -106,12 +111,13 @@ impl Resolver<'_> {
             values::number(text, 1).and_then(|days| u32::try_from(days).ok())
         });
         let retention_bytes = self.optional("archive.retention-bytes", values::bytes);
+        let keep_hours = self.number(KEEP, 0);
         let postgres = self.postgres();
         if self.is_set(URL) {
             for key in ["archive.retention-days", "archive.retention-bytes"] {
                 if self.is_set(key) {
                     let what =
-                        format!("set beside {URL}: rows leave the nodes when the database has them, and only then");
+                        format!("set beside {URL}: rows leave the nodes when the database has them, after {KEEP}");
                     self.complain(key, what);
                 }
             }
@@ -120,6 +126,7 @@ impl Resolver<'_> {
             outbox_share_percent: u8::try_from(share?).ok()?,
             retention: days.map(|days| DAY * days),
             retention_bytes,
+            keep_confirmed: HOUR * u32::try_from(keep_hours?).unwrap_or(u32::MAX),
             postgres: postgres?,
         })
     }

@@ -42,6 +42,14 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
     assert_eq!((clear.server, clear.binds_channel), (PostgresServer::InTheClear, false));
 }
 
+#[cfg(feature = "postgres")]
+#[test]
+fn confirmed_records_are_kept_for_two_days_unless_said_otherwise() {
+    let kept = |more: &str| with(&format!("postgres: {{{URL}, ca: ca.pem{more}}}")).unwrap().archive.keep_confirmed;
+    assert_eq!(kept(""), Duration::from_secs(48 * 3600));
+    assert_eq!(kept(", keep-confirmed-hours: 0"), Duration::ZERO);
+}
+
 const URL: &str = "url: \"postgres://writer@db/archive\"";
 
 /// The section, the key that is complained about, and a part of what is said; `%` stands for a right URL.

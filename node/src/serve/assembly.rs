@@ -80,7 +80,8 @@ fn disk_options(disk: DiskConfig) -> DiskOptions {
 fn outbox_options(archive: &ArchiveConfig) -> OutboxOptions {
     let retention = Retention { age: archive.retention, bytes: archive.retention_bytes };
     let mode = if archive.postgres.is_some() { OutboxMode::Archived } else { OutboxMode::Embedded(retention) };
-    OutboxOptions { mode, share_percent: archive.outbox_share_percent, ..OutboxOptions::default() }
+    let (share_percent, keep_confirmed) = (archive.outbox_share_percent, archive.keep_confirmed);
+    OutboxOptions { mode, share_percent, keep_confirmed, ..OutboxOptions::default() }
 }
 
 pub(super) fn cluster_options(

@@ -1,10 +1,10 @@
-//! A database whose disk is full, and one that takes a question and never answers: both are named, signing goes on until
-//! the outbox is full, and everything resumes by itself.
+//! A database whose disk is full, and one that takes a question and never answers: both are named, signing goes on even
+//! when the outbox is full, and everything resumes by itself.
 
 use crate::postgres::Postgres;
 use crate::site::Site;
-use crate::support::{attestation, try_sign, until};
-use consigner_raft::{AuthorizeError, DiskOptions, OutboxLevel, OutboxMode, OutboxOptions};
+use crate::support::until;
+use consigner_raft::{DiskOptions, OutboxLevel, OutboxMode, OutboxOptions};
 use consigner_storage::DiskSpace;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
@@ -36,14 +36,10 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     // Until the rows that wait take all of their share.
     size.store(TINY, Ordering::Relaxed);
     until("a full outbox", || site.cluster(1).outbox_status().level == OutboxLevel::Full).await;
-    let next = site.newest() + 1;
-    until_refused(&site, next).await;
-    let not_ready = || site.cluster(1).ready().err().map(|error| error.reason).unwrap_or_default();
-    until("the reason", || not_ready().contains("the outbox of this node is full")).await;
+    site.attest(1, 2).await;
+    until("readiness", || site.cluster(1).ready().is_ok()).await;
     // Room in the database is all that it takes; nobody restarts anything.
     site.sql("DROP TRIGGER full_disk ON consigner.batches");
-    site.later("readiness", || site.cluster(1).ready().is_ok()).await;
-    site.attest(1, 1).await;
     site.archived(1, &[1]).await;
     size.store(100 * GIB, Ordering::Relaxed);
 
@@ -54,25 +50,22 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     assert!(site.troubled(1, "deadline").await.reason.contains("within"));
     site.archived(1, &[1]).await;
     drop(stopped);
+
+    // Too slow for a whole batch, and fast enough for a smaller one.
+    site.exporters.clear();
+    site.sql(
+        "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS
+         'BEGIN PERFORM pg_sleep(600) FROM added HAVING count(*) > 2; RETURN NULL; END';
+         CREATE TRIGGER slow AFTER INSERT ON consigner.signed_attestations REFERENCING NEW TABLE AS added
+         FOR EACH STATEMENT EXECUTE FUNCTION slow()",
+    );
+    site.attest(1, 3).await;
+    site.export(1);
+    site.troubled(1, "deadline").await;
+    site.archived(1, &[1]).await;
     let report = site.verified(1).await;
     assert!(report.gaps.is_empty(), "{report:?}");
     assert_eq!(site.targets(), site.newest());
-}
-
-/// A request is refused for that reason, as soon as no other one stands before it.
-async fn until_refused(site: &Site<'_>, target: u64) {
-    let mut reason = String::new();
-    for _ in 0..1_000 {
-        match try_sign(site.cluster(1), &attestation(target - 1, target, 9)).await {
-            Err(AuthorizeError::Unavailable { reason: why }) if why.contains("the outbox of this node is full") => {
-                return;
-            }
-            Err(AuthorizeError::Unavailable { reason: why }) => reason = why,
-            other => panic!("{other:?}"),
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    panic!("{reason}");
 }
 
 /// A process that does nothing until this is dropped.

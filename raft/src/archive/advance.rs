@@ -53,8 +53,8 @@ impl Cluster {
     }
 
     /// Moves the mark on from `after`, the index of the mark that the caller knew (0 without one). All entries up to
-    /// and with the new mark must be archived, durably, before the call: every node purges them afterwards. Comes
-    /// through where a full disk or outbox keeps everything else out, since it is what empties the outbox.
+    /// and with the new mark must be archived, durably, before the call: every node may purge them afterwards. Comes
+    /// through where a full disk keeps everything else out, since it is what empties the outbox.
     ///
     /// # Errors
     /// [`AdvanceError`].

@@ -1,5 +1,5 @@
-//! Keeps the outbox: once a second what the archive has is purged, what waits long is spilled, what is missing is asked
-//! for, and what all of it takes is looked at.
+//! Keeps the outbox: once a second what the archive has had for a while is purged, what waits long is spilled, what
+//! is missing is asked for, and what all of it takes is looked at.
 //!
 //! In: the applied mark, the durable snapshot, the outbox. Out: a smaller outbox, its level, gauges, log lines.
 //! Deliberately absent: what a level means ([`super::guard`]), and writing to the archive.
@@ -8,13 +8,11 @@
 
 use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus};
 use crate::cluster::Cluster;
-use crate::hand_over::HandOverError;
-use crate::types::{Leadership, NodeStatus};
 use consigner_rules::archive::ArchiveMark;
-use consigner_storage::outbox::{Retention, SpillLimits};
+use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::MissedTickBehavior;
 
 /// How often the outbox is looked at: a mark moves every second or two, and rows come by some hundred a second.
@@ -23,18 +21,20 @@ const KEEP_EVERY: Duration = Duration::from_secs(1);
 /// Faults that a status names; who has more has a broken disk.
 const FAULTS_TOLD: usize = 16;
 
-/// How long one try to hand leadership over may take; the next turn tries again.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
+/// Rows stay at least this long after their confirmation, however old they are: a standby lags most while a backlog is
+/// written.
+const SETTLE: Duration = Duration::from_secs(15 * 60);
 
 impl Cluster {
     /// Keeps the outbox for ever.
     pub(crate) async fn keep_outbox(self) {
         let mut tick = tokio::time::interval(KEEP_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut settled = Settled::new(Instant::now());
         loop {
             tick.tick().await;
             let Ok(outbox) = self.outbox() else { return };
-            let failed = match self.tidy(&outbox).await {
+            let failed = match self.tidy(&outbox, &mut settled).await {
                 Ok((seen, failed)) => {
                     self.saw_outbox(seen);
                     failed.map(KeepError::Outbox)
@@ -46,18 +46,28 @@ impl Cluster {
                 tracing::error!(error = crate::chain(&error), "the outbox cannot be kept");
             }
             self.heal(&outbox).await;
-            if self.inner.outbox.is_full() {
-                self.leave_the_lead_to_one_with_room().await;
-            }
         }
     }
 
     /// One turn on the disk: what was seen, and what failed first.
-    async fn tidy(&self, outbox: &Arc<Outbox>) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
+    async fn tidy(
+        &self,
+        outbox: &Arc<Outbox>,
+        settled: &mut Settled,
+    ) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
         let (mark, applied) = (self.archive_mark(), self.applied_index());
         let options = &self.inner.outbox.options;
+        let confirmed = purgeable(&options.mode, mark, applied);
+        // Copies of what the archive has must not bring the disk to a stop.
+        let keeps = !options.keep_confirmed.is_zero() && self.inner.disk.has_room_for_healing();
+        let keep = keeps.then(|| Keep {
+            age: options.keep_confirmed,
+            bytes: self.inner.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
+            settled: settled.index(confirmed.map_or(0, |mark| mark.index), Instant::now()),
+        });
         let orders = Orders {
-            purge: purgeable(&options.mode, mark, applied),
+            confirmed,
+            keep,
             // A segment is written before its rows go: where hardly anything fits, it is left for later.
             spill: (!self.inner.disk.is_starved()).then_some(options.spill),
             // Rows of entries that no durable snapshot covers are written again when the log is replayed after a crash.
@@ -81,30 +91,12 @@ impl Cluster {
         for fault in status.faults.iter().filter(|fault| !known.contains(fault)) {
             tracing::error!(fault, "the outbox is damaged; what is missing is asked of the members");
         }
-        let (before, level) = guard.saw(status, self.archive_mark().is_some());
+        let (before, level) = guard.saw(status);
         let status = guard.status();
         if before != level {
-            tell(before, &status, guard.refusal());
+            tell(before, &status);
         }
         publish(&status, now_ms());
-    }
-
-    /// Only to a voter that is ready: one whose outbox is full as well would do no better, and somebody must lead for the
-    /// archive to take what all of them hold.
-    async fn leave_the_lead_to_one_with_room(&self) {
-        if self.leadership() != Leadership::This {
-            return;
-        }
-        let members = self.cluster_status().await;
-        let has_room = |(id, status): &(u64, NodeStatus)| *id != self.node_id() && status.ready;
-        let voters = self.status().voters;
-        let answers = members.into_iter().filter_map(|(id, status)| Some((id, status.ok()?)));
-        let Some((to, _)) = answers.filter(|(id, _)| voters.contains(id)).find(has_room) else { return };
-        match self.hand_over(Some(to), HAND_OVER_DEADLINE).await {
-            Ok(leader) => tracing::info!(leader, "another node leads, because the outbox of this one is full"),
-            Err(HandOverError::NotLeader | HandOverError::InProgress) => {}
-            Err(error) => tracing::warn!(%error, to, "the outbox is full, but a node with room did not take the lead"),
-        }
     }
 }
 
@@ -117,9 +109,41 @@ fn purgeable(mode: &OutboxMode, mark: Option<ArchiveMark>, applied: u64) -> Opti
     }
 }
 
+/// Follows the mark at a distance of at least [`SETTLE`].
+struct Settled {
+    index: u64,
+    /// The mark that counts next, and when it was seen.
+    next: (u64, Instant),
+}
+
+impl Settled {
+    const fn new(now: Instant) -> Self {
+        Self { index: 0, next: (0, now) }
+    }
+
+    fn index(&mut self, mark: u64, now: Instant) -> u64 {
+        let (next, seen) = self.next;
+        if next == self.index || now.duration_since(seen) >= SETTLE {
+            (self.index, self.next) = (next, (mark, now));
+        }
+        self.index
+    }
+}
+
+/// Which confirmed rows stay, for a database that fails over or is restored from a backup.
+#[derive(Clone, Copy)]
+struct Keep {
+    age: Duration,
+    /// What they may take; `None` while the disk was not looked at.
+    bytes: Option<u64>,
+    /// Rows behind this log index were confirmed a moment ago, and do not leave by their age.
+    settled: u64,
+}
+
 /// What one turn is to do.
 struct Orders {
-    purge: Option<ArchiveMark>,
+    confirmed: Option<ArchiveMark>,
+    keep: Option<Keep>,
     spill: Option<SpillLimits>,
     spill_upto: u64,
     retention: Option<Retention>,
@@ -132,8 +156,8 @@ impl Orders {
     /// Each part by itself: what cannot be spilled must not keep what may leave, nor hide how much there is.
     fn carry_out(self, outbox: &Outbox) -> (OutboxStatus, Option<OutboxError>) {
         let mut first = First(None);
-        if let Some(mark) = &self.purge {
-            first.of(outbox.purge(mark));
+        if let Some(mark) = &self.confirmed {
+            first.of(self.release(outbox, mark));
         }
         if let Some(limits) = self.spill {
             // One segment a turn, so that a turn stays short.
@@ -143,11 +167,16 @@ impl Orders {
             first.of(outbox.retain(retention, self.now_ms));
         }
         let before = self.before;
-        let oldest = first.of(outbox.oldest());
+        let mark = self.confirmed.map_or(0, |mark| mark.index);
+        let oldest = first.of(outbox.oldest_after(mark));
+        let all = Size { rows: outbox.rows(), bytes: outbox.bytes(), segments: outbox.segments() };
+        let waiting = first.of(outbox.size_after(mark)).unwrap_or(all);
         let status = OutboxStatus {
-            rows: outbox.rows(),
-            bytes: outbox.bytes(),
-            segments: outbox.segments(),
+            rows: waiting.rows,
+            bytes: waiting.bytes,
+            segments: waiting.segments,
+            kept_rows: all.rows.saturating_sub(waiting.rows),
+            kept_bytes: all.bytes.saturating_sub(waiting.bytes),
             oldest_index: oldest.map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
             oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
             since: first.of(outbox.since()).unwrap_or(before.since),
@@ -156,6 +185,20 @@ impl Orders {
             ..OutboxStatus::default()
         };
         (status, first.0)
+    }
+
+    /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
+    fn release(&self, outbox: &Outbox, mark: &ArchiveMark) -> Result<(), OutboxError> {
+        // Nobody fills a hole below the mark, so keeping begins anew behind it.
+        let is_unbroken = outbox.holes().is_ok_and(|holes| holes.iter().all(|(after, _)| *after >= mark.index));
+        let Some(keep) = self.keep.filter(|_| is_unbroken) else { return outbox.purge(mark).map(drop) };
+        let waiting = outbox.size_after(mark.index)?.bytes;
+        let by_size = Retention { age: None, bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)) };
+        outbox.retain_upto(mark.index, by_size, self.now_ms)?;
+        // Time stands still while the database is away: nobody knows yet what it comes back with.
+        let now_ms = outbox.oldest_after(mark.index)?.map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
+        let by_age = Retention { age: Some(keep.age), bytes: None };
+        outbox.retain_upto(keep.settled.min(mark.index), by_age, now_ms).map(drop)
     }
 }
 
@@ -174,23 +217,30 @@ impl First {
     }
 }
 
-fn tell(before: OutboxLevel, status: &OutboxStatus, refusal: Option<String>) {
+fn tell(before: OutboxLevel, status: &OutboxStatus) {
     let OutboxStatus { rows, bytes, limit_bytes, level, oldest_index, .. } = *status;
-    match (refusal, level) {
-        (Some(reason), _) => tracing::error!(reason, "the outbox is full: this node is not ready"),
-        (None, OutboxLevel::Fine) => tracing::info!(rows, bytes, limit_bytes, "the outbox has room again"),
-        (None, OutboxLevel::Half | OutboxLevel::High | OutboxLevel::Full) if level < before => {
+    match level {
+        OutboxLevel::Fine => tracing::info!(rows, bytes, limit_bytes, "the outbox has room again"),
+        OutboxLevel::Half | OutboxLevel::High if level < before => {
             tracing::info!(rows, bytes, limit_bytes, ?level, "the outbox shrinks");
         }
-        (None, OutboxLevel::Half | OutboxLevel::High | OutboxLevel::Full) => {
+        OutboxLevel::Half | OutboxLevel::High => {
             tracing::warn!(rows, bytes, limit_bytes, oldest_index, ?level, "the outbox takes much of its share");
         }
+        OutboxLevel::Full => tracing::warn!(
+            rows,
+            bytes,
+            limit_bytes,
+            oldest_index,
+            "the outbox has outgrown its share of the disk; signing goes on until the disk is full"
+        ),
     }
 }
 
 fn publish(status: &OutboxStatus, now_ms: u64) {
     gauge("consigner_outbox_rows", status.rows);
     gauge("consigner_outbox_bytes", status.bytes);
+    gauge("consigner_outbox_kept_bytes", status.kept_bytes);
     gauge("consigner_outbox_segments", status.segments);
     gauge("consigner_outbox_limit_bytes", status.limit_bytes);
     gauge("consigner_outbox_level", status.level as u64);
@@ -235,6 +285,78 @@ mod tests {
     }
 
     #[test]
+    fn a_mark_settles_only_after_it_has_stood_a_while() {
+        let start = Instant::now();
+        let mut settled = Settled::new(start);
+        assert_eq!(settled.index(0, start + SETTLE), 0);
+        assert_eq!(settled.index(50, start + SETTLE * 2), 0, "it was just confirmed");
+        assert_eq!(settled.index(70, start + SETTLE * 5 / 2), 0);
+        assert_eq!(settled.index(90, start + SETTLE * 3), 50);
+        assert_eq!(settled.index(90, start + SETTLE * 4), 90);
+    }
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR_MS: u64 = 3_600_000;
+
+    /// Entry `n` was proposed in hour `n`. Segments end at 10, 20 and 30; the store has 31 to 40.
+    fn forty_hours(dir: &std::path::Path) -> (Arc<StateStore>, Outbox) {
+        let store = Arc::new(StateStore::open(&dir.join("state")).unwrap().0);
+        store.outbox_begins(0).unwrap();
+        for index in 1..=40 {
+            let outbox = Some((index, codec::encode(&(index * HOUR_MS, Vec::<Change>::new()))));
+            store.commit(StateWrite { outbox, meta: vec![1], ..StateWrite::default() }).unwrap();
+        }
+        let outbox = Outbox::open(Arc::clone(&store), &dir.join("archive"), ClusterId([7; 16])).unwrap();
+        for upto in [10, 20, 30] {
+            outbox.spill(SpillLimits { rows: 0, bytes: 0 }, upto).unwrap();
+        }
+        (store, outbox)
+    }
+
+    /// One turn, long after the last entry.
+    fn turn(outbox: &Outbox, confirmed: u64, keep: Option<Keep>) -> OutboxStatus {
+        let (now_ms, before) = (1_000 * HOUR_MS, OutboxStatus::default());
+        let orders =
+            Orders { confirmed: mark(confirmed), keep, spill: None, spill_upto: 0, retention: None, now_ms, before };
+        let (seen, failed) = orders.carry_out(outbox);
+        assert!(failed.is_none(), "{failed:?}");
+        seen
+    }
+
+    #[test]
+    fn confirmed_rows_stay_until_they_are_old_or_too_many() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_, outbox) = forty_hours(dir.path());
+        let keep = Keep { age: HOUR * 12, bytes: None, settled: 0 };
+        let seen = turn(&outbox, 35, Some(keep));
+        assert_eq!((seen.since, seen.kept_rows), (0, 35), "old, but confirmed a moment ago");
+        assert_eq!((seen.rows, seen.segments, seen.oldest_index), (5, 0, Some(36)), "kept rows do not wait");
+        let keep = Keep { settled: 40, ..keep };
+        assert_eq!(turn(&outbox, 20, Some(keep)).since, 0, "the database has been away since hour 21");
+        assert_eq!(turn(&outbox, 25, Some(keep)).since, 10);
+        let none = Some(Keep { bytes: Some(0), settled: 0, ..keep });
+        assert_eq!(turn(&outbox, 25, none).since, 20, "a segment with a row that waits stays");
+        let seen = turn(&outbox, 35, None);
+        assert_eq!((seen.since, seen.rows, seen.kept_rows), (35, 5, 0), "without room nothing is kept");
+    }
+
+    #[test]
+    fn keeping_begins_behind_a_hole_and_outlasts_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, outbox) = forty_hours(dir.path());
+        let reopen = || Outbox::open(Arc::clone(&store), &dir.path().join("archive"), ClusterId([7; 16])).unwrap();
+        // A node that kept nothing leaves no note of how far it purged the store.
+        turn(&outbox, 30, None);
+        turn(&outbox, 32, None);
+        let (outbox, keep) = (reopen(), Some(Keep { age: HOUR, bytes: None, settled: 0 }));
+        assert_eq!(outbox.holes().unwrap(), [(30, 32)]);
+        assert_eq!(turn(&outbox, 33, keep).holes, []);
+        assert_eq!(turn(&outbox, 36, keep).kept_rows, 3);
+        let seen = turn(&reopen(), 40, keep);
+        assert_eq!((seen.since, seen.kept_rows, seen.rows, seen.holes), (33, 7, 0, Vec::new()));
+    }
+
+    #[test]
     fn what_cannot_be_spilled_hides_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
@@ -247,7 +369,8 @@ mod tests {
         let outbox = Outbox::open(Arc::new(store), &archive, ClusterId([7; 16])).unwrap();
         std::fs::remove_dir_all(&archive).unwrap();
         let orders = Orders {
-            purge: None,
+            confirmed: None,
+            keep: None,
             spill: Some(SpillLimits { rows: 1, bytes: 1 }),
             spill_upto: 3,
             retention: Some(Retention::default()),

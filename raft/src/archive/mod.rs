@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! apply -> outbox (rows in the store -> segments) -> exporter, on the leader -> archive -> AdvanceArchive -> mark
-//!              ^-- filled from members                                                     on all nodes: purge
+//!              ^-- filled from members                                                     all nodes keep it a while
 //! ```
 //! In: options, the applied mark, rows of members. Out: an outbox that loses nothing before the archive has it, and that
 //! says so before it takes more than its share of the disk. Deliberately absent: Postgres and the exporter (`node`).
@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `advance` | the mark: where it stands, how it moves |
 //! | `keeper` | purging, spilling, retention, once a second |
-//! | `guard` | the share of the disk, and what a full outbox refuses |
+//! | `guard` | the share of the disk, and how much of it is taken |
 //! | `heal`, `serve` | rows that this node misses, or that another one asks for |
 //! | `salvage` | rows below the mark that any node still has |
 
@@ -30,14 +30,18 @@ use consigner_storage::OutboxError;
 pub use consigner_storage::outbox::{Retention, SpillLimits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// How a node keeps its outbox.
 #[derive(Debug, Clone)]
 pub struct OutboxOptions {
     /// Whether an archive elsewhere takes the rows.
     pub mode: OutboxMode,
-    /// What rows and segments may take of the file system of the data directory, percent.
+    /// The outbox's share of the file system of the data directory, percent. Waiting rows are warned of as they fill it;
+    /// confirmed rows may take half of it.
     pub share_percent: u8,
+    /// How long rows stay after an archive elsewhere has confirmed them, in case it loses them again.
+    pub keep_confirmed: Duration,
     /// From how many rows or bytes on the oldest rows in the store become a segment.
     pub spill: SpillLimits,
 }
@@ -45,7 +49,7 @@ pub struct OutboxOptions {
 /// Where rows end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutboxMode {
-    /// In an archive elsewhere: they leave when the replicated mark has passed them, and at no other time.
+    /// In an archive elsewhere: they leave only after the replicated mark has passed them.
     Archived,
     /// Here: the segments are the archive. They leave by retention alone, whatever the mark says.
     Embedded(Retention),
@@ -60,7 +64,7 @@ const SHARE_PERCENT: u8 = 20;
 impl Default for OutboxOptions {
     fn default() -> Self {
         let mode = OutboxMode::Embedded(Retention::default());
-        Self { mode, share_percent: SHARE_PERCENT, spill: SPILL }
+        Self { mode, share_percent: SHARE_PERCENT, keep_confirmed: Duration::ZERO, spill: SPILL }
     }
 }
 
@@ -75,25 +79,30 @@ pub enum OutboxLevel {
     Half,
     /// Four fifths are.
     High,
-    /// All of it: with an archive elsewhere that has taken rows before, no proposals and, where another node can, no
-    /// leadership.
+    /// All of it, or more. Nothing stops before the disk itself is full.
     Full,
 }
 
 /// What a node knows about its outbox; at most some seconds old.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxStatus {
-    /// Entries with a row here, in the store and in segments.
+    /// Entries with a row here that no archive elsewhere has confirmed, in the store and in segments.
     pub rows: u64,
     /// What they take, bytes.
     pub bytes: u64,
-    /// What they may take, bytes; 0 while the disk was not looked at.
+    /// Entries whose rows the archive has confirmed, and that are still kept here.
+    #[serde(default)]
+    pub kept_rows: u64,
+    /// What those take, bytes.
+    #[serde(default)]
+    pub kept_bytes: u64,
+    /// The outbox's share of the disk, bytes; 0 while the disk was not looked at.
     pub limit_bytes: u64,
     /// What follows from it.
     pub level: OutboxLevel,
     /// Segments.
     pub segments: u64,
-    /// Log index of the oldest row.
+    /// Log index of the oldest row that is not confirmed.
     pub oldest_index: Option<u64>,
     /// When it was proposed, milliseconds since the Unix epoch by its proposer's clock.
     pub oldest_ms: Option<u64>,

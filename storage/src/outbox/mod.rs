@@ -33,6 +33,20 @@ pub use error::OutboxError;
 pub use remove::{Removed, Retention};
 pub use spill::{SpillLimits, Spilled};
 
+/// Rows of the store that are counted at once.
+const COUNTED: usize = 4096;
+
+/// How large a part of the outbox is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Size {
+    /// Entries with a row.
+    pub rows: u64,
+    /// What they take: in the store as they are, in segments compressed.
+    pub bytes: u64,
+    /// Segments.
+    pub segments: u64,
+}
+
 /// Rows of the store and segments behind one face. All calls block on the disk.
 pub struct Outbox {
     store: Arc<StateStore>,
@@ -152,6 +166,30 @@ impl Outbox {
         self.segment_bytes().saturating_add(self.store.outbox_bytes())
     }
 
+    /// How much lies behind log index `after`. A segment that reaches over it counts whole.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn size_after(&self, after: u64) -> Result<Size, OutboxError> {
+        let mut size = Size::default();
+        if self.store.outbox_scan(0, after, 1)?.is_empty() {
+            (size.rows, size.bytes) = (self.store.outbox_len(), self.store.outbox_bytes());
+        } else {
+            let mut from = after;
+            while let rows @ [.., (last, _)] = self.store.outbox_scan(from, u64::MAX, COUNTED)?.as_slice() {
+                size.rows += rows.len() as u64;
+                size.bytes += rows.iter().filter_map(|(_, row)| row.as_ref()).map(|row| row.len() as u64).sum::<u64>();
+                from = *last;
+            }
+        }
+        for segment in self.catalog().segments.iter().filter(|segment| segment.info.upto > after) {
+            size.rows += segment.info.entries;
+            size.bytes += segment.info.bytes;
+            size.segments += 1;
+        }
+        Ok(size)
+    }
+
     /// What segments take.
     #[must_use]
     pub fn segment_bytes(&self) -> u64 {
@@ -169,8 +207,16 @@ impl Outbox {
     /// # Errors
     /// It cannot be read.
     pub fn oldest(&self) -> Result<Option<(u64, u64)>, OutboxError> {
+        self.oldest_after(0)
+    }
+
+    /// As [`Outbox::oldest`], of the entries after log index `after`.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn oldest_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
-        let floor = catalog.floor();
+        let floor = catalog.floor().max(after);
         if let Some(first) = catalog.segments.iter().find(|segment| segment.info.upto > floor)
             && first.info.after >= floor
             && first.info.entries > 0

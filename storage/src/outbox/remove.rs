@@ -65,11 +65,22 @@ impl Outbox {
     /// # Errors
     /// As [`Outbox::purge`].
     pub fn retain(&self, retention: Retention, now_ms: u64) -> Result<Removed, OutboxError> {
+        self.retain_upto(u64::MAX, retention, now_ms)
+    }
+
+    /// As [`Outbox::retain`], but only segments that end at or before log index `upto` may go.
+    ///
+    /// # Errors
+    /// As [`Outbox::purge`].
+    pub fn retain_upto(&self, upto: u64, retention: Retention, now_ms: u64) -> Result<Removed, OutboxError> {
         let _moving = self.start_moving();
+        // No purge follows at the next start, so what an earlier one removed would look like a hole.
+        self.save_base()?;
         let mut segments = self.catalog().segments.clone();
         if self.store.outbox_len() == 0 {
             segments.pop();
         }
+        segments.truncate(segments.iter().take_while(|segment| segment.info.upto <= upto).count());
         let old = self.too_much(&segments, retention.bytes).max(self.too_old(&segments, retention.age, now_ms)?);
         segments.truncate(old);
         let Some(last) = segments.last() else { return Ok(Removed::default()) };
@@ -77,6 +88,19 @@ impl Outbox {
         // Of one whose end is damaged the chain knows a part.
         end.skip(last.info.upto);
         self.remove_segments(&segments, end, false)
+    }
+
+    /// Writes down where the last purge ended, if that is known in memory only.
+    pub(super) fn save_base(&self) -> Result<(), SegmentError> {
+        let unwritten = {
+            let catalog = self.catalog();
+            catalog.base.filter(|_| !catalog.is_base_durable)
+        };
+        if let Some(base) = unwritten {
+            write_base(&*self.disk, &self.dir, &self.lineage, &base)?;
+            self.catalog_mut().is_base_durable = true;
+        }
+        Ok(())
     }
 
     /// How many segments, from the oldest, are more than `limit` leaves room for.

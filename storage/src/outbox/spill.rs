@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Outbox, OutboxError, lock, since};
-use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentFault, SegmentWriter, write_base};
+use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentFault, SegmentWriter};
 
 /// What the store may hold before its oldest rows become a segment; then half of it stays. Zeros: everything is spilled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,15 +111,9 @@ impl Outbox {
 
     /// Begins a segment behind what the chain has.
     pub(super) fn begin_segment(&self, after: u64) -> Result<SegmentWriter<'_>, SegmentError> {
-        let (mark, unwritten) = {
-            let catalog = self.catalog();
-            (catalog.mark_before(after, &self.lineage), catalog.base.filter(|_| !catalog.is_base_durable))
-        };
-        if let Some(base) = unwritten {
-            // A segment that begins behind it, read without it, would begin behind a hole.
-            write_base(&*self.disk, &self.dir, &self.lineage, &base)?;
-            self.catalog_mut().is_base_durable = true;
-        }
+        // A segment that begins behind the base, read without it, would begin behind a hole.
+        self.save_base()?;
+        let mark = self.catalog().mark_before(after, &self.lineage);
         SegmentWriter::begin(&*self.disk, &self.dir, self.lineage, mark, after)
     }
 

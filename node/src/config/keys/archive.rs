@@ -7,7 +7,7 @@ pub(super) const ARCHIVE: &[Key] = &[
         "archive.outbox-share-percent",
         Form::Id,
         "20",
-        "What records that wait for the archive (or are it) may take of the data directory's file system",
+        "The records' share of the data directory's file system: filling it warns; confirmed ones may take half",
     ),
     optional(
         "archive.retention-days",
@@ -42,5 +42,11 @@ pub(super) const ARCHIVE: &[Key] = &[
     ),
     defaulted("archive.postgres.batch-rows", Form::Id, "5000", "Records after which a batch is written"),
     defaulted("archive.postgres.flush-interval", Form::Duration, "2s", "Time after which a smaller one is written"),
+    defaulted(
+        "archive.postgres.keep-confirmed-hours",
+        Form::Count,
+        "48",
+        "How long nodes keep records that the database has confirmed, to write them again if it loses them",
+    ),
     defaulted("archive.postgres.deadline", Form::Duration, "30s", "For each call of the database"),
 ];
