@@ -39,11 +39,11 @@ pub trait ArchiveAccess: Send + Sync {
     /// The database is away, or holds another chain.
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>>;
 
-    /// Brings a database that lost something, or an outbox with a hole, to where the export goes on. Without
-    /// `accept_gap` nothing is written for which a gap would have to be.
+    /// Brings a database that lost something, or an outbox with a hole, to where the export goes on, as the exporter
+    /// does by itself. With `accept_gap`, members that do not answer are not waited for before a gap is written.
     ///
     /// # Errors
-    /// This node does not lead, the database is away, or a gap was not accepted.
+    /// This node does not lead, the database is away or has another content, or a member is waited for.
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, Backfilled>;
 }
 
@@ -83,6 +83,12 @@ pub struct ExporterStatus {
     pub trouble: Option<ArchiveTrouble>,
     /// What was wrong last, and is over.
     pub last_trouble: Option<ArchiveTrouble>,
+    /// Ranges of the log whose rows the database says are lost, each as (after, up to and with); only the leader looks.
+    #[serde(default)]
+    pub gaps: Vec<(u64, u64)>,
+    /// What is risky about the database though the export goes on: standbys of which none is synchronous.
+    #[serde(default)]
+    pub warning: Option<String>,
 }
 
 /// A series of failures of one class.
@@ -130,7 +136,7 @@ pub struct Backfilled {
     pub gaps: Vec<(u64, u64)>,
     /// Validators whose greatest signed numbers were written in place of the rows of a gap.
     pub baseline: u64,
-    /// Which rows below the mark nodes still had that the leader, too, was to let go of; they are among `rows`.
+    /// Which nodes still had which rows below the mark; they are among `rows`.
     #[serde(default)]
     pub given: Vec<GivenRows>,
     /// Nodes that were asked for such rows and gave none that could be used, by id, and why: they may still have some.

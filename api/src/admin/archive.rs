@@ -26,6 +26,9 @@ const BODY: BodyRules = BodyRules { bytes_max: 1 << 10, time_max: Duration::from
 pub struct ArchiveView {
     /// The node that answers.
     pub node: u64,
+    /// Its cluster; `None` from a node of an older version.
+    #[serde(default)]
+    pub cluster_id: Option<String>,
     /// Whether it leads.
     pub leader: bool,
     /// `postgres`, or `embedded`: the segments of each node are the archive.
@@ -52,6 +55,7 @@ pub(crate) async fn show(State(shared): State<Arc<Shared>>, _admin: Admin) -> Js
     let exporter = shared.app.archive.as_ref().map(|archive| archive.status());
     Json(ArchiveView {
         node: cluster.node_id(),
+        cluster_id: Some(cluster.lineage().to_string()),
         leader: matches!(cluster.leadership(), Leadership::This),
         mode: if exporter.is_some() { "postgres" } else { "embedded" }.to_owned(),
         mark: cluster.archive_mark().as_ref().map(MarkView::from),
@@ -82,7 +86,7 @@ async fn filled(shared: &Shared, admin: &Admin, accept_gap: bool) -> Result<Back
     let archive = app.archive.as_ref();
     let archive = archive.ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
     let event = |outcome, reason| audit::Event::new(&admin.actor, audit::Operation::ArchiveBackfill, outcome, reason);
-    let begun = if accept_gap { "what is lost may become a gap" } else { "without a gap" };
+    let begun = if accept_gap { "what is lost may become a gap" } else { "a gap only if all members answer" };
     app.audit.begin(&event(audit::Outcome::Begun, begun)).await?;
     match archive.backfill(accept_gap).await {
         Ok(done) => {

@@ -1,6 +1,7 @@
 //! The archive in a database as the HTTP surface and the rest of the node know it.
 
 use super::backoff::Backoff;
+use super::batch::BatchSize;
 use super::exporter::{Exporter, Wish, leads, not_leader, now_ms};
 use super::link::Link;
 use super::shown::{Shown, describe};
@@ -57,13 +58,14 @@ pub fn start(config: &PostgresConfig, cluster: Cluster) -> (Arc<DatabaseArchive>
     let exporter = Exporter {
         cluster: cluster.clone(),
         database: config.database(EXPORTER),
-        batch_rows: config.batch_rows,
+        batch_size: BatchSize::new(config.batch_rows),
         flush_interval: config.flush_interval,
         shown: shown.clone(),
         wishes,
         wish: None,
         link: None,
         backoff: Backoff::default(),
+        standbys_counted: None,
     };
     let run = run(exporter, shown.clone(), cluster.clone());
     (Arc::new(DatabaseArchive { cluster, reader: config.database(READER), shown, wishes: sender }), run)

@@ -1,188 +1,113 @@
-//! Fills a database again that lost what it had confirmed, and goes over holes that nobody can fill, if the operator
-//! accepts it.
+//! Brings database and mark together again: after a failover, a restore, or a leader that ended between write and mark.
 //!
-//! In: facts, what the nodes still have, whether a gap is accepted. Out: rows again, gaps with what each validator had
-//! signed at most, and a mark that follows the database's own chain. What is written again without a gap must lead to the
-//! mark that the cluster agreed on. Deliberately absent: asking the nodes ([`super::survey`]).
+//! What stands in the database is compared, what is missing is written from whichever member has it, and what no member
+//! has becomes a gap. Rows without a gap must lead to the chain that the cluster agreed on; behind a gap the mark follows
+//! the database's chain.
 
-use super::batch::Batch;
-use super::exporter::{Exporter, leads, not_leader};
-use super::facts::{Course, Facts, forked};
-use super::plan::{Committed, Event};
-use super::survey::Survey;
+use super::exporter::{Exporter, leads, not_leader, now_ms, unconnected};
+use super::facts::Facts;
+use super::link::Link;
+use super::plan::Committed;
+use super::survey::{Piece, Survey};
 use super::trouble::Trouble;
 use consigner_api::{ArchiveFault, Backfilled, MarkView};
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::{ArchiveMark, ArchiveRow};
+use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, Gap};
 
-/// A part of the log that is written next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Piece {
-    /// Rows that are here, up to and with this log index.
-    Rows(u64),
-    /// Rows that this node let go of and that some node still has, up to and with this log index.
-    Given(u64),
-    /// Rows that nobody has, up to and with this log index.
-    Gap(u64),
-}
-
-/// What a gap says. It names the mark that the cluster had agreed on: so a backfill that was cut off is told from any
-/// other content that the cluster did not record.
-fn reason(mark: &ArchiveMark) -> String {
-    format!(
-        "the database lost it, or no member kept it; accepted by an operator when the cluster had agreed on log index {} \
-         with chain {}",
-        mark.index, mark.chain
-    )
-}
-
-/// Up to where this node let go of rows that the database needs; behind that its rows are whole.
-pub(super) fn let_go(facts: &Facts) -> Option<u64> {
-    let (mark, head) = (facts.mark().index, facts.head().index);
-    // What was removed on purpose is no hole.
-    let upto = facts.holes.since.min(mark);
-    (head < mark && upto > head).then_some(upto)
-}
-
-/// What is to be written behind the database's head so that it comes to the mark, and over a hole behind it; `found` is
-/// up to where this node let go of its rows.
-pub(super) fn pieces(facts: &Facts, found: Vec<Piece>) -> Vec<Piece> {
-    let (mark, head, holes) = (facts.mark().index, facts.head().index, &facts.holes);
-    let mut pieces = found;
-    if head < mark && let_go(facts).unwrap_or(head) < mark {
-        pieces.push(Piece::Rows(mark));
-    }
-    match holes.first(mark) {
-        // What the database has beyond the mark is no gap, whatever this node lacks.
-        Some((after, upto)) if after <= mark && upto > head && holes.is_hopeless => pieces.push(Piece::Gap(upto)),
-        Some(_) | None => {}
-    }
-    pieces
-}
+/// Entries before the place where head and mark part that are compared row by row; `archive verify` reads all.
+const COMPARED_ENTRIES: u64 = 1_024;
 
 impl Exporter {
-    pub(super) async fn backfill(&mut self, accept_gap: bool) -> Result<Backfilled, ArchiveFault> {
+    /// The same as the exporter does by itself, but now, and with an answer.
+    pub(super) async fn backfill_on_request(&mut self, accept_gap: bool) -> Result<Backfilled, ArchiveFault> {
         if !leads(&self.cluster) {
             return Err(not_leader(&self.cluster));
         }
-        let facts = self.look().await.map_err(away)?;
-        let survey = match let_go(&facts) {
-            Some(upto) => Survey::of(&self.cluster, facts.head(), upto).await,
-            None => Survey::nothing(facts.head()),
-        };
-        let pieces = pieces(&facts, survey.pieces.clone());
-        let lost = lost(facts.head().index, &pieces);
-        if !accept_gap && !lost.is_empty() {
-            return Err(ArchiveFault::Refused(lost_text(&lost, &survey)));
-        }
-        let is_strange = self.is_strange(&facts, &survey, lost.is_empty()).await.map_err(away)?;
-        if is_strange {
-            self.may_go_on(&facts, &survey, accept_gap).await?;
-        }
+        // A new connection checks the tables.
+        self.link = None;
+        let facts = self.look().await.map_err(fault)?;
+        self.backfill(&facts, accept_gap).await.map_err(fault)
+    }
+
+    pub(super) async fn backfill(&mut self, facts: &Facts, accept_gap: bool) -> Result<Backfilled, Trouble> {
+        let (mark, head) = (facts.mark(), facts.head());
+        check_not_ahead(facts)?;
+        let gaps = self.gaps().await?;
+        self.compare(facts, &gaps).await?;
+        let (lower, upper) = if head.index <= mark.index { (head, mark) } else { (mark, head) };
+        let survey = Survey::of(&self.cluster, lower, upper.index).await;
+        judge(facts, &survey, &gaps, accept_gap)?;
+
         let before = facts.head.as_ref().map(MarkView::from);
         let mut done = Backfilled { before, unheard: survey.unheard, ..Backfilled::nothing() };
-        let mut at = facts.head();
+        let mut pieces = Vec::new();
+        if head.index < mark.index {
+            tracing::warn!(
+                head = head.index,
+                mark = mark.index,
+                "the archive's database lost records that it had confirmed; they are written again"
+            );
+            pieces = survey.pieces;
+        }
+        // What the database has beyond the mark is no gap, whatever the members lack.
+        pieces.extend(facts.lost_behind_mark().filter(|_| head.index <= mark.index).map(Piece::Gap));
+        let mut at = head;
         for piece in pieces {
-            at = self.fill(&facts, at, piece, &mut done).await.map_err(away)?;
+            at = self.fill(&mark, at, piece, &mut done).await?;
         }
-        if !is_strange && lost.is_empty() && facts.head().index < facts.mark().index && at != facts.mark() {
-            // Somebody gave other rows than before.
-            return Err(away(forked(&facts.mark(), &at)));
+        if at != mark {
+            at = self.move_mark(facts, at, &mut done).await?;
         }
-        if is_strange || at != facts.mark() && facts.head() != at {
-            at = self.confirm(&facts, at, &mut done).await.map_err(away)?;
+        if head.index < mark.index {
+            self.shown.backfilled(head.index, mark.index, done.rows, now_ms());
         }
         done.after = (at.index > 0).then(|| MarkView::from(&at));
         Ok(done)
     }
 
-    /// Whether the database is at or beyond the mark with other content, or would not come to it by all rows that there
-    /// are (`is_whole`).
-    async fn is_strange(&self, facts: &Facts, survey: &Survey, is_whole: bool) -> Result<bool, Trouble> {
-        let (mark, head) = (facts.mark(), facts.head());
-        if head.index < mark.index {
-            if !is_whole {
-                return Ok(false);
+    /// Compares the newest rows of the database with this node's own. The chain in its batches alone would not show a row
+    /// that was altered or removed afterwards.
+    async fn compare(&mut self, facts: &Facts, gaps: &[Gap]) -> Result<(), Trouble> {
+        let head = facts.head().index;
+        let first = head.min(facts.mark().index).saturating_sub(COMPARED_ENTRIES).max(facts.holes.since);
+        let mut after = gaps.iter().map(|gap| gap.upto).fold(first, u64::max);
+        while after < head {
+            let own = self.gather(ArchiveMark { index: after, ..facts.begin }, head).await?;
+            let Some(Link { archive, lineage }) = &mut self.link else { return Err(unconnected()) };
+            let found = match archive.rows_after(lineage, after, own.after.index, 2 * BATCH_ROWS_MAX).await {
+                Err(ArchiveError::Content(what)) => return Err(altered(&what)),
+                found => self.kept(found)?,
+            };
+            if let Some((index, ordinal)) = first_difference(&own.rows, &found) {
+                return Err(altered(&format!("log index {index}, place {ordinal} differs")));
             }
-            let mut reached = survey.reached;
-            if reached.index < mark.index {
-                reached = self.replay(reached, mark.index).await?;
-                reached.pass(mark.index);
-            }
-            return Ok(reached != mark);
+            after = own.after.index;
         }
-        match facts.course() {
-            Course::Follow { mark, head } => {
-                let (mut skipped, mut reached) = (mark, self.replay(mark, head.index).await?);
-                skipped.skip(head.index);
-                reached.pass(head.index);
-                Ok(skipped != head && reached != head)
-            }
-            Course::Export { .. } | Course::FirstGap { .. } | Course::Stop(_) => {
-                Ok(head.index == mark.index && head != mark)
-            }
-        }
-    }
-
-    /// A backfill that was cut off leaves a head that the cluster has not agreed on, behind a gap. Anything else is not
-    /// gone on with.
-    async fn may_go_on(&mut self, facts: &Facts, survey: &Survey, accept_gap: bool) -> Result<(), ArchiveFault> {
-        let gaps = match &mut self.link {
-            Some(link) => link.archive.gaps(&link.lineage).await.map_err(|error| away(error.into()))?,
-            None => Vec::new(),
-        };
-        // Of a gap that the cluster agreed on the mark has moved on since.
-        let explains = reason(&facts.mark());
-        let is_explained = gaps.iter().any(|gap| gap.reason == explains);
-        if accept_gap && is_explained {
-            return Ok(());
-        }
-        let mut reason = if is_explained {
-            "the archive goes on behind a gap that the cluster has not agreed on yet; accept_gap (--accept-gap) says that \
-             it may"
-                .to_owned()
-        } else {
-            "the archive has another content than the cluster recorded, and no gap that would explain it: it was altered, \
-             or is another one; see `consigner archive verify`"
-                .to_owned()
-        };
-        if !is_explained && !survey.givers.is_empty() {
-            let givers: Vec<String> = survey.givers.iter().map(ToString::to_string).collect();
-            reason +=
-                &format!("; or the rows that nodes still have are not those that were recorded: {}", givers.join(", "));
-        }
-        Err(ArchiveFault::Refused(reason))
+        Ok(())
     }
 
     async fn fill(
         &mut self,
-        facts: &Facts,
-        mut at: ArchiveMark,
+        mark: &ArchiveMark,
+        at: ArchiveMark,
         piece: Piece,
         done: &mut Backfilled,
     ) -> Result<ArchiveMark, Trouble> {
         match piece {
+            Piece::Given(upto) => self.give(at, upto, done).await,
             Piece::Gap(upto) => {
                 let mut after = at;
                 after.skip(upto);
-                done.baseline = self.write_gap(&at, &after, &reason(&facts.mark())).await?;
+                let reason = format!("neither the database nor a member that answered had it {}", agreed_on(mark));
+                done.baseline = self.write_gap(&at, &after, &reason).await?;
                 done.gaps.push((at.index, upto));
                 Ok(after)
-            }
-            Piece::Given(upto) => self.give(at, upto, done).await,
-            Piece::Rows(upto) => {
-                while at.index < upto {
-                    let batch = self.batch(at, upto).await?;
-                    self.write(&batch).await?;
-                    done.rows += batch.rows.len() as u64;
-                    at = batch.after;
-                }
-                Ok(at)
             }
         }
     }
 
-    /// Moves the mark to the database's own chain: to a place behind the mark, where a mark may move.
-    async fn confirm(
+    /// Moves the mark to the database's chain. A mark moves only forward, so that may take one more batch.
+    async fn move_mark(
         &mut self,
         facts: &Facts,
         mut at: ArchiveMark,
@@ -191,7 +116,7 @@ impl Exporter {
         let mark = facts.mark();
         if at.index <= mark.index {
             // The entry that moved the mark lies behind it, so there is always one; up to a hole at most.
-            let batch = self.batch(at, facts.applied).await?;
+            let batch = self.gather(at, facts.applied).await?;
             self.write(&batch).await?;
             done.rows += batch.rows.len() as u64;
             at = batch.after;
@@ -199,96 +124,165 @@ impl Exporter {
         self.advance(&Committed::between(mark, at)).await?;
         Ok(at)
     }
-
-    async fn batch(&self, from: ArchiveMark, upto: u64) -> Result<Batch, Trouble> {
-        match self.gather(from, upto).await? {
-            Event::Gathered { batch, .. } => Ok(batch),
-            Event::Looked(_)
-            | Event::Replayed(_)
-            | Event::Written
-            | Event::Advanced
-            | Event::Rested
-            | Event::Failed(_) => Ok(Batch::new(from)),
-        }
-    }
 }
 
-/// The gaps among the pieces.
-fn lost(head: u64, pieces: &[Piece]) -> Vec<(u64, u64)> {
-    let (mut at, mut lost) = (head, Vec::new());
-    for piece in pieces {
-        match *piece {
-            Piece::Gap(upto) => {
-                lost.push((at, upto));
-                at = upto;
-            }
-            Piece::Rows(upto) | Piece::Given(upto) => at = upto,
-        }
+/// Whether the export may go on from the database's head, given what the members have between it and the mark.
+pub(super) fn judge(facts: &Facts, survey: &Survey, gaps: &[Gap], accept_gap: bool) -> Result<(), Trouble> {
+    let (mark, head) = (facts.mark(), facts.head());
+    let is_ahead = head.index > mark.index;
+    let lost = survey.lost(head.index.min(mark.index));
+    if !lost.is_empty() && !survey.unheard.is_empty() && !accept_gap {
+        // A gap is for ever, and waiting costs nothing but lag.
+        return Err(waits_for_members(facts, &lost, survey));
     }
-    lost
+    let agreed = if is_ahead { head } else { mark };
+    // Over rows that nobody has, no chain can be compared.
+    if survey.reached == agreed || !lost.is_empty() {
+        return Ok(());
+    }
+    // A backfill was cut off between its gap and the move of the mark.
+    if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(&mark))) {
+        return Ok(());
+    }
+    // A better backup has rows where the cluster knows a gap. So has a forged one: only an operator can tell.
+    let is_fuller = !is_ahead && survey.reached.rows > mark.rows;
+    if is_fuller && accept_gap { Ok(()) } else { Err(forked(&agreed, survey, is_fuller)) }
 }
 
-/// Why nothing is written without leave: what nobody has, and who was not heard.
-fn lost_text(lost: &[(u64, u64)], survey: &Survey) -> String {
+/// Ends the reason of every gap, so that a backfill that was cut off is told from content that the cluster never recorded.
+fn agreed_on(mark: &ArchiveMark) -> String {
+    format!("when the cluster had agreed on log index {} with chain {}", mark.index, mark.chain)
+}
+
+/// The place of the first row that only one of the two has, or that differs.
+fn first_difference(own: &[ArchiveRow], found: &[ArchiveRow]) -> Option<(u64, u32)> {
+    let same = own.iter().zip(found).take_while(|(own, found)| own == found).count();
+    [own.get(same), found.get(same)].into_iter().flatten().map(|row| (row.index, row.ordinal)).min()
+}
+
+fn waits_for_members(facts: &Facts, lost: &[(u64, u64)], survey: &Survey) -> Trouble {
     let lost: Vec<String> = lost.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
     let unheard = survey.unheard.iter().map(|(node, why)| format!("; node {node} may have some: {why}"));
-    format!(
-        "the records of the log indexes {} are nowhere any more; with accept_gap (--accept-gap) the archive goes on \
-         without them, and says so for ever{}",
+    let reason = format!(
+        "the archive is at log index {}, the cluster's mark at {}, and no member that answers has the records of the log \
+         indexes {}{}; the export goes on when all members answer, or at once and with a gap after `consigner archive \
+         backfill --accept-gap`",
+        facts.head().index,
+        facts.mark().index,
         lost.join(", "),
         unheard.collect::<String>()
-    )
+    );
+    Trouble::new("behind", reason)
 }
 
-fn away(trouble: Trouble) -> ArchiveFault {
+pub(super) fn check_not_ahead(facts: &Facts) -> Result<(), Trouble> {
+    let (head, applied) = (facts.head().index, facts.applied);
+    if head <= applied {
+        return Ok(());
+    }
+    let reason = format!(
+        "the archive is ahead of the cluster: at log index {head}, the cluster at {applied}; another cluster with the \
+         same id writes there, or this one lost its log"
+    );
+    Err(Trouble::new("conflict", reason))
+}
+
+fn altered(what: &str) -> Trouble {
+    let reason = format!(
+        "the archive has another content than the cluster recorded ({what}): it was altered, or is another one; see \
+         `consigner archive verify`"
+    );
+    Trouble::new("conflict", reason)
+}
+
+fn forked(agreed: &ArchiveMark, survey: &Survey, is_fuller: bool) -> Trouble {
+    let ArchiveMark { index, rows, chain } = survey.reached;
+    let mut trouble = altered(&format!(
+        "at log index {index} chain {chain} with {rows} rows, and {} with {}",
+        agreed.chain, agreed.rows
+    ));
+    if is_fuller {
+        trouble.reason += "; if it is a backup that has the rows of an earlier gap, `consigner archive backfill \
+                           --accept-gap` goes on from it";
+    } else if !survey.givers.is_empty() {
+        let givers: Vec<String> = survey.givers.iter().map(ToString::to_string).collect();
+        trouble.reason += &format!("; or the rows on these nodes are not those recorded: {}", givers.join(", "));
+    }
+    trouble
+}
+
+fn fault(trouble: Trouble) -> ArchiveFault {
     match trouble.class {
-        "conflict" | "foreign" | "schema" => ArchiveFault::Refused(trouble.reason),
+        "behind" | "conflict" | "foreign" | "schema" => ArchiveFault::Refused(trouble.reason),
         _other => ArchiveFault::Away(trouble.reason),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::super::facts::Holes;
     use super::*;
+    use consigner_raft::Unheard;
+    use consigner_rules::archive::archive_rows;
     use consigner_rules::primitives::ClusterId;
+    use consigner_rules::{Change, Root};
 
-    fn facts(head: u64, mark: u64, since: u64, known: &[(u64, u64)], is_hopeless: bool) -> Facts {
+    fn at(index: u64, rows: u64, chain: u8) -> ArchiveMark {
+        ArchiveMark { index, rows, chain: Root([chain; 32]) }
+    }
+
+    fn facts(head: ArchiveMark, mark: ArchiveMark) -> Facts {
         let begin = ArchiveMark::begin(&ClusterId([1; 16]));
-        let at = |index| (index > 0).then_some(ArchiveMark { index, ..begin });
-        let holes = Holes { since, known: known.to_vec(), is_hopeless };
-        Facts { begin, mark: at(mark), head: at(head), applied: 1000, holes }
+        Facts { begin, mark: Some(mark), head: Some(head), applied: 1000, holes: Holes::default() }
     }
 
-    /// Of which no node has anything.
-    fn all_lost(facts: &Facts) -> Vec<Piece> {
-        pieces(facts, let_go(facts).map(Piece::Gap).into_iter().collect())
+    fn survey(pieces: &[Piece], reached: ArchiveMark) -> Survey {
+        Survey { pieces: pieces.to_vec(), reached, unheard: Unheard::new(), givers: vec![1] }
     }
 
     #[test]
-    fn what_is_here_is_written_again_and_what_is_not_becomes_a_gap() {
-        use Piece::{Gap, Given, Rows};
-        // head, mark, since, holes, hopeless
-        assert_eq!(all_lost(&facts(0, 100, 100, &[], false)), [Gap(100)], "a lost database, all purged");
-        assert_eq!(all_lost(&facts(0, 100, 60, &[], false)), [Gap(60), Rows(100)]);
-        assert_eq!(all_lost(&facts(40, 100, 30, &[], false)), [Rows(100)], "a backup, and segments that reach back");
-        assert_eq!(all_lost(&facts(40, 100, 40, &[], false)), [Rows(100)]);
-        assert_eq!(all_lost(&facts(100, 100, 100, &[], false)), [], "nothing is wrong");
-        assert_eq!(all_lost(&facts(100, 100, 150, &[(100, 150)], false)), [], "the members are being asked");
-        assert_eq!(all_lost(&facts(100, 100, 150, &[(100, 150)], true)), [Gap(150)]);
-        assert_eq!(all_lost(&facts(0, 100, 150, &[(100, 150)], true)), [Gap(100), Gap(150)]);
-        assert_eq!(all_lost(&facts(100, 100, 150, &[(120, 150)], true)), [], "first what lies before the hole");
-        let found = vec![Gap(20), Given(60)];
-        assert_eq!(pieces(&facts(0, 100, 60, &[], false), found), [Gap(20), Given(60), Rows(100)]);
-        assert_eq!(lost(40, &[Gap(60), Rows(100), Gap(120), Given(130)]), [(40, 60), (100, 120)]);
+    fn a_gap_waits_until_every_member_has_answered() {
+        let facts = facts(at(40, 4, 1), at(100, 10, 2));
+        let mut partly = survey(&[Piece::Gap(60), Piece::Given(100)], at(100, 8, 3));
+        assert_eq!(judge(&facts, &partly, &[], false), Ok(()));
+        partly.unheard.insert(3, "connection refused".to_owned());
+        let Trouble { class, reason, .. } = judge(&facts, &partly, &[], false).unwrap_err();
+        assert!(class == "behind" && reason.contains("(40, 60]; node 3 may have some: connection refused"), "{reason}");
+        assert_eq!(judge(&facts, &partly, &[], true), Ok(()));
+        let whole = Survey { unheard: partly.unheard, ..survey(&[Piece::Given(100)], facts.mark()) };
+        assert_eq!(judge(&facts, &whole, &[], false), Ok(()), "nobody is waited for when the others have everything");
     }
 
     #[test]
-    fn the_refusal_names_what_is_lost_and_who_may_have_it() {
-        let mut survey = Survey::nothing(facts(0, 100, 60, &[], false).head());
-        survey.unheard.insert(3, "connection refused".to_owned());
-        let text = lost_text(&[(0, 40), (50, 60)], &survey);
-        assert!(text.contains("(0, 40], (50, 60]") && text.contains("--accept-gap"), "{text}");
-        assert!(text.contains("node 3 may have some: connection refused"), "{text}");
+    fn another_chain_is_a_conflict_unless_a_gap_explains_it() {
+        let mark = at(100, 10, 2);
+        let gap = |mark| {
+            let reason = format!("lost {}", agreed_on(&mark));
+            [Gap { after: 0, upto: 20, reason, node: 1, written_at_ms: 0, baseline: 1 }]
+        };
+        for (head, reached) in
+            [(at(40, 4, 1), at(100, 10, 3)), (at(100, 10, 3), at(100, 10, 3)), (at(120, 12, 4), at(120, 12, 5))]
+        {
+            let (facts, survey) = (facts(head, mark), survey(&[], reached));
+            assert_eq!(judge(&facts, &survey, &[], true).unwrap_err().class, "conflict", "{head:?}");
+            assert_eq!(judge(&facts, &survey, &gap(at(30, 3, 9)), false).unwrap_err().class, "conflict", "an old gap");
+            assert_eq!(judge(&facts, &survey, &gap(mark), false), Ok(()));
+        }
+        let (facts, fuller) = (facts(at(40, 9, 1), mark), survey(&[Piece::Given(100)], at(100, 15, 3)));
+        assert!(judge(&facts, &fuller, &[], false).unwrap_err().reason.contains("--accept-gap"));
+        assert_eq!(judge(&facts, &fuller, &[], true), Ok(()));
+    }
+
+    #[test]
+    fn an_altered_missing_or_added_row_is_named() {
+        let rows = |entries: &[(u64, u64)]| -> Vec<ArchiveRow> {
+            entries.iter().flat_map(|&(index, it)| archive_rows(index, 1, vec![Change::PolicyRenewed(it)])).collect()
+        };
+        let own = rows(&[(3, 1), (5, 1)]);
+        assert_eq!(first_difference(&own, &own), None);
+        assert_eq!(first_difference(&own, &rows(&[(3, 1), (5, 2)])), Some((5, 0)));
+        assert_eq!(first_difference(&own, &rows(&[(5, 1)])), Some((3, 0)));
+        assert_eq!(first_difference(&own, &rows(&[(3, 1), (5, 1), (6, 1)])), Some((6, 0)));
     }
 }

@@ -6,6 +6,7 @@
 use consigner_raft::Recorded;
 use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
 use consigner_rules::codec;
+use std::time::Duration;
 
 /// A batch is closed at this size of its changes, bytes: what a node holds for the archive stays bounded also when single
 /// changes are large (a policy has up to 256 KiB).
@@ -53,6 +54,35 @@ impl Batch {
     }
 }
 
+/// How many rows go into a batch: as configured, or fewer while the database is too slow for so many.
+#[derive(Debug)]
+pub(super) struct BatchSize {
+    configured: usize,
+    rows: usize,
+}
+
+impl BatchSize {
+    pub(super) const fn new(configured: usize) -> Self {
+        Self { configured, rows: configured }
+    }
+
+    pub(super) const fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// A batch of so many rows missed its deadline: the same again would, too.
+    pub(super) fn missed(&mut self, rows: usize) {
+        self.rows = (rows.min(self.rows) / 4).max(1);
+    }
+
+    /// A batch of so many rows was written. The size grows only where twice as many would fit well.
+    pub(super) fn took(&mut self, rows: usize, time: Duration, deadline: Duration) {
+        if time < deadline / 4 {
+            self.rows = self.rows.max(rows.saturating_mul(2)).min(self.configured);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,6 +102,23 @@ mod tests {
     fn closed(entries: &[u64], reach: Option<u64>, upto: u64, is_read: bool) -> Option<u64> {
         let mut batch = batch(entries);
         batch.closes(reach, upto, is_read).then_some(batch.after.index)
+    }
+
+    #[test]
+    fn batches_shrink_after_a_missed_deadline_and_grow_back() {
+        let (second, deadline) = (Duration::from_secs(1), Duration::from_secs(30));
+        let mut size = BatchSize::new(5_000);
+        size.missed(400);
+        assert_eq!(size.rows(), 100);
+        size.took(100, second * 20, deadline);
+        size.took(3, second, deadline);
+        assert_eq!(size.rows(), 100, "neither shows that more would fit");
+        size.took(100, second, deadline);
+        assert_eq!(size.rows(), 200);
+        size.took(4_000, second, deadline);
+        assert_eq!(size.rows(), 5_000);
+        size.missed(2);
+        assert_eq!(size.rows(), 1);
     }
 
     #[test]

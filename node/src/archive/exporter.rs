@@ -4,7 +4,7 @@
 //! the certificates and the password of then. Deliberately absent: what follows from what (`plan`, `facts`).
 
 use super::backoff::Backoff;
-use super::batch::Batch;
+use super::batch::{Batch, BatchSize};
 use super::facts::{Facts, Holes};
 use super::link::Link;
 use super::plan::{Committed, Event, Plan, Step};
@@ -15,7 +15,7 @@ use consigner_raft::{Cluster, Healing, Leadership};
 use consigner_rules::Command;
 use consigner_rules::archive::ArchiveMark;
 use consigner_rules::command::ClusterIdentity;
-use consigner_storage::archive::{ArchiveDb, ArchiveError};
+use consigner_storage::archive::{ArchiveDb, ArchiveError, Gap};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::{mpsc, oneshot};
@@ -25,6 +25,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a look waits until this node has applied what was agreed before.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
+
+/// How often the database is asked for its standbys: they come and go while the connection stays.
+const STANDBYS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Entries read from the outbox at one time; one has at most 256 KiB.
 const ENTRIES_AT_ONCE: usize = 32;
@@ -39,13 +42,15 @@ pub(super) struct Wish {
 pub(super) struct Exporter {
     pub(super) cluster: Cluster,
     pub(super) database: ArchiveDb,
-    pub(super) batch_rows: usize,
+    pub(super) batch_size: BatchSize,
     pub(super) flush_interval: Duration,
     pub(super) shown: Arc<Shown>,
     pub(super) wishes: mpsc::Receiver<Wish>,
     pub(super) wish: Option<Wish>,
     pub(super) link: Option<Link>,
     pub(super) backoff: Backoff,
+    /// When the standbys were counted last.
+    pub(super) standbys_counted: Option<Instant>,
 }
 
 impl Exporter {
@@ -66,7 +71,7 @@ impl Exporter {
         let (mut plan, mut step) = Plan::begin();
         while leads(&self.cluster) {
             if let Some(wish) = self.wish.take() {
-                let filled = self.backfill(wish.accept_gap).await;
+                let filled = self.backfill_on_request(wish.accept_gap).await;
                 let _nobody_waits = wish.answer.send(filled);
                 (plan, step) = Plan::begin();
             }
@@ -78,16 +83,17 @@ impl Exporter {
     async fn perform(&mut self, step: Step) -> Result<Event, Trouble> {
         match step {
             Step::Look => self.look().await.map(Event::Looked),
-            Step::Replay { from, upto } => self.replay(from, upto).await.map(Event::Replayed),
+            Step::Backfill(facts) => self.backfill(&facts, false).await.map(|_| Event::Backfilled),
             Step::Gather { from, upto } => {
                 self.check_successor().await?;
-                self.gather(from, upto).await
+                self.check_standbys().await?;
+                let batch = self.gather(from, upto).await?;
+                if batch.after == from {
+                    self.check_head(&from).await?;
+                }
+                Ok(Event::Gathered { is_full: batch.is_full(self.batch_size.rows()), batch })
             }
             Step::Write(batch) => self.write(&batch).await.map(|()| Event::Written),
-            Step::WriteGap { before, after } => {
-                let reason = "recorded before the first export, and kept by no member";
-                self.write_gap(&before, &after, reason).await.map(|_| Event::Written)
-            }
             Step::Advance(committed) => self.advance(&committed).await.map(|()| Event::Advanced),
             Step::Rest => {
                 self.shown.exports();
@@ -131,6 +137,8 @@ impl Exporter {
         let holes = blocking(&cluster, holes).await?;
         let applied = cluster.applied_index();
         self.shown.head(head.as_ref());
+        let gaps = self.gaps().await?;
+        self.shown.gaps(gaps.iter().map(|gap| (gap.after, gap.upto)).collect());
         Ok(Facts { begin, mark, head, applied, holes })
     }
 
@@ -151,44 +159,49 @@ impl Exporter {
         self.kept(newer)?.map_or(Ok(()), |newer| Err(Trouble::superseded(&newer)))
     }
 
+    /// A write notices a database that lost rows; with nothing to write, and a pooler that keeps the connection, this does.
+    async fn check_head(&mut self, expected: &ArchiveMark) -> Result<(), Trouble> {
+        let Some(Link { archive, lineage }) = &mut self.link else { return Err(unconnected()) };
+        let head = archive.head(lineage).await;
+        let head = self.kept(head)?;
+        if head.map_or(expected.index == 0, |head| head == *expected) {
+            return Ok(());
+        }
+        self.kept(Err(ArchiveError::HeadMoved { head }))
+    }
+
+    /// Only for a warning: a server that does not tell gets rows all the same.
+    async fn check_standbys(&mut self) -> Result<(), Trouble> {
+        let is_due = self.standbys_counted.is_none_or(|counted| counted.elapsed() >= STANDBYS_INTERVAL);
+        let Some(link) = self.link.as_mut().filter(|_| is_due) else { return Ok(()) };
+        self.standbys_counted = Some(Instant::now());
+        match link.archive.asynchronous_standbys().await {
+            Ok(standbys) => self.shown.asynchronous_standbys(standbys),
+            Err(error @ (ArchiveError::Deadline { .. } | ArchiveError::Unreachable(_))) => {
+                return self.kept(Err(error));
+            }
+            Err(error) => tracing::debug!(%error, "the archive's database does not tell its standbys"),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn gaps(&mut self) -> Result<Vec<Gap>, Trouble> {
+        let Some(Link { archive, lineage }) = &mut self.link else { return Err(unconnected()) };
+        let gaps = archive.gaps(lineage).await;
+        self.kept(gaps)
+    }
+
     /// A connection on which something failed is dropped.
-    fn kept<T>(&mut self, answer: Result<T, ArchiveError>) -> Result<T, Trouble> {
+    pub(super) fn kept<T>(&mut self, answer: Result<T, ArchiveError>) -> Result<T, Trouble> {
         answer.map_err(|error| {
             self.link = None;
             error.into()
         })
     }
 
-    pub(super) async fn replay(&self, from: ArchiveMark, upto: u64) -> Result<ArchiveMark, Trouble> {
-        blocking(&self.cluster, move |cluster| {
-            let (mut reached, mut after) = (from, from.index);
-            loop {
-                let entries = cluster.recorded_after(after, ENTRIES_AT_ONCE)?;
-                let last = entries.last().map(|entry| entry.index);
-                for entry in entries.into_iter().take_while(|entry| entry.index <= upto) {
-                    let mut batch = Batch::new(reached);
-                    batch.take(entry);
-                    reached = batch.after;
-                }
-                after = last.unwrap_or(u64::MAX);
-                if after >= upto {
-                    break;
-                }
-            }
-            // Without all rows it cannot be told whether the database has the same.
-            if cluster.recorded_reach(from.index)?.is_none_or(|reach| reach < upto) {
-                let reason =
-                    format!("records of the log indexes after {} up to {upto} are missing on this node", from.index);
-                return Err(Trouble::new("hole", reason));
-            }
-            Ok(reached)
-        })
-        .await
-    }
-
     /// Reads what comes behind `from`, as far as no row is missing here.
-    pub(super) async fn gather(&self, from: ArchiveMark, upto: u64) -> Result<Event, Trouble> {
-        let rows = self.batch_rows;
+    pub(super) async fn gather(&self, from: ArchiveMark, upto: u64) -> Result<Batch, Trouble> {
+        let rows = self.batch_size.rows();
         blocking(&self.cluster, move |cluster| {
             let (mut batch, mut is_read) = (Batch::new(from), false);
             while !is_read && !batch.is_full(rows) {
@@ -207,8 +220,7 @@ impl Exporter {
             if !batch.closes(cluster.recorded_reach(from.index)?, upto, is_read) {
                 return Err(Trouble::look_again("hole", "records are missing among those that were read"));
             }
-            let is_full = batch.is_full(rows);
-            Ok(Event::Gathered { batch, is_full })
+            Ok(batch)
         })
         .await
     }
@@ -218,7 +230,11 @@ impl Exporter {
         let Some(link) = &mut self.link else { return Err(unconnected()) };
         let Link { archive, lineage } = link;
         let written = archive.write(lineage, &batch.before, &batch.rows, &batch.after, node).await;
+        if matches!(written, Err(ArchiveError::Deadline { .. })) {
+            self.batch_size.missed(batch.rows.len());
+        }
         self.kept(written)?;
+        self.batch_size.took(batch.rows.len(), begun.elapsed(), self.database.deadline);
         self.shown.wrote(batch.rows.len(), begun.elapsed());
         self.shown.head(Some(&batch.after));
         Ok(())
@@ -237,7 +253,7 @@ impl Exporter {
         let Link { archive, lineage } = link;
         let written = archive.write_gap(lineage, before, after, &baseline, reason, node).await;
         self.kept(written)?;
-        tracing::warn!(after = before.index, upto = after.index, reason, "the archive has a gap");
+        self.shown.wrote_gap(before.index, after.index);
         self.shown.head(Some(after));
         Ok(baseline.len() as u64)
     }
@@ -294,7 +310,7 @@ async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|_| Err(Trouble::new("other", "reading the outbox failed")))
 }
 
-fn unconnected() -> Trouble {
+pub(super) fn unconnected() -> Trouble {
     Trouble::new("address", "the connection to the archive's database is gone")
 }
 

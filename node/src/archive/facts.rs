@@ -48,10 +48,8 @@ impl Holes {
 pub(super) enum Course {
     /// Mark and head are one: write what comes behind, up to and with this log index.
     Export { from: ArchiveMark, upto: u64 },
-    /// The database is ahead: its rows must be the outbox's, then the mark may follow.
-    Follow { mark: ArchiveMark, head: ArchiveMark },
-    /// The first export of an outbox that nowhere reaches back to the begin: that is said once, with what is known.
-    FirstGap { from: ArchiveMark, upto: u64 },
+    /// They differ, or rows behind the mark are lost for good: see [`super::backfill`].
+    Backfill,
     /// Not as things are.
     Stop(Trouble),
 }
@@ -68,62 +66,29 @@ impl Facts {
     }
 
     pub(super) fn course(&self) -> Course {
-        let (mark, head) = (self.mark(), self.head());
-        if head.index < mark.index {
-            return Course::Stop(behind(&mark, &head));
-        }
-        if head.index > self.applied {
-            let reason = format!(
-                "the archive is ahead of the cluster: at log index {}, the cluster at {}; another cluster with the same \
-                 id writes there, or this one lost its log",
-                head.index, self.applied
-            );
-            return Course::Stop(Trouble::new("conflict", reason));
-        }
-        if head.index > mark.index {
-            return Course::Follow { mark, head };
-        }
-        if head != mark {
-            return Course::Stop(forked(&mark, &head));
+        let mark = self.mark();
+        if self.head() != mark || self.lost_behind_mark().is_some() {
+            return Course::Backfill;
         }
         match self.holes.first(mark.index) {
             None => Course::Export { from: mark, upto: u64::MAX },
             // What lies before the hole is not kept waiting.
             Some((after, _)) if after > mark.index => Course::Export { from: mark, upto: after },
-            Some((_, upto)) if self.holes.is_hopeless && self.mark.is_none() && self.head.is_none() => {
-                Course::FirstGap { from: mark, upto }
+            Some((_, upto)) => {
+                let reason = format!(
+                    "the records of the log indexes after {} up to {upto} are missing on this node; the other members \
+                     are asked for them, and all must answer before a gap is written",
+                    mark.index
+                );
+                Course::Stop(Trouble::new("hole", reason))
             }
-            Some((_, upto)) => Course::Stop(self.hole(mark.index, upto)),
         }
     }
 
-    fn hole(&self, after: u64, upto: u64) -> Trouble {
-        let lost = format!("the records of the log indexes after {after} up to {upto} are missing on this node");
-        if self.holes.is_hopeless {
-            let cure = "and on every other one; `consigner archive backfill --accept-gap` goes on without them";
-            Trouble::new("hole", format!("{lost}, {cure}"))
-        } else {
-            Trouble::new("hole", format!("{lost}; the other members are asked for them"))
-        }
+    /// Up to where the rows right behind the mark are on no member.
+    pub(super) fn lost_behind_mark(&self) -> Option<u64> {
+        let mark = self.mark().index;
+        let (after, upto) = self.holes.first(mark)?;
+        (after <= mark && self.holes.is_hopeless).then_some(upto)
     }
-}
-
-/// The database lost what it had confirmed.
-fn behind(mark: &ArchiveMark, head: &ArchiveMark) -> Trouble {
-    let reason = format!(
-        "the archive is at log index {}, but had confirmed everything up to {}: the database lost it, or is another one; \
-         if nothing better can be restored, `consigner archive backfill` writes again what the nodes still hold",
-        head.index, mark.index
-    );
-    Trouble::new("behind", reason)
-}
-
-/// Both are at one place, by different ways.
-pub(super) fn forked(mark: &ArchiveMark, head: &ArchiveMark) -> Trouble {
-    let reason = format!(
-        "the archive at log index {} has another content than the cluster recorded (chain {} with {} rows, expected {} \
-         with {}): it was altered, or is another one; see `consigner archive verify`",
-        head.index, head.chain, head.rows, mark.chain, mark.rows
-    );
-    Trouble::new("conflict", reason)
 }

@@ -19,7 +19,7 @@ impl Link {
         cluster: &Cluster,
         identity: &ClusterIdentity,
     ) -> Result<Self, Trouble> {
-        let mut archive = database.connect().await?;
+        let mut archive = database.connect_to_primary().await?;
         archive.check_schema().await?;
         let error = match archive.enter(identity).await {
             Ok(lineage) => return Ok(Self { archive, lineage }),

@@ -1,7 +1,7 @@
 //! The exporter: copies what the cluster recorded into a Postgres database, on the leader, in log order.
 //!
 //! ```text
-//! outbox -> gather -> [plan] -> write (rows and chain, one transaction) -> committed -> AdvanceArchive -> all purge
+//! outbox -> gather -> [plan] -> write (rows and chain, one transaction) -> committed -> AdvanceArchive
 //!                        ^-- mark, head, holes, troubles
 //! ```
 //! In: the cluster's outbox and mark, the database. Out: rows exactly once, a mark that never runs ahead of them, and a
@@ -17,8 +17,8 @@
 //! | `trouble` | what goes wrong, by class |
 //! | `exporter` | the task: carries the steps out while this node leads |
 //! | `link` | the connection, and what is asked through it |
-//! | `backfill` | what to do with a database that lost something |
-//! | `survey` | what the nodes still have of it |
+//! | `backfill` | brings database and mark together again when they differ |
+//! | `survey` | what the members have of the rows between the two |
 //! | `shown` | what is told about it: status, metrics |
 //! | `access` | the same for the HTTP surface |
 
@@ -38,3 +38,4 @@ mod trouble;
 
 pub use access::{DatabaseArchive, start};
 pub(crate) use link::{first_few, one_must_stop};
+pub(crate) use trouble::SUCCESSOR_SILENT;

@@ -1,16 +1,15 @@
-//! What the exporter does next, given what happened: the one place that decides when the mark moves.
+//! What the exporter does next, given what happened.
 //!
 //! ```text
 //! Look -> Gather -> Write -> (committed) -> Advance -> Gather ..
-//!   |-> Replay -> (the same chain) -----------^
-//!   '-> WriteGap -> (committed) --------------'        any failure -> Pause -> Look
+//!   '-> Backfill -> Look                               any failure -> Pause -> Look
 //! ```
-//! In: events. Out: steps. The mark moves for what is [`Committed`] alone, and only a write that the database confirmed,
-//! or rows found there that are the outbox's own, make one. Every node purges up to the mark, so a mark ahead of the rows
-//! would lose them. Deliberately absent: I/O, clocks, chance.
+//! In: events. Out: steps. The mark moves for what is [`Committed`] alone: a write that the database confirmed, or rows
+//! that a backfill found there and compared. Nodes let go of rows up to the mark, so a mark ahead of the rows would lose
+//! them. Deliberately absent: I/O, clocks, chance.
 
 use super::batch::Batch;
-use super::facts::{Course, Facts, forked};
+use super::facts::{Course, Facts};
 use super::trouble::{Cure, Trouble};
 use consigner_rules::archive::ArchiveMark;
 
@@ -19,14 +18,12 @@ use consigner_rules::archive::ArchiveMark;
 pub(super) enum Step {
     /// Find out where mark, head and outbox are.
     Look,
-    /// Compute the chain over the outbox's rows behind `from` up to and with `upto`.
-    Replay { from: ArchiveMark, upto: u64 },
+    /// Bring database and mark together again.
+    Backfill(Facts),
     /// Read rows behind `from`, up to and with `upto`.
     Gather { from: ArchiveMark, upto: u64 },
     /// Write these rows.
     Write(Batch),
-    /// Write that these rows are lost.
-    WriteGap { before: ArchiveMark, after: ArchiveMark },
     /// Move the replicated mark.
     Advance(Committed),
     /// There is nothing to do for a while.
@@ -64,11 +61,11 @@ impl Committed {
 pub(super) enum Event {
     /// [`Step::Look`] found this.
     Looked(Facts),
-    /// [`Step::Replay`] came to this mark.
-    Replayed(ArchiveMark),
+    /// [`Step::Backfill`] is done.
+    Backfilled,
     /// [`Step::Gather`] read this; whether more is to be had at once.
     Gathered { batch: Batch, is_full: bool },
-    /// The database confirmed [`Step::Write`] or [`Step::WriteGap`].
+    /// The database confirmed [`Step::Write`].
     Written,
     /// The cluster agreed to [`Step::Advance`].
     Advanced,
@@ -90,7 +87,7 @@ pub(super) struct Plan {
 #[derive(Debug)]
 enum Doing {
     Looking,
-    Replaying { mark: ArchiveMark, head: ArchiveMark },
+    Backfilling,
     Gathering { upto: u64 },
     Writing { to: Committed, upto: u64, is_full: bool },
     Advancing { to: ArchiveMark, upto: u64, is_full: bool },
@@ -108,8 +105,11 @@ impl Plan {
     pub(super) fn next(&mut self, event: Event) -> Step {
         match (std::mem::replace(&mut self.doing, Doing::Pausing), event) {
             (_, Event::Failed(trouble)) => self.after_trouble(trouble),
-            (Doing::Looking, Event::Looked(facts)) => self.after_look(&facts),
-            (Doing::Replaying { mark, head }, Event::Replayed(reached)) => self.after_replay(mark, head, reached),
+            (Doing::Looking, Event::Looked(facts)) => self.after_look(facts),
+            (Doing::Backfilling, Event::Backfilled) => {
+                self.surprised = false;
+                self.look()
+            }
             (Doing::Gathering { upto }, Event::Gathered { batch, is_full }) => self.after_gather(batch, upto, is_full),
             (Doing::Writing { to, upto, is_full }, Event::Written) => {
                 self.doing = Doing::Advancing { to: to.to, upto, is_full };
@@ -120,14 +120,14 @@ impl Plan {
             // After a pause, and if an event ever came that nothing had asked for: where things stand is looked up.
             (
                 Doing::Looking
-                | Doing::Replaying { .. }
+                | Doing::Backfilling
                 | Doing::Gathering { .. }
                 | Doing::Writing { .. }
                 | Doing::Advancing { .. }
                 | Doing::Resting { .. }
                 | Doing::Pausing,
                 Event::Looked(_)
-                | Event::Replayed(_)
+                | Event::Backfilled
                 | Event::Gathered { .. }
                 | Event::Written
                 | Event::Advanced
@@ -154,42 +154,18 @@ impl Plan {
         Step::Pause(trouble)
     }
 
-    fn after_look(&mut self, facts: &Facts) -> Step {
+    fn after_look(&mut self, facts: Facts) -> Step {
         match facts.course() {
             Course::Export { from, upto } => self.gather(from, upto),
-            Course::Follow { mark, head } => {
-                let mut skipped = mark;
-                skipped.skip(head.index);
-                if skipped == head {
-                    // A gap that was written, and not noted: another node led before.
-                    return self.advance(mark, head);
-                }
-                self.doing = Doing::Replaying { mark, head };
-                Step::Replay { from: mark, upto: head.index }
-            }
-            Course::FirstGap { from, upto } => {
-                let mut after = from;
-                after.skip(upto);
-                let to = Committed { from, to: after };
-                self.doing = Doing::Writing { to, upto: u64::MAX, is_full: true };
-                Step::WriteGap { before: from, after }
+            Course::Backfill => {
+                self.doing = Doing::Backfilling;
+                Step::Backfill(facts)
             }
             Course::Stop(trouble) => {
                 self.doing = Doing::Pausing;
                 Step::Pause(trouble)
             }
         }
-    }
-
-    fn after_replay(&mut self, mark: ArchiveMark, head: ArchiveMark, mut reached: ArchiveMark) -> Step {
-        reached.pass(head.index);
-        if reached == head { self.advance(mark, head) } else { Step::Pause(forked(&reached, &head)) }
-    }
-
-    /// Rows that were found in the database and are the outbox's own. What follows is looked up again: holes may be there.
-    fn advance(&mut self, from: ArchiveMark, to: ArchiveMark) -> Step {
-        self.doing = Doing::Advancing { to, upto: 0, is_full: true };
-        Step::Advance(Committed { from, to })
     }
 
     /// A batch without rows may still move: to the edge of a hole, where the next look finds it.

@@ -2,11 +2,13 @@
 //! doubled, and the mark never stands before its rows.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
+use super::backfill::{check_not_ahead, judge};
 use super::batch::Batch;
-use super::facts::{Facts, Holes};
+use super::facts::{Course, Facts, Holes};
 use super::plan::{Committed, Event, Plan, Step};
+use super::survey::{Piece, Survey};
 use super::trouble::{Cure, Trouble};
-use consigner_raft::Recorded;
+use consigner_raft::{Recorded, Unheard};
 use consigner_rules::archive::{ArchiveMark, ArchiveRow};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, PublicKey};
@@ -39,7 +41,6 @@ struct World {
     /// Every head that was ever durable.
     heads: Vec<ArchiveMark>,
     rows: Vec<ArchiveRow>,
-    gaps: Vec<(u64, u64)>,
 }
 
 /// What becomes of a step that changes something.
@@ -55,8 +56,8 @@ enum Luck {
 impl World {
     fn new(outbox: Vec<Recorded>) -> Self {
         let applied = outbox.last().map_or(0, |entry| entry.index);
-        let (holes, heads, rows, gaps) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Self { outbox, since: 0, holes, is_hopeless: false, applied, mark: None, head: None, heads, rows, gaps }
+        let (holes, heads, rows) = (Vec::new(), Vec::new(), Vec::new());
+        Self { outbox, since: 0, holes, is_hopeless: false, applied, mark: None, head: None, heads, rows }
     }
 
     fn facts(&self) -> Facts {
@@ -107,6 +108,16 @@ impl World {
         Ok(())
     }
 
+    /// The backfill of a database that lost nothing: the mark follows it. The rest needs a real one (`tests/archive_lab`).
+    fn follow(&mut self, facts: &Facts) -> Result<(), Trouble> {
+        let (mark, head) = (facts.mark(), facts.head());
+        check_not_ahead(facts)?;
+        let lower = if head.index <= mark.index { head } else { mark };
+        let (pieces, reached) = (vec![Piece::Given(head.index)], self.chain(lower, head.index));
+        judge(facts, &Survey { pieces, reached, unheard: Unheard::new(), givers: Vec::new() }, &[], false)?;
+        self.advance(&Committed::between(mark, head))
+    }
+
     /// Carries out one step.
     fn perform(&mut self, step: Step, luck: Luck) -> Event {
         let failed = || Event::Failed(Trouble::new("address", "the connection is gone"));
@@ -115,15 +126,11 @@ impl World {
         }
         let done = match step {
             Step::Look => return Event::Looked(self.facts()),
-            Step::Replay { from, upto } => return Event::Replayed(self.chain(from, upto)),
+            Step::Backfill(facts) => self.follow(&facts).map(|()| Event::Backfilled),
             Step::Gather { from, upto } => return self.gather(from, upto),
             Step::Rest | Step::Pause(_) => return Event::Rested,
             Step::Write(batch) => self.commit(batch.before, batch.after).map(|()| {
                 self.rows.extend(batch.rows);
-                Event::Written
-            }),
-            Step::WriteGap { before, after } => self.commit(before, after).map(|()| {
-                self.gaps.push((before.index, after.index));
                 Event::Written
             }),
             Step::Advance(committed) => self.advance(&committed).map(|()| Event::Advanced),
@@ -174,9 +181,9 @@ fn the_mark_moves_only_after_the_rows_are_committed() {
     let order: Vec<&str> = seen
         .iter()
         .filter_map(|step| match step {
-            Step::Write(_) | Step::WriteGap { .. } => Some("write"),
+            Step::Write(_) => Some("write"),
             Step::Advance(_) => Some("advance"),
-            Step::Look | Step::Replay { .. } | Step::Gather { .. } | Step::Rest | Step::Pause(_) => None,
+            Step::Look | Step::Backfill(_) | Step::Gather { .. } | Step::Rest | Step::Pause(_) => None,
         })
         .collect();
     assert_eq!(
@@ -233,8 +240,10 @@ fn a_batch_whose_mark_was_not_agreed_is_noted_by_the_next_leader() {
     let Event::Gathered { batch, .. } = world.gather(batch.after, 8) else { panic!() };
     world.rows.extend(batch.rows);
     let seen = steps(&mut world);
-    assert!(matches!(seen[1], Step::Replay { upto: 8, .. }), "{seen:?}");
-    assert!(matches!(&seen[2], Step::Advance(committed) if committed.mark().index == 8), "{seen:?}");
+    assert!(
+        matches!(&seen[1..4], [Step::Backfill(_), Step::Look, Step::Gather { from, .. }] if from.index == 8),
+        "{seen:?}"
+    );
     world.assert_complete();
 }
 
@@ -253,17 +262,15 @@ fn a_database_with_other_content_is_not_gone_on_with() {
 }
 
 #[test]
-fn a_database_that_lost_what_it_confirmed_is_named_and_waited_for() {
+fn a_database_that_lost_what_it_confirmed_is_filled_before_anything_else() {
     let mut world = World::new(some_log());
     world.mark = Some(world.chain(begin(), 12));
     for head in [None, Some(world.chain(begin(), 7))] {
         world.head = head;
-        let (class, text) = reason(&mut world);
-        assert!(class == "behind" && text.contains("archive backfill"), "{text}");
+        let (mut plan, _) = Plan::begin();
+        assert_eq!(plan.next(Event::Looked(world.facts())), Step::Backfill(world.facts()));
+        assert_eq!(plan.next(Event::Backfilled), Step::Look);
     }
-    // Somebody restored it.
-    world.head = world.mark;
-    assert!(matches!(steps(&mut world).last(), Some(Step::Rest)));
 }
 
 #[test]
@@ -275,34 +282,13 @@ fn what_lies_before_a_hole_is_written_and_the_hole_is_waited_for() {
     assert_eq!((class, world.mark.unwrap().index), ("hole", 10), "{text}");
     assert!(text.contains("members are asked"), "{text}");
     world.is_hopeless = true;
-    assert!(reason(&mut world).1.contains("--accept-gap"), "rows were archived before: only an operator decides");
+    assert_eq!((world.facts().course(), world.facts().lost_behind_mark()), (Course::Backfill, Some(19)));
     // A member gave them back.
     (world.since, world.holes, world.outbox) = (0, Vec::new(), some_log());
     let _all = steps(&mut world);
     assert_eq!(world.mark.unwrap().index, 20);
     let places: Vec<u64> = world.rows.iter().map(|row| row.index).collect();
     assert!(places.is_sorted() && places.contains(&12), "{places:?}");
-}
-
-#[test]
-fn the_first_export_says_once_what_nobody_recorded() {
-    let mut world = World::new(some_log().split_off(3));
-    (world.since, world.holes) = (7, vec![(0, 7)]);
-    assert_eq!(reason(&mut world).0, "hole", "not before every member said that it has nothing");
-    world.is_hopeless = true;
-    let seen = steps(&mut world);
-    assert!(matches!(seen[1], Step::WriteGap { .. }), "{seen:?}");
-    assert_eq!(world.gaps, [(0, 7)]);
-    assert_eq!((world.mark, world.mark.unwrap().index, world.mark.unwrap().rows), (world.head, 20, 9));
-    // The same, if the answer to the gap was lost.
-    let mut world = World::new(some_log().split_off(3));
-    (world.since, world.holes, world.is_hopeless) = (7, vec![(0, 7)], true);
-    let mut skipped = begin();
-    skipped.skip(7);
-    world.commit(begin(), skipped).unwrap();
-    let seen = steps(&mut world);
-    assert!(matches!(seen[1], Step::Advance(_)), "{seen:?}");
-    assert_eq!((world.gaps.len(), world.mark.unwrap().index), (0, 20), "not a second gap");
 }
 
 #[test]

@@ -18,6 +18,8 @@ const BATCH_ROWS: &str = "consigner_archive_batch_rows";
 const WRITE_SECONDS: &str = "consigner_archive_write_seconds";
 const ERRORS: &str = "consigner_archive_errors_total";
 const STATE: &str = "consigner_archive_state";
+const BACKFILLED: &str = "consigner_archive_backfilled_rows_total";
+const GAPS: &str = "consigner_archive_gaps_total";
 
 /// What a node that does not lead says.
 const FOLLOWS: &str = "another node leads, and exports";
@@ -36,6 +38,10 @@ pub(super) fn describe() {
     for class in of_database.into_iter().chain(["deadline", "hole", "cluster", SUPERSEDED, "other"]) {
         counter!(ERRORS, "class" => class).increment(0);
     }
+    describe_counter!(BACKFILLED, "Rows that this node wrote again because the database had lost them");
+    describe_counter!(GAPS, "Gaps that this node wrote: rows that neither the database nor a member had any more");
+    counter!(BACKFILLED).increment(0);
+    counter!(GAPS).increment(0);
     describe_gauge!(STATE, "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong");
 }
 
@@ -56,6 +62,8 @@ impl Shown {
             lag_seconds: 0,
             trouble: None,
             last_trouble: None,
+            gaps: Vec::new(),
+            warning: None,
         };
         Self { status: Mutex::new(status) }
     }
@@ -68,7 +76,7 @@ impl Shown {
     pub(super) fn follows(&self) {
         let mut status = self.lock();
         // Where it is, only the leader sees.
-        status.head = None;
+        (status.head, status.gaps, status.warning) = (None, Vec::new(), None);
         over(&mut status, ExporterState::Following, Some(FOLLOWS.to_owned()));
     }
 
@@ -83,6 +91,45 @@ impl Shown {
         counter!(ROWS).increment(rows as u64);
         histogram!(BATCH_ROWS).record(rows as f64);
         histogram!(WRITE_SECONDS).record(took.as_secs_f64());
+    }
+
+    /// The database has these gaps.
+    pub(super) fn gaps(&self, gaps: Vec<(u64, u64)>) {
+        self.lock().gaps = gaps;
+    }
+
+    /// A new gap was confirmed.
+    pub(super) fn wrote_gap(&self, after: u64, upto: u64) {
+        counter!(GAPS).increment(1);
+        tracing::error!(after, upto, "the archive has a gap: no member has these records any more; the export goes on");
+        self.lock().gaps.push((after, upto));
+    }
+
+    /// A database that had fallen back from `mark` to `head` is up to date again. That stays to be seen, as a trouble that
+    /// is over.
+    pub(super) fn backfilled(&self, head: u64, mark: u64, rows: u64, now_ms: u64) {
+        counter!(BACKFILLED).increment(rows);
+        let reason =
+            format!("the database had fallen back from log index {mark} to {head}; {rows} rows were written again");
+        tracing::info!(reason, "the archive takes records again");
+        let mut status = self.lock();
+        over(&mut status, ExporterState::Exporting, None);
+        status.last_trouble =
+            Some(ArchiveTrouble { class: "behind".to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 });
+    }
+
+    /// So many standbys follow the database while its commits wait for none.
+    pub(super) fn asynchronous_standbys(&self, standbys: u64) {
+        let warning = (standbys > 0).then(|| {
+            format!(
+                "the database has standbys ({standbys}) and none is synchronous: a failover can lose records that it has \
+                 confirmed, which the nodes then write again; set synchronous_standby_names on the primary"
+            )
+        });
+        let known = std::mem::replace(&mut self.lock().warning, warning.clone());
+        if let (None, Some(warning)) = (known, warning) {
+            tracing::warn!(warning, "the archive's database is replicated asynchronously");
+        }
     }
 
     /// Everything that is to be exported now is, or is on its way.

@@ -1,17 +1,23 @@
-//! What the nodes still have of the rows that a database lost.
+//! What the members have of the rows between the database's head and the mark.
 //!
-//! In: where the database is, up to where this node let go of its rows. Out: pieces, each of rows that somebody has or of
-//! rows that nobody has, and where the chain comes to by them. All pages are read before the first one is written: what is
-//! missing, and whether the rest is what the cluster agreed on, is known before anything changes. Then they are asked for
-//! again: only one page at a time is held.
+//! All pages are read before the first one is written: what is missing, and whether the rest is what the cluster agreed
+//! on, is known before anything changes. Then they are asked for again: only one page at a time is held.
 
-use super::backfill::Piece;
 use super::batch::Batch;
 use super::exporter::Exporter;
 use super::trouble::Trouble;
 use consigner_api::{Backfilled, GivenRows};
 use consigner_raft::{Cluster, Salvaged, Unheard};
 use consigner_rules::archive::ArchiveMark;
+
+/// A part of the log, up to and with a log index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Piece {
+    /// Some member has its rows.
+    Given(u64),
+    /// Nobody who answered has them.
+    Gap(u64),
+}
 
 /// What was found.
 pub(super) struct Survey {
@@ -27,7 +33,7 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Nothing is asked for.
-    pub(super) const fn nothing(at: ArchiveMark) -> Self {
+    const fn nothing(at: ArchiveMark) -> Self {
         Self { pieces: Vec::new(), reached: at, unheard: Unheard::new(), givers: Vec::new() }
     }
 
@@ -41,6 +47,19 @@ impl Survey {
         survey
     }
 
+    /// The ranges that nobody has, each as (after, up to and with), of a survey that began behind `after`.
+    pub(super) fn lost(&self, mut after: u64) -> Vec<(u64, u64)> {
+        let mut lost = Vec::new();
+        for piece in &self.pieces {
+            let (Piece::Given(upto) | Piece::Gap(upto)) = *piece;
+            if matches!(piece, Piece::Gap(_)) {
+                lost.push((after, upto));
+            }
+            after = upto;
+        }
+        lost
+    }
+
     fn take(&mut self, found: Option<Salvaged>, upto: u64) {
         let begin = found.as_ref().map_or(upto, |page| page.after);
         if begin > self.reached.index {
@@ -51,7 +70,7 @@ impl Survey {
         self.reached = batches(self.reached, &page, usize::MAX).last().map_or(self.reached, |batch| batch.after);
         match self.pieces.last_mut() {
             Some(Piece::Given(end)) => *end = page.upto,
-            Some(Piece::Rows(_) | Piece::Gap(_)) | None => self.pieces.push(Piece::Given(page.upto)),
+            Some(Piece::Gap(_)) | None => self.pieces.push(Piece::Given(page.upto)),
         }
         let more: Vec<u64> = page.nodes.into_iter().filter(|node| !self.givers.contains(node)).collect();
         self.givers.extend(more);
@@ -69,11 +88,11 @@ impl Exporter {
         while at.index < upto {
             let page = self.cluster.salvage(at.index, upto, &mut done.unheard).await;
             let Some(page) = page.filter(|page| page.after == at.index) else {
-                let reason = format!("rows behind log index {} went away while they were copied; ask again", at.index);
+                let reason = format!("rows behind log index {} went away while they were copied", at.index);
                 return Err(Trouble::new("hole", reason));
             };
             let before = done.rows;
-            for batch in batches(at, &page, self.batch_rows) {
+            for batch in batches(at, &page, self.batch_size.rows()) {
                 self.write(&batch).await?;
                 done.rows += batch.rows.len() as u64;
                 at = batch.after;
@@ -139,6 +158,7 @@ mod tests {
         let (gap, given) = (Piece::Gap, Piece::Given);
         assert_eq!(survey.pieces, [gap(10), given(30), gap(40), given(50), gap(60)]);
         assert_eq!(survey.givers, [3, 2]);
+        assert_eq!(survey.lost(0), [(0, 10), (30, 40), (50, 60)]);
         let mut chain = begin();
         chain.skip(10);
         for (page, end) in pages.iter().zip([40, 40, 60]) {

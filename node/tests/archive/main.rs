@@ -17,7 +17,7 @@ use common::output;
 use consigner_node::client::membership;
 use pgbouncer::PgBouncer;
 use postgres::{Postgres, ServerCertificate, WRITER};
-use serde_json::Value;
+use serde_json::{Value, json};
 use site::Site;
 use std::collections::BTreeSet;
 
@@ -48,11 +48,16 @@ async fn rows_stand_once_whatever_happens_to_the_database() {
     whole_export(&site);
     lost_database(&mut site, &postgres).await;
 
-    let Some(pooler) = PgBouncer::start(&postgres, WRITER) else { return };
-    site.restart_with(&pooler.url("archive"), "prefer").await;
-    site.sign(2).await;
-    site.archived().await;
-    site.verified().await;
+    let pooler = PgBouncer::start(&postgres, WRITER);
+    if let Some(pooler) = &pooler {
+        site.restart_with(&pooler.url("archive"), "prefer").await;
+        site.sign(2).await;
+        site.archived().await;
+        site.verified().await;
+    }
+    let standby = postgres.standby();
+    failover(&mut site, &postgres, &standby).await;
+    drop(site);
 }
 
 /// The server's certificate, then the node's: what is wrong is named, and a new file needs no restart.
@@ -122,7 +127,7 @@ async fn leaders(site: &mut Site<'_>) {
     site.verified().await;
 }
 
-/// What the nodes have purged is read out of the database.
+/// Every signature is in the complete export, once.
 fn whole_export(site: &Site<'_>) {
     let to = site.dir().join("complete.json");
     let arguments = ["history", "export", "--complete", "--dir", site.text(), "--to", to.to_str().unwrap()];
@@ -135,7 +140,7 @@ fn whole_export(site: &Site<'_>) {
     assert_eq!(targets.len() as u64, site.signed(), "{stderr}");
 }
 
-/// All tables are emptied: that is named, and not gone over before somebody accepts it.
+/// All tables are emptied under a connection that stays, while nothing is signed.
 async fn lost_database(site: &mut Site<'_>, postgres: &Postgres) {
     postgres.sql(
         "archive",
@@ -143,19 +148,36 @@ async fn lost_database(site: &mut Site<'_>, postgres: &Postgres) {
          consigner.signed_attestations, consigner.signed_exits, consigner.refusals, consigner.key_events,
          consigner.policy_events, consigner.cluster_events",
     );
-    postgres.end_sessions();
-    site.sign(2).await;
-    site.paused("behind", "archive backfill").await;
-    let (status, text) = site.backfill(false).await;
-    assert_eq!(status, 409, "{text}");
-    assert!(text.contains("--accept-gap"), "{text}");
-    let (status, text) = site.backfill(true).await;
-    assert_eq!(status, 200, "{text}");
-    let done: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!(done["gaps"].as_array().unwrap().len(), 1, "{text}");
-    assert_eq!(done["baseline"], 1, "one validator has signed: {text}");
-    site.forget_the_lost();
-    site.sign(1).await;
     site.archived().await;
     site.verified().await;
+    let (status, text) = site.backfill(false).await;
+    assert_eq!(status, 200, "{text}");
+    let done: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!((&done["rows"], &done["gaps"]), (&json!(0), &json!([])), "nothing is left to do: {text}");
+}
+
+/// A standby is promoted without the last commits, and all nodes restart meanwhile. Nobody runs a command.
+async fn failover(site: &mut Site<'_>, primary: &Postgres, standby: &Postgres) {
+    site.until_status_says("WARNING: the database has standbys (1) and none is synchronous").await;
+    standby.stop();
+    site.sign(3).await;
+    site.archived().await;
+    primary.kill();
+    site.sign(1).await;
+    standby.go();
+    let url = format!("postgres://{WRITER}@localhost:{},localhost:{}/archive", primary.port, standby.port);
+    site.restart_with(&url, "require").await;
+    site.paused("read_only", "a standby").await;
+    let votes = || -> u64 {
+        let count = standby.sql("archive", "SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations");
+        count.trim().parse().unwrap()
+    };
+    assert_eq!(votes(), site.signed() - 4, "three that were confirmed are lost, one waits");
+    standby.promote();
+    site.until_status_says("rows were written again").await;
+    common::eventually("every vote", site::DEADLINE, || (votes() == site.signed()).then_some(()));
+    let config = site.dir().join("node1/config.yaml");
+    let (code, stdout, stderr) =
+        output(&["archive", "verify", "--config", config.to_str().unwrap(), "--dir", site.text()]);
+    assert!(code == 0 && stdout.contains("the live cluster agrees"), "{stdout}{stderr}");
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use crate::archive_db::archive_db;
-use crate::common::{Dev, START, STOP, attestation, deployment, free_base_port, mainnet};
+use crate::common::{Dev, START, STOP, attestation, deployment, free_base_port, mainnet, output};
 use crate::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
 use consigner_node::client::ClusterClient;
 use consigner_node::client::faults;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// How long anything may take on a loaded machine; pauses between the exporter's tries are part of it.
-const DEADLINE: Duration = Duration::from_secs(120);
+pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Of the first attestation of `common::attestation`, behind the newest fork.
 const FIRST_TARGET: u64 = 10;
@@ -29,8 +29,6 @@ pub struct Site<'p> {
     key: PublicKey,
     /// Attestations that were acknowledged.
     signed: u64,
-    /// Whether the database lost rows: then those that it has are the newest, without a hole among them.
-    is_lossy: bool,
 }
 
 impl<'p> Site<'p> {
@@ -44,7 +42,7 @@ impl<'p> Site<'p> {
         let mut dev = Dev::start(&cluster, &arguments);
         dev.until_ready();
         let keys = public_keys(&deployment(&cluster).signer(2).unwrap().following(true)).await.unwrap();
-        Self { postgres, dir, dev, chain: mainnet(), key: keys[0], signed: 0, is_lossy: false }
+        Self { postgres, dir, dev, chain: mainnet(), key: keys[0], signed: 0 }
     }
 
     /// The same cluster with another way to the database.
@@ -95,9 +93,17 @@ impl<'p> Site<'p> {
         }
     }
 
-    /// From now on only the newest rows are expected.
-    pub const fn forget_the_lost(&mut self) {
-        self.is_lossy = true;
+    /// Waits until `consigner archive status` is content, and prints this.
+    pub async fn until_status_says(&self, text: &str) {
+        let until = Instant::now() + DEADLINE;
+        loop {
+            let (code, stdout, stderr) = output(&["archive", "status", "--dir", self.text()]);
+            if code == 0 && stdout.contains(text) {
+                return;
+            }
+            assert!(Instant::now() < until, "no {text:?}: {stdout}{stderr}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
     }
 
     pub async fn leader(&self) -> u64 {
@@ -160,7 +166,7 @@ impl<'p> Site<'p> {
         let Some((count, targets)) = self.found() else { return false };
         // A request that was sent twice may stand there twice; that no row does, the verification shows.
         let newest = self.signed == targets.1 + 1 - self.first_target() && count == targets.1 + 1 - targets.0;
-        newest && (self.is_lossy || count == self.signed)
+        newest && count == self.signed
     }
 
     fn first_target(&self) -> u64 {

@@ -116,6 +116,9 @@ fn the_archive_as_its_document_sets_it_up() {
     for step in ["roles", "migrate", "configure"] {
         place.step(step);
     }
+    // What is read out of the database, and what is lost with it, shows only if the nodes keep no copy.
+    let section = std::fs::read_to_string(place.path("archive.yaml")).unwrap();
+    std::fs::write(place.path("archive.yaml"), section + "    keep-confirmed-hours: 0\n").unwrap();
     let (port, dev_dir, overlay) = (free_base_port(3).to_string(), place.path("dev"), place.text("archive.yaml"));
     let arguments = ["--base-port", &port, "--validators", "2", "--config-overlay", &overlay];
     let mut dev = Dev::start(&dev_dir, &arguments);
@@ -133,6 +136,7 @@ fn the_archive_as_its_document_sets_it_up() {
     tampered(&place);
     doctored(&place);
     dropped(&place, key);
+    replaced(&place);
 }
 
 /// A cluster is born with older rules, by which rows do not say which node was asked.
@@ -231,19 +235,19 @@ fn doctored(place: &Place) {
 /// The database is gone: what nodes dropped on its word is a gap, that is told for ever, and that protects all the same.
 fn dropped(place: &Place, key: PublicKey) {
     let (dev, reader) = (place.dev(), place.reader());
+    place.postgres.sql("consigner", "DROP TABLE consigner.refusals CASCADE");
+    let (exit, stdout, stderr) = archive(&["backfill", "--dir", &dev]);
+    assert!(exit == 1 && stderr.contains("table consigner.refusals is missing; restore"), "{stdout} {stderr}");
     place.postgres.sql("postgres", "DROP DATABASE consigner WITH (FORCE)");
     sign_steps(&place.path("dev"), 5..=5);
     place.postgres.sql("postgres", "CREATE DATABASE consigner OWNER archive_owner");
     place.step("migrate");
     eventually("a word about what is missing", DEADLINE, || {
         let (exit, stdout, _) = archive(&["status", "--dir", &dev]);
-        (exit == 3 && stdout.contains("backfill")).then_some(())
+        (exit == 0 && stdout.contains("GAP: the rows of the log indexes 1 to")).then_some(())
     });
-    let (exit, _, stderr) = archive(&["backfill", "--dir", &dev]);
-    assert_eq!(exit, 1, "a gap was not accepted: {stderr}");
-    let done = archive_json(&["backfill", "--dir", &dev, "--accept-gap"], 3);
-    assert_eq!(done["complete"], false, "{done}");
-    assert_eq!(done["done"]["gaps"].as_array().unwrap().len(), 1, "{done}");
+    let done = archive_json(&["backfill", "--dir", &dev, "--accept-gap"], 0);
+    assert_eq!(done["done"]["gaps"].as_array().unwrap().len(), 0, "it is not written twice: {done}");
     sign_steps(&place.path("dev"), 6..=6);
     place.until_archived(2);
     let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["verify"], &["--dir", &dev]));
@@ -260,4 +264,20 @@ fn dropped(place: &Place, key: PublicKey) {
         let file = interchange(Path::new(file));
         assert_eq!(targets(&file, &key).last(), targets(&minimal, &key).last(), "nothing below the newest is open");
     }
+}
+
+/// Another cluster was adopted and writes, and this one still runs.
+fn replaced(place: &Place) {
+    place.postgres.sql(
+        "consigner",
+        "INSERT INTO consigner.clusters (cluster_id, network, genesis_validators_root, adopted)
+             SELECT decode(repeat('2e', 16), 'hex'), network, genesis_validators_root, true FROM consigner.clusters;
+         INSERT INTO consigner.batches
+             (cluster, after_index, last_index, rows, rows_after, chain_before, chain_after, written_by)
+             SELECT id, 0, 1, 0, 0, chain, chain, 1
+             FROM consigner.clusters, sha256('consigner archive 1'::bytea || cluster_id) AS chain WHERE adopted",
+    );
+    let (exit, stdout, stderr) = archive(&Place::on_reader(&place.reader(), &["verify"], &["--dir", &place.dev()]));
+    assert!(exit == 1 && stdout.contains("REPLACED") && stdout.contains(&"2e".repeat(16)), "{stdout} {stderr}");
+    assert!(!stdout.contains("BROKEN"), "{stdout}");
 }

@@ -3,9 +3,10 @@
 use crate::postgres::Postgres;
 use crate::site::Site;
 use crate::support::{DEADLINE, until};
-use consigner_api::GivenRows;
+use consigner_api::{ArchiveAccess as _, GivenRows};
 use consigner_raft::{OutboxMode, OutboxOptions, Recorded, Retention, SpillLimits};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Of a node whose rows go to the database, or stay.
 fn options(mode: OutboxMode) -> OutboxOptions {
@@ -30,30 +31,72 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     site.archived(1, &[1, 2]).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
     let mark = site.cluster(1).archive_mark().unwrap();
-    site.lose();
-    site.attest(2, 1).await;
-    assert!(site.troubled(1, "behind").await.reason.contains("archive backfill"));
+    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
 
     // It cannot be asked: who has the rows is not known, and nothing is written.
     site.lab.stop(3).await;
+    site.lose();
+    site.attest(2, 1).await;
+    assert!(site.troubled(1, "behind").await.reason.contains("node 3 may have some"));
     let refused = site.backfill(1, false).await.unwrap_err();
     assert!(refused.contains(&format!("(0, {}]", mark.index)) && refused.contains("--accept-gap"), "{refused}");
-    assert!(refused.contains("node 3 may have some"), "{refused}");
     assert_eq!(site.sql("SELECT count(*) FROM consigner.batches"), "0");
 
     site.lab.start(3).await;
-    site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let done = site.filled_by_all(1).await;
-    assert_eq!((done.gaps.as_slice(), &done.before), (&[][..], &None), "{done:?}");
-    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
-    assert_eq!(done.given, [GivenRows { nodes: vec![3], after: 0, upto: mark.index, rows }]);
-    assert_eq!((done.rows, done.unheard.len()), (rows, 0));
-    assert_eq!(done.after.unwrap().chain, mark.chain.to_string(), "as the cluster agreed");
-    site.attest(1, 2).await;
     site.archived(1, &[1, 2]).await;
+    assert!(site.troubled(1, "behind").await.reason.contains(&format!("; {rows} rows were written again")));
     let report = site.verified(1).await;
     assert!(report.gaps.is_empty(), "{report:?}");
     assert_eq!(site.targets(), site.newest());
+    a_gap_by_order_is_closed_by_order(&mut site).await;
+}
+
+/// An operator does not wait for the member that has the rows; later they turn up after all.
+async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
+    site.lab.stop(3).await;
+    let mark = site.cluster(1).archive_mark().unwrap();
+    site.lose();
+    let done = site.backfill(1, true).await.unwrap();
+    assert_eq!((done.gaps.as_slice(), done.baseline), (&[(0, mark.index)][..], 1), "{done:?}");
+    assert!(done.unheard.contains_key(&3), "{done:?}");
+    site.attest(1, 1).await;
+    site.archived(1, &[1, 2]).await;
+    assert_eq!(site.exporters[&1].archive.status().gaps, [(0, mark.index)]);
+
+    site.lab.start(3).await;
+    site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
+    let mark = site.cluster(1).archive_mark().unwrap();
+    site.lose();
+    assert!(site.troubled(1, "conflict").await.reason.contains("has the rows of an earlier gap"));
+    let done = site.backfill(1, true).await.unwrap();
+    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
+    assert_eq!(done.given, [GivenRows { nodes: vec![3], after: 0, upto: mark.index, rows }]);
+    site.archived(1, &[1, 2]).await;
+    assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
+}
+
+/// A database falls back, and a row that it still has was altered: before its new head, or behind it.
+pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
+    let keeping = OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) };
+    let mut site = Site::start(postgres, "compared", [(1, keeping)].into(), &[1], None).await;
+    for which in ["min", "max"] {
+        site.attest(1, 12).await;
+        site.archived(1, &[1]).await;
+        let index = site.sql(&format!("SELECT {which}(log_index) FROM consigner.signed_attestations"));
+        let alter = |peer| format!("UPDATE consigner.signed_attestations SET peer = {peer} WHERE log_index = {index}");
+        let fall_back =
+            "DELETE FROM consigner.batches WHERE last_index = (SELECT max(last_index) FROM consigner.batches)";
+        site.sql(&format!("{}; {fall_back}", alter("peer || '!'")));
+        site.later("the alarm", || {
+            let trouble = site.exporters[&1].archive.status().trouble;
+            trouble.is_some_and(|it| it.class == "conflict" && it.reason.contains(&format!("log index {index}, place")))
+        })
+        .await;
+        site.sql(&alter("rtrim(peer, '!')"));
+        site.archived(1, &[1]).await;
+        assert!(site.verified(1).await.gaps.is_empty());
+    }
 }
 
 /// The leader ends between the gap and the rows behind it.
@@ -71,36 +114,25 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     let (begin, mark) = (site.cluster(3).recorded_since().unwrap(), site.cluster(1).archive_mark().unwrap());
     let kept = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
     assert!(begin > 0 && begin < mark.index && kept > 0, "{begin} {mark:?} {kept}");
-    site.lose();
-    site.attest(1, 1).await;
-    site.troubled(1, "behind").await;
 
     // The gap is written; then the first rows hang in the database, and the node ends.
     site.sql(
         "CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NEW; END';
          CREATE TRIGGER hang BEFORE INSERT ON consigner.signed_attestations FOR EACH ROW EXECUTE FUNCTION hang()",
     );
-    let running = site.exporters.remove(&1).unwrap();
-    let filling = tokio::spawn({
-        let archive = std::sync::Arc::clone(&running.archive);
-        async move { consigner_api::ArchiveAccess::backfill(&*archive, true).await }
-    });
+    site.exporters.remove(&2);
+    site.lose();
+    site.attest(1, 1).await;
     let hangs = || site.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") != "0";
-    // On a machine that is slow enough it has given up already.
-    until("rows that hang", || filling.is_finished() || hangs()).await;
+    site.later("rows that hang", hangs).await;
     assert_eq!(site.sql("SELECT after_index, last_index FROM consigner.gaps"), format!("0,{begin}"));
-    drop(running);
-    assert!(filling.await.unwrap().is_err(), "it ended in the middle");
+    site.exporters.remove(&1);
     site.lab.stop(1).await;
     postgres.end_sessions();
     site.sql("DROP TRIGGER hang ON consigner.signed_attestations");
 
     site.lead(2).await;
-    let refused = site.backfill(2, false).await.unwrap_err();
-    assert!(refused.contains("not agreed on yet"), "{refused}");
-    let done = site.backfill(2, true).await.unwrap();
-    assert_eq!(done.gaps, [], "the one that there is already is not written twice");
-    assert_eq!(done.given, [GivenRows { nodes: vec![3], after: begin, upto: mark.index, rows: kept }]);
+    site.export(2);
     site.attest(2, 2).await;
     site.archived(2, &[2]).await;
     let report = site.verified(2).await;

@@ -121,17 +121,6 @@ impl<'p> Site<'p> {
         self.exporters.values().map(|running| running.archive.status()).collect()
     }
 
-    /// A backfill for which all members were heard: one that just started may not be reached at first.
-    pub async fn filled_by_all(&self, id: u64) -> Backfilled {
-        let began = Instant::now();
-        loop {
-            match self.backfill(id, false).await {
-                Ok(done) => return done,
-                Err(reason) => assert!(reason.contains("may have some") && began.elapsed() < DEADLINE, "{reason}"),
-            }
-        }
-    }
-
     /// The database loses everything.
     pub fn lose(&self) {
         self.sql(LOST);
@@ -153,7 +142,7 @@ impl<'p> Site<'p> {
     /// What keeps the exporter of this node, or kept it last, when it is of this class.
     pub async fn troubled(&self, id: u64, class: &str) -> ArchiveTrouble {
         let mut found = None;
-        until(class, || {
+        self.later(class, || {
             let status = self.exporters[&id].archive.status();
             found = status.trouble.into_iter().chain(status.last_trouble).find(|trouble| trouble.class == class);
             found.is_some()

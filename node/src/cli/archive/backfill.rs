@@ -1,5 +1,4 @@
-//! `consigner archive backfill`: a database that was lost, restored from an older copy, or attached late gets what the
-//! nodes still have; what they have not becomes a gap that says so, and only with the operator's leave.
+//! `consigner archive backfill`: has the leader do now what it does by itself for a database that lost rows.
 
 use super::printed_json;
 use crate::cli::access::AccessArgs;
@@ -13,7 +12,7 @@ use serde_json::json;
 pub(super) struct BackfillArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Write a gap, with the greatest numbers of every validator, for entries whose rows no node has any more
+    /// Write a gap without waiting for members that do not answer; also go on from a backup that fills an earlier gap
     #[arg(long)]
     accept_gap: bool,
 }
@@ -24,11 +23,11 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive backfill --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --json
 
-Nodes drop rows once the archive confirmed them: a database that is lost gets back what was not confirmed yet, and what
-some node happens to have still (all are asked; start those that are down, without archive.postgres, before).
-Restore its newest backup first; backfill then closes what lies between. A gap stays a gap: verify and export name it.
-Name all nodes: the leader does it. Exit codes: 0 nothing is missing, 1 failed (also: a gap was not accepted), 2 usage,
-3 done, and a gap remains.";
+The leader refills a database that lost rows by itself, and writes a gap for what no member has any more. This command
+has it try now, and tells the outcome. Before a gap the leader waits until every member has answered: --accept-gap ends
+that wait. A gap stays a gap: status, verify and export name it.
+Name all nodes: the leader does it. Exit codes: 0 done, 1 failed (also: a member is waited for), 2 usage, 3 done, and a
+gap was written.";
 
 pub(super) async fn main(args: &BackfillArgs) -> Exit {
     let client = match args.access.admin() {

@@ -24,6 +24,9 @@ pub(super) struct Live {
     before: Maxima,
     /// How far the cluster agreed that the archive is.
     pub(super) mark: Option<ArchiveMark>,
+    /// Which cluster it is; nodes of older versions do not say.
+    #[cfg(feature = "postgres")]
+    pub(super) cluster_id: Option<String>,
 }
 
 /// What came of the comparison.
@@ -64,7 +67,13 @@ impl Live {
     pub(super) async fn before(client: ClusterClient) -> Result<Self, LiveError> {
         let mark = archive::mark(&client).await?.as_ref().map(understood).transpose()?;
         let before = watermarks(&client).await?;
-        Ok(Self { client, before, mark })
+        Ok(Self {
+            #[cfg(feature = "postgres")]
+            cluster_id: archive::look(&client).await?.cluster_id,
+            client,
+            before,
+            mark,
+        })
     }
 
     /// Compares with what was read, which ends with log index `after`. `is_whole`: from the cluster's begin.

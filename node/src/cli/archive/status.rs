@@ -25,7 +25,8 @@ pub(super) const EXAMPLES: &str = "Examples:
     --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 MARK: the log index up to which the cluster agreed that the archive has everything. LAG: entries behind it, and how long
-the oldest waits. OUTBOX: what waits on the node, of what it may take of the disk. Name all nodes: each tells its own.
+the oldest waits. OUTBOX: what waits on the node, of its share of the disk; kept: confirmed rows that it still has, in case
+the database loses them. Name all nodes: each tells its own, and the leader tells gaps and warnings.
 Exit codes: 0 in order, 1 no node answers, 2 usage, 3 something is wrong: a node is silent, the export pauses, an outbox
 is nearly full or has a hole.";
 
@@ -99,6 +100,11 @@ fn row(view: &ArchiveView) -> Row {
         notes.extend(exporter.reason.as_ref().map(|reason| format!("{state}: {reason}")));
         notes.extend(exporter.trouble.as_ref().map(|trouble| trouble_text("now", trouble)));
         notes.extend(exporter.last_trouble.as_ref().map(|trouble| trouble_text("over", trouble)));
+        let gap = |(after, upto): &(u64, u64)| {
+            format!("GAP: the rows of the log indexes {} to {upto} are lost for good", after.saturating_add(1))
+        };
+        notes.extend(exporter.gaps.iter().map(gap));
+        notes.extend(exporter.warning.as_ref().map(|warning| format!("WARNING: {warning}")));
         if exporter.insecure {
             notes.push("the database is spoken to in the clear, without proof of who it is".to_owned());
         }
@@ -112,9 +118,12 @@ fn row(view: &ArchiveView) -> Row {
     }
     if matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full) {
         is_fine = false;
-        notes.push("its outbox has nearly filled its share of the disk: archive.outbox-share-percent".to_owned());
+        notes.push(
+            "its outbox takes 80 % of archive.outbox-share-percent or more; it signs until the disk is full".to_owned(),
+        );
     }
     let of = if outbox.limit_bytes == 0 { String::new() } else { format!(" of {}", size(outbox.limit_bytes)) };
+    let kept = if outbox.kept_rows == 0 { String::new() } else { format!("; {} kept", size(outbox.kept_bytes)) };
     let leads = if view.leader { " (leads)" } else { "" };
     let mark = view.mark.as_ref();
     let cells = vec![
@@ -124,7 +133,7 @@ fn row(view: &ArchiveView) -> Row {
         mark.map_or_else(|| "-".to_owned(), |mark| mark.index.to_string()),
         mark.map_or_else(|| outbox.rows.to_string(), |mark| mark.rows.to_string()),
         lag,
-        format!("{} rows, {}{of}", outbox.rows, size(outbox.bytes)),
+        format!("{} rows, {}{of}{kept}", outbox.rows, size(outbox.bytes)),
     ];
     Row { cells, notes, is_fine }
 }
@@ -173,9 +182,12 @@ mod tests {
             lag_seconds: 61,
             trouble: None,
             last_trouble: None,
+            gaps: Vec::new(),
+            warning: None,
         };
         ArchiveView {
             node: 2,
+            cluster_id: None,
             leader: true,
             mode: "postgres".to_owned(),
             mark: Some(MarkView { index: 7, rows: 5, chain: "0x00".to_owned() }),

@@ -33,8 +33,8 @@ pub(super) const EXAMPLES: &str = "Examples:
 Reads every row and proves the hash chain over them: nothing is missing, altered, doubled or out of order. With
 --endpoint or --dir the archive is compared with the live cluster too: the chain with the replicated mark, and what each
 validator signed with its watermarks. The role of the readers is enough.
-Exit codes: 0 it holds, 1 it does not (table, log index and place are named) or cannot be read, 2 usage, 3 it holds, but
-has gaps that it names itself.";
+Exit codes: 0 it holds, 1 it does not (table, log index and place are named), cannot be read, or the live cluster was
+replaced by another, 2 usage, 3 it holds, but has gaps that it names itself.";
 
 /// What became of one lineage.
 #[derive(Debug, Serialize)]
@@ -51,6 +51,9 @@ struct Verified {
     faults: Vec<String>,
     /// What is known to be lost.
     gaps: Vec<String>,
+    /// The cluster that was adopted in the place of this live one, and writes to the archive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced_by: Option<String>,
     /// What else is to be said.
     notes: Vec<String>,
     /// The live cluster beside it.
@@ -89,7 +92,9 @@ async fn live(access: &AccessArgs) -> Result<Option<Live>, Exit> {
 }
 
 fn told(args: &VerifyArgs, verified: &[Verified]) -> Exit {
-    let holds = |one: &Verified| one.faults.is_empty() && one.live.as_ref().is_none_or(Compared::agrees);
+    let holds = |one: &Verified| {
+        one.faults.is_empty() && one.replaced_by.is_none() && one.live.as_ref().is_none_or(Compared::agrees)
+    };
     let ok = verified.iter().all(holds);
     let complete = verified.iter().all(|one| one.gaps.is_empty());
     if !printed_json(args.access.json, &json!({"ok": ok, "complete": ok && complete, "lineages": verified})) {
@@ -110,6 +115,12 @@ fn print(one: &Verified) {
     }
     for gap in &one.gaps {
         say(format!("GAP: {gap}"));
+    }
+    if let Some(newer) = &one.replaced_by {
+        say(format!(
+            "REPLACED: cluster {lineage} still runs, though cluster {newer} was adopted in its place and writes to this \
+             archive: stop one of the two at once, or their keys get slashed"
+        ));
     }
     for note in &one.notes {
         say(format!("note: {note}"));
@@ -136,25 +147,36 @@ async fn of_database(database: &super::place::Database, live: Option<&Live>) -> 
     use super::database::{maxima, open, verify};
     let (mut archive, lineages) = open(database).await.map_err(|error| fail(&error))?;
     let mut verified = Vec::new();
+    // A cluster that does not say which it is counts as the last that came in.
+    let live_id = live.and_then(|live| live.cluster_id.as_ref());
+    let named = lineages.iter().position(|lineage| Some(&lineage.cluster_id.to_string()) == live_id);
+    let live_position = named.unwrap_or(lineages.len().saturating_sub(1));
     for (position, lineage) in lineages.iter().enumerate() {
-        // The live cluster is the last that came in: an older one is not adopted beside its successor.
-        let live = live.filter(|_| position + 1 == lineages.len());
+        let live = live.filter(|_| position == live_position);
         let report = verify(&mut archive, lineage, live.and_then(|live| live.mark)).await;
         let report = report.map_err(|error| fail(&error))?;
         let compared = match live {
             Some(live) => {
                 // A restored cluster knows what those before it signed.
-                let whose = Some(lineage).filter(|_| database.lineage.is_some());
+                let knows_all = database.lineage.is_none() && position + 1 == lineages.len();
+                let known = if knows_all { vec![None] } else { lineages.iter().take(position + 1).map(Some).collect() };
                 let mut read = Maxima::default();
-                for history in maxima(&mut archive, whose).await.map_err(|error| fail(&error))? {
-                    read.add_history(&history);
+                for whose in known {
+                    for history in maxima(&mut archive, whose).await.map_err(|error| fail(&error))? {
+                        read.add_history(&history);
+                    }
                 }
                 let upto = report.head.map_or(0, |head| head.index);
                 Some(live.compare(read, upto, true).await.map_err(|error| fail(&error))?)
             }
             None => None,
         };
-        verified.push(of_report(&report, compared));
+        let mut one = of_report(&report, compared);
+        if named == Some(position) {
+            let newer = archive.successor(lineage, crate::archive::SUCCESSOR_SILENT).await;
+            one.replaced_by = newer.map_err(|error| fail(&error))?.map(|newer| newer.to_string());
+        }
+        verified.push(one);
     }
     Ok(verified)
 }
@@ -181,6 +203,7 @@ fn of_report(report: &consigner_storage::archive::VerifyReport, live: Option<Com
         chain: report.head.map(|head| head.chain.to_string()),
         faults,
         gaps: report.gaps.iter().map(gap).collect(),
+        replaced_by: None,
         notes: Vec::new(),
         live,
         details: serde_json::to_value(report).unwrap_or_default(),
@@ -248,6 +271,7 @@ fn of_files(place: &Segments, report: Option<&SegmentsReport>, read: &Read, live
         chain: report.map(|report| report.mark.chain.to_string()),
         faults,
         gaps: Vec::new(),
+        replaced_by: None,
         notes,
         live,
         details,

@@ -102,7 +102,10 @@ fn export_of(node: &str, view: &ArchiveView) -> Verdict {
                 let seconds = exporter.lag_seconds;
                 return Verdict::warn(format!("{node}: the database is {seconds} seconds behind"), fix);
             }
-            Verdict::pass("")
+            exporter.warning.as_ref().map_or_else(
+                || Verdict::pass(""),
+                |warning| Verdict::warn(format!("{node}: {warning}"), "docs/ARCHIVE.md, \"Standbys and failover\""),
+            )
         }
     }
 }
@@ -113,9 +116,10 @@ fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
         return Verdict::warn(format!("{node}: rows are missing in its outbox"), "leave the other nodes running");
     }
     match view.outbox.level {
-        OutboxLevel::Full if view.exporter.is_some() => {
-            Verdict::fail(format!("{node}: its outbox is full: it takes no proposals"), fix)
-        }
+        OutboxLevel::Full if view.exporter.is_some() => Verdict::fail(
+            format!("{node}: its outbox has outgrown its share; signing stops when the disk is full"),
+            fix,
+        ),
         OutboxLevel::High | OutboxLevel::Full => {
             Verdict::warn(format!("{node}: its outbox has 80 % of its share of the disk, or more"), fix)
         }
@@ -166,9 +170,12 @@ mod tests {
             lag_seconds,
             trouble,
             last_trouble: None,
+            gaps: Vec::new(),
+            warning: None,
         };
         let view = ArchiveView {
             node: 1,
+            cluster_id: None,
             leader: true,
             mode: "postgres".to_owned(),
             mark: None,
