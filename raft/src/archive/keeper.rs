@@ -58,8 +58,10 @@ impl Cluster {
         let (mark, applied) = (self.archive_mark(), self.applied_index());
         let options = &self.inner.outbox.options;
         let confirmed = purgeable(&options.mode, mark, applied);
-        // Copies of what the archive has must not bring the disk to a stop.
-        let keeps = !options.keep_confirmed.is_zero() && self.inner.disk.has_room_for_healing();
+        let before = self.inner.outbox.status();
+        // Copies of what the archive has must not bring the disk to a stop; a few of them make no difference to it.
+        let has_room = self.inner.disk.has_room_for_healing() || before.kept_bytes < self.disk().free_bytes / 100;
+        let keeps = has_room && !options.keep_confirmed.is_zero();
         let keep = keeps.then(|| Keep {
             age: options.keep_confirmed,
             bytes: self.inner.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
@@ -77,7 +79,7 @@ impl Cluster {
                 OutboxMode::Embedded(retention) => Some(*retention),
             },
             now_ms: now_ms(),
-            before: self.inner.outbox.status(),
+            before,
         };
         let outbox = Arc::clone(outbox);
         super::off_the_runtime(move || Ok(orders.carry_out(&outbox))).await
