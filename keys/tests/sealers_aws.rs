@@ -11,7 +11,7 @@ use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, SealerError, seal, unseal};
 use consigner_rules::command::DataKey;
 use sealers_support::fake::{Fake, Reply};
-use sealers_support::{CLUSTER, Component, OTHER_CLUSTER, component, free_port, in_child};
+use sealers_support::{CLUSTER, Component, OTHER_CLUSTER, component, free_port, in_child, until};
 use std::ffi::OsString;
 use std::fs;
 
@@ -286,4 +286,130 @@ async fn without_a_region_there_is_no_sealer() {
     let error = AwsKmsSealer::connect(config).await.unwrap_err();
     let SealerError::Config(cause) = &error else { panic!("{error}") };
     assert!(cause.to_string().contains("AWS_REGION"), "{cause}");
+}
+
+#[tokio::test]
+async fn a_key_is_asked_for_in_the_region_of_its_arn() {
+    let environment = [KEYS[0], KEYS[1], ("AWS_REGION", "eu-west-1")];
+    if !in_child("a_key_is_asked_for_in_the_region_of_its_arn", &environment) {
+        return;
+    }
+    let Some(moto) = moto() else { return };
+    let arn = moto.new_key().await;
+    let node = async |key_id: &str, region: Option<&str>| {
+        let aws = AwsConfig { region: region.map(str::to_owned), endpoint: Some(moto.address.clone()), profile: None };
+        AwsKmsSealer::connect(AwsKmsConfig { key_id: key_id.into(), aws }).await.unwrap()
+    };
+    for region in [None, Some("eu-central-1")] {
+        let (data_key, _) = node(&arn, region).await.generate(&CLUSTER).await.unwrap();
+        let moved = node("alias/next", region).await;
+        moved.unwrap(&data_key, &CLUSTER).await.expect("the record names key and region");
+    }
+}
+
+/// The home of a child process whose credentials can only come from files in it; `None` in the parent.
+fn with_home(name: &str, more: &[(&str, String)]) -> Option<std::path::PathBuf> {
+    let home = tempfile::tempdir().unwrap();
+    let mut environment = vec![("HOME", home.path().display().to_string())];
+    environment.extend_from_slice(more);
+    fs::create_dir_all(home.path().join(".aws/sso/cache")).unwrap();
+    in_child(name, &environment).then(|| std::env::var_os("HOME").unwrap().into())
+}
+
+/// A KMS that accepts the access key that the returned lock holds.
+fn choosy_kms(access_key: &'static str) -> (Fake, std::sync::Arc<std::sync::Mutex<&'static str>>) {
+    let accepted = std::sync::Arc::new(std::sync::Mutex::new(access_key));
+    let shared = accepted.clone();
+    let server = Fake::start(move |_, request| {
+        let credential = format!("credential={}/", shared.lock().unwrap());
+        if !request.headers.iter().any(|header| header.contains(&credential)) {
+            return Reply::Json(400, r#"{"__type":"UnrecognizedClientException","message":"who?"}"#.into());
+        }
+        let plaintext = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+        Reply::Json(200, format!(r#"{{"KeyId":"k","Plaintext":"{plaintext}","CiphertextBlob":"YmxvYg=="}}"#))
+    });
+    (server, accepted)
+}
+
+/// Makes a data key; the error with its cause.
+async fn tries(sealer: &AwsKmsSealer) -> Result<(), String> {
+    sealer.generate(&CLUSTER).await.map(drop).map_err(|error| {
+        let SealerError::Call(error) = error else { panic!("{error}") };
+        assert_eq!(error.failure, Failure::Unauthenticated, "{}", error.chain());
+        error.chain()
+    })
+}
+
+#[tokio::test]
+async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
+    let Some(home) = with_home("a_mended_profile_and_rotated_keys_count_without_a_restart", &[]) else { return };
+    let profile = |name: &str, key: &str| {
+        let text = format!("[{name}]\naws_access_key_id = {key}\naws_secret_access_key = secret\n");
+        fs::write(home.join(".aws/credentials"), text).unwrap();
+    };
+    let (kms, accepted) = choosy_kms("first");
+    profile("singer", "first");
+    let sealer = sealer(&kms.address(), "k", Some("signer")).await;
+    for _ in 0..3 {
+        let why = tries(&sealer).await.unwrap_err();
+        assert!(why.contains("profile `signer` was not defined"), "{why}");
+    }
+    profile("signer", "first");
+    until("the profile counts", async || tries(&sealer).await, Result::is_ok).await.unwrap();
+    *accepted.lock().unwrap() = "second";
+    assert!(tries(&sealer).await.unwrap_err().contains("UnrecognizedClientException"));
+    profile("signer", "second");
+    until("the new key counts", async || tries(&sealer).await, Result::is_ok).await.unwrap();
+}
+
+#[tokio::test]
+async fn credentials_come_from_a_process_and_again_before_they_expire() {
+    let Some(home) = with_home("credentials_come_from_a_process_and_again_before_they_expire", &[]) else { return };
+    let (answer, runs) = (home.join("answer.json"), home.join("runs"));
+    let process = format!("echo >> {} && cat {}", runs.display(), answer.display());
+    fs::write(home.join(".aws/config"), format!("[profile anywhere]\ncredential_process = {process}\n")).unwrap();
+    let (kms, _) = choosy_kms("process");
+    let sealer = sealer(&kms.address(), "k", Some("anywhere")).await;
+    let why = tries(&sealer).await.unwrap_err();
+    assert!(why.contains("credential_process failed") && why.contains("answer.json"), "{why}");
+
+    let lasting = |seconds| {
+        let end = std::time::SystemTime::now() + std::time::Duration::from_secs(seconds);
+        let end = aws_sdk_kms::primitives::DateTime::from(end);
+        let keys = r#""AccessKeyId":"process","SecretAccessKey":"s","SessionToken":"t""#;
+        fs::write(&answer, format!(r#"{{"Version":1,{keys},"Expiration":"{end}"}}"#)).unwrap();
+    };
+    let runs = || fs::read(&runs).unwrap().len();
+    lasting(50);
+    until("the process works", async || tries(&sealer).await, Result::is_ok).await.unwrap();
+    lasting(3600);
+    let before = runs();
+    until("it runs again", async || tries(&sealer).await.map(|()| runs()), |now| *now != Ok(before)).await.unwrap();
+    for _ in 0..3 {
+        tries(&sealer).await.unwrap();
+    }
+    assert_eq!(runs(), before + 1, "credentials are kept while they last");
+}
+
+#[tokio::test]
+async fn credentials_come_from_an_sso_login() {
+    let portal = Fake::start(|_, request| {
+        assert!(request.headers.iter().any(|header| header == "x-amz-sso_bearer_token: login"), "{request:?}");
+        let keys = r#""accessKeyId":"sso","secretAccessKey":"s","sessionToken":"t","expiration":4102444800000"#;
+        Reply::Json(200, format!(r#"{{"roleCredentials":{{{keys}}}}}"#))
+    });
+    let endpoints = ["AWS_ENDPOINT_URL_SSO", "AWS_ENDPOINT_URL_SSO_OIDC", "AWS_ENDPOINT_URL_STS"]
+        .map(|name| (name, portal.address()));
+    let Some(home) = with_home("credentials_come_from_an_sso_login", &endpoints) else { return };
+    let config = "[profile laptop]\nsso_session = admin\nsso_account_id = 111122223333\nsso_role_name = signer\n\
+                  [sso-session admin]\nsso_region = us-east-1\nsso_start_url = https://sso.invalid/start\n";
+    fs::write(home.join(".aws/config"), config).unwrap();
+    let (kms, _) = choosy_kms("sso");
+    let sealer = sealer(&kms.address(), "k", Some("laptop")).await;
+    let why = tries(&sealer).await.unwrap_err();
+    assert!(why.contains("run `aws sso login`"), "{why}");
+    // That command leaves its token under the SHA-1 of the session's name.
+    let cached = home.join(".aws/sso/cache/d033e22ae348aeb5660fc2140aec35850c4da997.json");
+    fs::write(cached, r#"{"accessToken":"login","expiresAt":"2099-01-01T00:00:00Z"}"#).unwrap();
+    until("the login counts", async || tries(&sealer).await, Result::is_ok).await.unwrap();
 }

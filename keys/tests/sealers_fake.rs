@@ -76,7 +76,7 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
         ("AccessDeniedException", Failure::Denied, "allow the IAM action kms:GenerateDataKey on this resource"),
         ("NotFoundException", Failure::NotFound, "is the id right, and does it exist at http://127.0.0.1:"),
         ("DisabledException", Failure::Disabled, "enable the key, or cancel its deletion"),
-        ("KMSInvalidStateException", Failure::Disabled, "enable the key"),
+        ("KMSInvalidStateException", Failure::Disabled, "see the key's state"),
         ("UnrecognizedClientException", Failure::Unauthenticated, "no valid AWS credentials in the standard chain"),
         ("ExpiredTokenException", Failure::Unauthenticated, "is the clock right?"),
         ("ValidationException", Failure::Refused, ""),
@@ -239,10 +239,10 @@ async fn vault_refusals_name_call_key_and_cure() {
         ),
         (503, "Vault is sealed", Failure::Sealed, "unseal the Vault at http://127.0.0.1:"),
         (404, "no handler for route", Failure::NotFound, "is transit/encrypt/test right"),
-        (400, "encryption key not found", Failure::NotFound, "is its engine mounted?"),
+        (400, "encryption key not found", Failure::NotFound, "the transit engine has no key of this name"),
         (400, "associated_data not supported", Failure::Refused, ""),
         (503, "under maintenance", Failure::Service, ""),
-        (429, "rate limit quota exceeded", Failure::Throttled, ""),
+        (400, "refusing to use soft-deleted key", Failure::Disabled, "soft-delete-restore"),
         (500, "internal error", Failure::Service, ""),
     ];
     for (status, text, expected, hint) in cases {
@@ -328,4 +328,77 @@ async fn the_token_travels_in_its_header_alone() {
     let requests = server.requests();
     assert!(requests.iter().all(|request| request.headers.iter().any(|header| header == "x-vault-token: s.test")));
     assert!(requests.iter().all(|request| !request.path.contains("s.test") && !request.body.contains("s.test")));
+}
+
+#[tokio::test]
+async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
+    if !in_child("a_service_that_asks_for_a_long_pause_is_left_alone", &KEYS) {
+        return;
+    }
+    let aws = Fake::start(|_, _| Reply::Later(400, r#"{"__type":"ThrottlingException","message":"quota"}"#.into(), 60));
+    let bao = vault_server(|_| Reply::Later(429, r#"{"errors":["quota"]}"#.into(), 60));
+    let sealers: [Box<dyn Sealer>; 2] = [Box::new(kms(&aws).await), Box::new(vault(&bao))];
+    for sealer in sealers {
+        let error = failure(sealer.generate(&CLUSTER).await);
+        assert!(error.chain().contains("is throttled; raise the") && error.may_pass(), "{}", error.chain());
+        for _ in 0..10 {
+            let error = failure(sealer.generate(&CLUSTER).await);
+            assert!(error.failure == Failure::Throttled && error.hint.contains("asks for a pause"), "{error}");
+        }
+    }
+    assert_eq!((aws.requests().len(), bao.requests().len()), (1, 2), "one call each, and the token's lookup");
+}
+
+/// KMS in every region: it refuses ARNs of other regions than the one that is asked, and has no key in `sa-east-1`.
+fn regional_kms() -> Fake {
+    Fake::start(|_, request| {
+        let key_id = serde_json::from_str::<serde_json::Value>(&request.body).unwrap()["KeyId"].take();
+        let (region, key_id) = (region_of(request), key_id.as_str().unwrap());
+        let own = format!("arn:aws:kms:{region}:111122223333:");
+        let arn = if key_id == "alias/signer" { format!("{own}key/mrk-1") } else { key_id.to_owned() };
+        if region == "sa-east-1" || !arn.starts_with(&own) {
+            return kms_error("NotFoundException");
+        }
+        Reply::Json(200, format!(r#"{{"KeyId":"{arn}","Plaintext":"{PLAINTEXT}","CiphertextBlob":"{BLOB}"}}"#))
+    })
+}
+
+/// The region that a request is signed for.
+fn region_of(request: &sealers_support::fake::Request) -> String {
+    let signature = request.headers.iter().find(|header| header.starts_with("authorization:")).unwrap();
+    signature.split('/').nth(2).unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn replicas_of_a_multi_region_key_are_one_key() {
+    if !in_child("replicas_of_a_multi_region_key_are_one_key", &KEYS) {
+        return;
+    }
+    let server = regional_kms();
+    let node = async |key_id: &str, region: Option<&str>| {
+        let aws = AwsConfig { region: region.map(str::to_owned), endpoint: Some(server.address()), profile: None };
+        AwsKmsSealer::connect(AwsKmsConfig { key_id: key_id.into(), aws }).await.unwrap()
+    };
+    let regions_asked = async |sealer: &AwsKmsSealer, data_key: &DataKey| {
+        let before = server.requests().len();
+        sealer.unwrap(data_key, &CLUSTER).await.unwrap();
+        server.requests()[before..].iter().map(region_of).collect::<Vec<_>>()
+    };
+    let arn = "arn:aws:kms:eu-west-1:111122223333:key/mrk-1";
+    for key_id in [arn, "alias/signer"] {
+        let (europe, america) = (node(key_id, Some("eu-west-1")).await, node(key_id, Some("us-east-1")).await);
+        let (data_key, _) = europe.generate(&CLUSTER).await.unwrap();
+        america.refresh(&CLUSTER).await.unwrap();
+        assert!(america.is_current(&data_key), "{key_id}");
+        assert_eq!(america.master(), europe.master());
+        assert_eq!(regions_asked(&america, &data_key).await, ["us-east-1"]);
+        let without_replica = node(key_id, Some("sa-east-1")).await;
+        assert_eq!(regions_asked(&without_replica, &data_key).await, ["sa-east-1", "eu-west-1"]);
+        for other in [arn.replace("mrk-1", "mrk-2"), arn.replace("1111", "9999")] {
+            assert!(!node(&other, None).await.is_current(&data_key), "{other}");
+        }
+    }
+    let (data_key, _) = node(ARN, None).await.generate(&CLUSTER).await.unwrap();
+    let namesake = node(&ARN.replace("eu-central-1", "us-east-1"), None).await;
+    assert!(!namesake.is_current(&data_key), "any other key exists in one region only");
 }

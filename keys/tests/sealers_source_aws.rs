@@ -197,3 +197,42 @@ async fn a_list_that_is_refused_is_an_error_of_the_whole_source() {
     assert!(text.contains("secretsmanager:ListSecrets for names [\"v/\"] and tags []"), "{text}");
     assert!(text.contains("allow the IAM action secretsmanager:ListSecrets"), "{text}");
 }
+
+#[tokio::test]
+async fn throttling_fails_no_secret() {
+    if !in_child("throttling_fails_no_secret", &KEYS) {
+        return;
+    }
+    let server = Fake::start(|number, request| {
+        let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
+        let answer = if (1..13).contains(&number) {
+            return Reply::Json(400, r#"{"__type":"ThrottlingException","message":"Rate exceeded"}"#.into());
+        } else if let Some(names) = body["SecretIdList"].as_array() {
+            let refused = |name| serde_json::json!({"SecretId": name, "ErrorCode": "ThrottlingException"});
+            serde_json::json!({"Errors": names.iter().map(refused).collect::<Vec<_>>()})
+        } else if let Some(name) = body["SecretId"].as_str() {
+            serde_json::json!({"Name": name, "SecretString": key(name.parse().unwrap())})
+        } else {
+            let entry = |index: u64| serde_json::json!({"Name": index.to_string()});
+            serde_json::json!({"SecretList": (0..45).map(entry).collect::<Vec<_>>()})
+        };
+        Reply::Json(200, answer.to_string())
+    });
+    let candidates = source(&server.address(), &[], &[]).read().await.unwrap();
+    assert_eq!(found(&candidates), (0..45).map(public_key).collect(), "{candidates:?}");
+}
+
+#[tokio::test]
+async fn what_a_filter_cannot_hold_is_not_sent() {
+    if !in_child("what_a_filter_cannot_hold_is_not_sent", &KEYS) {
+        return;
+    }
+    let server = Fake::start(|_, _| Reply::Json(200, r#"{"SecretList":[{"Name":"v/untagged"}]}"#.into()));
+    let names: Vec<String> = (0..12).map(|index| format!("k{index}")).collect();
+    let mut tags = vec![("büro", "!a"), ("k", "")];
+    tags.extend(names.iter().map(|name| (name.as_str(), "x,y")));
+    assert!(source(&server.address(), &["v/", "!w"], &tags).read().await.unwrap().is_empty());
+    let body: serde_json::Value = serde_json::from_str(&server.requests()[0].body).unwrap();
+    let keys = ["k", "k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8"];
+    assert_eq!(body["Filters"], serde_json::json!([{"Key": "tag-key", "Values": keys}]));
+}

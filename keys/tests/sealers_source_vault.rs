@@ -177,3 +177,40 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
     let failed = errors(fetch_vault_secret(&spec).await);
     assert!(matches!(&failed[..], [(_, SourceError::Remote { .. })]), "{failed:?}");
 }
+
+#[tokio::test]
+async fn an_empty_folder_is_no_failure_but_another_engine_is() {
+    let Some(bao) = Bao::start() else { return };
+    assert!(source(&bao, "root", "nothing/yet").read().await.unwrap().is_empty());
+    assert!(source(&bao, "root", "").read().await.unwrap().is_empty());
+
+    bao.run(&["secrets", "enable", "-path=old", "-version=1", "kv"]);
+    put(&bao, "old/v/one", &[&format!("value={}", key(1))]);
+    bao.policy("old", "path \"old/v/*\" { capabilities = [\"list\", \"read\"] }");
+    let reader = bao.field("token", &["token", "create", "-policy=old"]);
+    for (mount, token, expected) in [
+        ("old", "root", "old is a KV engine of version 1"),
+        ("old", reader.as_str(), "old is a KV engine of version 1"),
+        ("transit", "root", "transit is an engine of type \"transit\""),
+        ("nowhere", "root", "is its engine mounted?"),
+    ] {
+        let error = VaultKvSource { mount: mount.into(), ..source(&bao, token, "v") }.read().await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{expected}: {error}");
+    }
+    let failed = errors(fetch_vault_secret(&spec(&bao, "/v1/old/data/v/one", "value", "root")).await);
+    assert!(failed[0].1.to_string().contains("old is a KV engine of version 1"), "{failed:?}");
+}
+
+#[tokio::test]
+async fn a_rate_limit_fails_no_secret() {
+    let Some(bao) = Bao::start() else { return };
+    for index in 0..8 {
+        put(&bao, &format!("secret/v/{index}"), &[&format!("value={}", key(index))]);
+    }
+    bao.run(&["write", "sys/quotas/rate-limit/slow", "path=secret/", "rate=3", "interval=1s"]);
+    for says_how_long in [false, true] {
+        bao.run(&["write", "sys/quotas/config", &format!("enable_rate_limit_response_headers={says_how_long}")]);
+        let candidates = source(&bao, "root", "v").read().await.unwrap();
+        assert_eq!(found(&candidates), (0..8).map(public_key).collect(), "{candidates:?}");
+    }
+}

@@ -11,7 +11,7 @@ use consigner_keys::{Sealer, SealerError, VaultTransitConfig, VaultTransitSealer
 use consigner_rules::command::DataKey;
 use sealers_support::bao::{Bao, SIGNER_POLICY};
 use sealers_support::fake::{Fake, Reply};
-use sealers_support::{CLUSTER, OTHER_CLUSTER, until};
+use sealers_support::{CLUSTER, OTHER_CLUSTER, in_child, until};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -235,7 +235,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
     let periodic = bao.field("token", &["token", "create", "-policy=signer", "-period=20s", "-orphan"]);
     let sealer = connect(&bao, token(&bao, &periodic), "signer");
     // Two thirds of a life pass before each renewal: after the second it lives longer than it could have.
-    let renewals = async || bao.last_renewal(&periodic);
+    let renewals = async || bao.last_renewal(&[&periodic]);
     let first = until("it is renewed", renewals, |renewed: &Option<u64>| renewed.is_some()).await.unwrap();
     until("it is renewed again", renewals, |renewed| renewed.is_some_and(|renewed| renewed > first)).await;
     sealer.generate(&CLUSTER).await.unwrap();
@@ -395,4 +395,79 @@ async fn settings_that_cannot_work_are_refused_at_once() {
         assert!(matches!(error, SealerError::Config(_)), "{shown}: {error}");
         assert!(!error.may_pass() && !shown.contains("root"), "{shown}");
     }
+}
+
+#[tokio::test]
+async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
+    let Some(bao) = Bao::start() else { return };
+    let auth = app_role(&bao, "1h");
+    bao.run(&["write", "auth/approle/role/signer", "token_policies=", "token_no_default_policy=true", "token_ttl=6s"]);
+    bao.policy("renews", "path \"auth/token/renew-self\" { capabilities = [\"update\"] }");
+    let entity = bao.field("id", &["write", "identity/entity", "name=node"]);
+    let mount = bao.field("accessor", &["read", "sys/auth/approle"]);
+    let role_id = fs::read_to_string(bao.folder().join("role-id")).unwrap();
+    let alias = [format!("name={role_id}"), format!("canonical_id={entity}"), format!("mount_accessor={mount}")];
+    bao.run(&["write", "identity/entity-alias", &alias[0], &alias[1], &alias[2]]);
+    let members = format!("member_entity_ids={entity}");
+    bao.run(&["write", "identity/group", "name=signers", "policies=signer,renews", &members]);
+    let sealer = connect(&bao, auth, "signer");
+    let generates = async || sealer.generate(&CLUSTER).await.map(drop);
+    until("a data key", generates, Result::is_ok).await.unwrap();
+
+    // A token that is renewed twice: after a renewal that was not understood, a new login would replace it.
+    let mut first_renewals = std::collections::HashMap::new();
+    let renewed_again = async || {
+        bao.accessors().into_iter().any(|accessor| {
+            let renewed = bao.last_renewal(&["-accessor", "--", &accessor]);
+            renewed.is_some_and(|renewed| *first_renewals.entry(accessor).or_insert(renewed) < renewed)
+        })
+    };
+    until("a token is renewed twice", renewed_again, |again| *again).await;
+}
+
+#[tokio::test]
+async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
+    let Some(bao) = Bao::start() else { return };
+    bao.policy("any", "path \"transit/+/later\" { capabilities = [\"update\"] }");
+    let sealer = connect(&bao, token(&bao, &bao.field("token", &["token", "create", "-policy=any"])), "later");
+    let is = |error: SealerError, failure: Failure, words: &str| {
+        assert!(call_failure(&error) == failure && error.may_pass() && error.to_string().contains(words), "{error}");
+    };
+    is(sealer.generate(&CLUSTER).await.unwrap_err(), Failure::NotFound, "vault write -f transit/keys/later");
+    bao.run(&["write", "-f", "transit/keys/later", "exportable=true", "allow_plaintext_backup=true"]);
+    let backup = || format!("backup={}", bao.field("backup", &["read", "transit/backup/later"]));
+    let before = backup();
+    bao.run(&["write", "-f", "transit/keys/later/rotate"]);
+    let after = backup();
+    let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
+
+    bao.run(&["write", "transit/restore/later", &before, "force=true"]);
+    for _ in 0..3 {
+        is(sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err(), Failure::Lagging, "a standby lags behind");
+    }
+    bao.run(&["write", "transit/restore/later", &after, "force=true"]);
+    sealer.unwrap(&data_key, &CLUSTER).await.unwrap();
+
+    bao.run(&["delete", "transit/keys/later/soft-delete"]);
+    is(sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err(), Failure::Disabled, "soft-delete-restore");
+    is(sealer.generate(&CLUSTER).await.unwrap_err(), Failure::Disabled, "soft-delete-restore");
+    bao.run(&["write", "-f", "transit/keys/later/soft-delete-restore"]);
+    sealer.unwrap(&data_key, &CLUSTER).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_configured_authority_suffices_on_a_system_without_any() {
+    let empty = tempfile::tempdir().unwrap();
+    let environment = [("SSL_CERT_FILE", Path::new("/dev/null")), ("SSL_CERT_DIR", empty.path())];
+    if !in_child("the_configured_authority_suffices_on_a_system_without_any", &environment) {
+        return;
+    }
+    let Some(mut bao) = Bao::start_tls() else { return };
+    connect(&bao, token(&bao, "root"), "signer").generate(&CLUSTER).await.unwrap();
+    bao.ca = None;
+    let error = try_connect(&bao, token(&bao, "root"), None, "signer").unwrap_err();
+    assert!(
+        matches!(&error, SealerError::Config(why) if why.to_string().contains("name the server's CA")),
+        "{error:?}"
+    );
 }

@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// moto looks at no credentials but wants some.
-const AWS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node")];
+const AWS: [(&str, &str); 3] =
+    [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node"), ("AWS_EC2_METADATA_DISABLED", "true")];
 
 /// A server that ends with the test.
 struct Server {

@@ -61,6 +61,7 @@ fn unreachable_service() -> CallError {
         key: "master".to_owned(),
         failure: Failure::Unreachable,
         hint: "start it".to_owned(),
+        retry_after: None,
         cause: None,
     }
 }

@@ -20,6 +20,9 @@ pub enum Failure {
     /// The service failed: 5xx.
     #[error("failed on the side of the service")]
     Service,
+    /// The server that answered has not caught up with a change of the key.
+    #[error("was refused: the server does not know this version of the key yet")]
+    Lagging,
     /// A Vault that nobody has unsealed yet.
     #[error("was refused: the Vault is sealed")]
     Sealed,
@@ -55,6 +58,7 @@ impl Failure {
             Self::TimedOut(_) => "timed-out",
             Self::Throttled => "throttled",
             Self::Service => "service-failure",
+            Self::Lagging => "lagging",
             Self::Sealed => "sealed",
             Self::Unauthenticated => "unauthenticated",
             Self::Denied => "denied",
@@ -69,7 +73,13 @@ impl Failure {
     /// Whether the same call can succeed a moment later, without anybody's doing.
     #[must_use]
     pub const fn retry_helps(self) -> bool {
-        matches!(self, Self::Unreachable | Self::TimedOut(_) | Self::Throttled | Self::Service)
+        self.is_outage() || matches!(self, Self::Throttled | Self::Lagging)
+    }
+
+    /// Whether the service itself is in trouble; only that opens the circuit.
+    #[must_use]
+    pub const fn is_outage(self) -> bool {
+        matches!(self, Self::Unreachable | Self::TimedOut(_) | Self::Service)
     }
 
     /// Whether the same call can succeed later, perhaps after somebody restored the service or the access to it.
@@ -80,6 +90,7 @@ impl Failure {
             | Self::TimedOut(_)
             | Self::Throttled
             | Self::Service
+            | Self::Lagging
             | Self::Sealed
             | Self::Unauthenticated
             | Self::Denied
@@ -103,6 +114,8 @@ pub struct CallError {
     pub failure: Failure,
     /// What the operator can do; may be empty.
     pub hint: String,
+    /// How long the service asks us to wait.
+    pub retry_after: Option<Duration>,
     /// What the client library or the service says.
     #[source]
     pub cause: Option<Box<dyn Error + Send + Sync>>,

@@ -3,23 +3,33 @@
 //! ```text
 //! call --breaker--> attempt (deadline) --failed, and a retry helps--> backoff (full jitter) --> attempt ..
 //! ```
+//! A service that throttles is up: it opens no circuit, and nobody calls it before the time it names.
+//!
 //! In: a call as a closure that can be made again. Out: its result within a bounded time, and metrics. Deliberately
-//! absent: what the call does, and repeating it for longer than seconds: whoever needs the answer asks again later.
+//! absent: what the call does, and repeating it for long: whoever needs the answer asks again later.
 
 use super::breaker::Breaker;
 use super::failure::{CallError, Failure};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 /// One attempt, connecting and logging in included. KMS and Vault answer within tens of milliseconds.
 pub(crate) const ATTEMPT_DEADLINE: Duration = Duration::from_secs(5);
-/// Attempts of one call, the first included.
+/// Attempts of one call, the first included; throttled ones do not count.
 pub(super) const ATTEMPTS_MAX: u32 = 4;
 /// The longest first pause; the pause is random below it (full jitter), so that nodes do not come back in step.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// The longest pause.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The longest `Retry-After` that is obeyed: a wrong header must not keep a node from its keys for hours.
+pub(super) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+/// How long a throttled call is repeated: quotas count per second unless they say otherwise.
+pub(super) const THROTTLED_PATIENCE: Duration = Duration::from_secs(4);
+/// How long a call waits if the service says when to come back.
+pub(super) const TOLD_PATIENCE: Duration = Duration::from_secs(15);
+/// How long a bulk read waits without any progress: longer than a quota per minute, or an election.
+pub(super) const BULK_PATIENCE: Duration = Duration::from_secs(120);
 
 /// A call, for errors and metrics.
 #[derive(Debug, Clone, Copy)]
@@ -34,8 +44,18 @@ impl Call<'_> {
     /// This call, failed.
     pub(crate) fn failed(&self, failure: Failure, hint: impl Into<String>, cause: Option<String>) -> CallError {
         let cause = cause.map(Into::into);
-        CallError { call: self.name.to_owned(), key: self.key.to_owned(), failure, hint: hint.into(), cause }
+        let (call, key) = (self.name.to_owned(), self.key.to_owned());
+        CallError { call, key, failure, hint: hint.into(), retry_after: None, cause }
     }
+}
+
+/// What the calls to a service are for, which decides how long they wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Workload {
+    /// Somebody waits for this one answer and asks again if it fails.
+    Single,
+    /// Many secrets are read: waiting out a quota or an election beats failing all the rest.
+    Bulk,
 }
 
 /// Guards all calls to one service.
@@ -44,6 +64,7 @@ pub(crate) struct Guard {
     /// For the hint of a call without answer.
     endpoint: String,
     deadline: Duration,
+    workload: Workload,
     state: Mutex<State>,
 }
 
@@ -51,14 +72,34 @@ struct State {
     breaker: Breaker,
     /// What opened the circuit, for the error of calls that are not made.
     last_failure: String,
+    /// The end of the pause that the service asked for.
+    quiet_until: Option<Instant>,
+    /// Since when every attempt was throttled or met an outage.
+    stalled_since: Option<Instant>,
+    /// Whether the service was ever reached. A wrong address is not worth waiting for.
+    was_reached: bool,
+    /// Whether it ever throttled: the log says so once, the metrics count.
+    has_throttled: bool,
 }
 
 impl Guard {
     /// `service` is the label of its metrics, `endpoint` what people know it by, `deadline` that of one attempt.
-    pub(crate) fn new(service: &'static str, endpoint: impl Into<String>, deadline: Duration) -> Self {
+    pub(crate) fn new(
+        service: &'static str,
+        endpoint: impl Into<String>,
+        deadline: Duration,
+        workload: Workload,
+    ) -> Self {
         metrics::gauge!("consigner_sealer_breaker_open", "sealer" => service).set(0.0);
-        let state = State { breaker: Breaker::new(deadline), last_failure: String::new() };
-        Self { service, endpoint: endpoint.into(), deadline, state: Mutex::new(state) }
+        let state = State {
+            breaker: Breaker::new(deadline),
+            last_failure: String::new(),
+            quiet_until: None,
+            stalled_since: None,
+            was_reached: false,
+            has_throttled: false,
+        };
+        Self { service, endpoint: endpoint.into(), deadline, workload, state: Mutex::new(state) }
     }
 
     /// Where the service is, for people.
@@ -66,7 +107,7 @@ impl Guard {
         &self.endpoint
     }
 
-    /// Makes a call, again where that can help. Takes at most [`ATTEMPTS_MAX`] deadlines and the pauses between them.
+    /// Makes a call, again where that can help. Takes at most [`ATTEMPTS_MAX`] deadlines and the patience of its workload.
     ///
     /// # Errors
     /// That of the last attempt; [`Failure::CircuitOpen`] without any attempt.
@@ -74,18 +115,42 @@ impl Guard {
     where
         F: Future<Output = Result<T, CallError>>,
     {
-        let mut backoff = BACKOFF_MIN;
-        let mut result = self.attempt(call, &mut attempt).await;
-        for _ in 1..ATTEMPTS_MAX {
-            match &result {
-                Err(error) if error.failure.retry_helps() && !self.state().breaker.is_open() => {}
-                Ok(_) | Err(_) => break,
+        let began = Instant::now();
+        let (mut backoff, mut attempts) = (BACKOFF_MIN, 0);
+        loop {
+            let error = match self.attempt(call, &mut attempt).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            if !matches!(error.failure, Failure::Throttled | Failure::CircuitOpen(_)) {
+                attempts += 1;
             }
-            tokio::time::sleep(below(backoff)).await;
+            let pause = told(&error).unwrap_or_default() + below(backoff);
+            if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, began, pause) {
+                return Err(error);
+            }
+            tokio::time::sleep(pause).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
-            result = self.attempt(call, &mut attempt).await;
         }
-        result
+    }
+
+    /// Whether a call that `began` then is tried again after this pause.
+    fn is_worth_waiting(&self, error: &CallError, began: Instant, pause: Duration) -> bool {
+        let state = self.state();
+        let is_within = |since: Instant, patience| since.elapsed() + pause <= patience;
+        let is_held_back = error.failure == Failure::Throttled || state.breaker.is_open();
+        if !error.failure.retry_helps() && !matches!(error.failure, Failure::CircuitOpen(_)) {
+            false
+        } else if self.workload == Workload::Bulk && is_held_back {
+            // Counted for all calls together, or each of thousands would wait in its turn.
+            state.was_reached && is_within(state.stalled_since.unwrap_or_else(Instant::now), BULK_PATIENCE)
+        } else if state.breaker.is_open() {
+            false
+        } else if error.retry_after.is_some() {
+            is_within(began, TOLD_PATIENCE)
+        } else {
+            error.failure != Failure::Throttled || is_within(began, THROTTLED_PATIENCE)
+        }
     }
 
     async fn attempt<T, F>(&self, call: Call<'_>, attempt: &mut impl FnMut() -> F) -> Result<T, CallError>
@@ -106,23 +171,42 @@ impl Guard {
 
     fn admit(&self, call: Call<'_>) -> Result<(), CallError> {
         let mut state = self.state();
-        state.breaker.admit(Instant::now()).map_err(|wait| {
+        let now = Instant::now();
+        if let Some(left) = state.quiet_until.filter(|until| now < *until).map(|until| until - now) {
+            let hint = format!("{} asks for a pause of {} ms more", self.endpoint, left.as_millis());
+            return Err(CallError { retry_after: Some(left), ..call.failed(Failure::Throttled, hint, None) });
+        }
+        state.breaker.admit(now).map_err(|wait| {
             self.count(call, Failure::CircuitOpen(wait).label());
-            call.failed(Failure::CircuitOpen(wait), format!("last failure: {}", state.last_failure), None)
+            let error = call.failed(Failure::CircuitOpen(wait), format!("last failure: {}", state.last_failure), None);
+            CallError { retry_after: Some(wait), ..error }
         })
     }
 
     fn record<T>(&self, call: Call<'_>, result: &Result<T, CallError>) {
         self.count(call, result.as_ref().map_or_else(|error| error.failure.label(), |_| "ok"));
+        let now = Instant::now();
+        let outage = result.as_ref().err().filter(|error| error.failure.is_outage());
+        let throttled = result.as_ref().err().filter(|error| error.failure == Failure::Throttled);
         let mut state = self.state();
         let was_open = state.breaker.is_open();
-        let healthy = result.as_ref().err().is_none_or(|error| !error.failure.retry_helps());
-        state.breaker.record(Instant::now(), healthy);
+        state.breaker.record(now, outage.is_none());
         let is_open = state.breaker.is_open();
-        if let Some(error) = result.as_ref().err().filter(|_| !healthy) {
+        state.was_reached |= outage.is_none();
+        state.stalled_since = outage.or(throttled).map(|_| state.stalled_since.unwrap_or(now));
+        state.quiet_until = state.quiet_until.max(throttled.and_then(told).map(|pause| now + pause));
+        if let Some(error) = outage {
             state.last_failure = error.chain();
         }
+        let first_throttled = throttled.filter(|_| !std::mem::replace(&mut state.has_throttled, true));
         drop(state);
+        if let Some(error) = first_throttled {
+            tracing::warn!(
+                service = self.service,
+                error = error.chain(),
+                "a key service throttles calls; slowing down"
+            );
+        }
         if was_open != is_open {
             let value = if is_open { 1.0 } else { 0.0 };
             metrics::gauge!("consigner_sealer_breaker_open", "sealer" => self.service).set(value);
@@ -146,6 +230,17 @@ impl Guard {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The pause that an error asks for, as far as it is obeyed.
+fn told(error: &CallError) -> Option<Duration> {
+    error.retry_after.map(|pause| pause.min(RETRY_AFTER_MAX))
+}
+
+/// The value of a `Retry-After` header: seconds, or a date.
+pub(crate) fn retry_after(header: &str) -> Option<Duration> {
+    let until_date = || httpdate::parse_http_date(header.trim()).ok()?.duration_since(SystemTime::now()).ok();
+    header.trim().parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 /// A random part of a duration.

@@ -3,15 +3,19 @@
 
 use super::breaker::{FAILURES_MAX, PAUSE_MAX, PAUSE_MIN};
 use super::failure::{CallError, Failure};
-use super::guard::{ATTEMPT_DEADLINE, ATTEMPTS_MAX, Call, Guard};
+use super::guard::{
+    ATTEMPT_DEADLINE, ATTEMPTS_MAX, BULK_PATIENCE, Call, Guard, RETRY_AFTER_MAX, THROTTLED_PATIENCE, TOLD_PATIENCE,
+    Workload, retry_after,
+};
+use futures::stream::{self, StreamExt as _};
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 const CALL: Call<'static> = Call { name: "kms:Decrypt", key: "alias/test" };
 
 fn guard() -> Guard {
-    Guard::new("test", "the test", ATTEMPT_DEADLINE)
+    Guard::new("test", "the test", ATTEMPT_DEADLINE, Workload::Single)
 }
 
 /// Calls with an attempt that fails `failures` times, then succeeds; the result and the number of attempts.
@@ -95,6 +99,84 @@ async fn a_service_that_keeps_failing_is_left_alone_and_probed() {
     assert_eq!(call(&guard, Failure::Service, 1).await.1, 2, "closed: retries again");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_service_that_throttles_or_lags_opens_no_circuit() {
+    for failure in [Failure::Throttled, Failure::Lagging] {
+        let guard = guard();
+        for _ in 0..2 * FAILURES_MAX {
+            let began = Instant::now();
+            let (result, attempts) = call(&guard, failure, u32::MAX).await;
+            assert_eq!(result.unwrap_err().failure, failure);
+            assert!(attempts >= ATTEMPTS_MAX && began.elapsed() < THROTTLED_PATIENCE + Duration::from_secs(1));
+        }
+        assert_eq!(call(&guard, failure, 0).await.0.unwrap(), 1);
+    }
+}
+
+/// A call whose first attempt is told to wait; the result is the time of the second.
+async fn told_to_wait(guard: &Guard, pause: Duration) -> Result<Instant, CallError> {
+    let is_first = Cell::new(true);
+    let throttled = || CallError { retry_after: Some(pause), ..CALL.failed(Failure::Throttled, "", None) };
+    guard.call(CALL, || async { if is_first.replace(false) { Err(throttled()) } else { Ok(Instant::now()) } }).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_calls_before_the_time_that_the_service_names() {
+    let (guard, began, pause) = (guard(), Instant::now(), TOLD_PATIENCE / 2);
+    let other = guard.call(CALL, || async { Ok(Instant::now()) });
+    let (first, other) = futures::join!(told_to_wait(&guard, pause), other);
+    assert!(first.unwrap() >= began + pause && other.unwrap() >= began + pause);
+
+    let began = Instant::now();
+    assert_eq!(told_to_wait(&guard, Duration::MAX).await.unwrap_err().failure, Failure::Throttled);
+    let (result, attempts) = call(&guard, Failure::Service, 0).await;
+    assert!(result.unwrap_err().to_string().contains("the test asks for a pause of 60000 ms more"));
+    assert_eq!((attempts, began.elapsed()), (0, Duration::ZERO), "too long to wait for");
+    tokio::time::advance(RETRY_AFTER_MAX).await;
+    call(&guard, Failure::Service, 0).await.0.unwrap();
+}
+
+#[test]
+fn retry_after_is_seconds_or_a_date() {
+    assert_eq!(retry_after(" 7 "), Some(Duration::from_secs(7)));
+    let in_an_hour = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(3600));
+    assert!((3000..=3600).contains(&retry_after(&in_an_hour).unwrap().as_secs()));
+    for nothing in ["", "-1", "soon", "Sun, 06 Nov 1994 08:49:37 GMT"] {
+        assert_eq!(retry_after(nothing), None, "{nothing}");
+    }
+}
+
+/// Reads 1,000 secrets, four at a time, from a service that fails for a while after `good` of them. How many failed.
+async fn bulk(good: u32, failure: Failure, lasting: Duration) -> usize {
+    let guard = Guard::new("test", "the test", ATTEMPT_DEADLINE, Workload::Bulk);
+    let (served, ends) = (Cell::new(0), Instant::now() + lasting);
+    let attempt = || async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        if served.get() >= good && Instant::now() < ends {
+            return Err(CALL.failed(failure, "", None));
+        }
+        served.set(served.get() + 1);
+        Ok(())
+    };
+    let results: Vec<_> = stream::iter(0..1000).map(|_| guard.call(CALL, attempt)).buffered(4).collect().await;
+    results.iter().filter(|result| result.is_err()).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bulk_read_waits_out_a_quota_or_an_election_but_not_for_ever() {
+    assert_eq!(bulk(0, Failure::Throttled, Duration::from_secs(90)).await, 0);
+    assert_eq!(bulk(100, Failure::Service, Duration::from_secs(4)).await, 0);
+    let day = Duration::from_secs(86_400);
+    for failure in [Failure::Throttled, Failure::Service] {
+        let began = Instant::now();
+        assert_eq!(bulk(100, failure, day).await, 900);
+        assert!(began.elapsed() < 2 * BULK_PATIENCE, "{:?}", began.elapsed());
+    }
+    let began = Instant::now();
+    assert_eq!(bulk(0, Failure::Unreachable, day).await, 1000);
+    assert!(began.elapsed() < PAUSE_MIN, "a wrong address is not waited for");
+}
+
 #[test]
 fn every_failure_says_something_of_its_own() {
     let all = [
@@ -102,6 +184,7 @@ fn every_failure_says_something_of_its_own() {
         Failure::TimedOut(Duration::from_secs(1)),
         Failure::Throttled,
         Failure::Service,
+        Failure::Lagging,
         Failure::Sealed,
         Failure::Unauthenticated,
         Failure::Denied,

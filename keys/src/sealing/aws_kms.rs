@@ -6,6 +6,9 @@
 //! many validators, so the public key is not part of that context: it is bound by the associated data of each sealed
 //! key. Deliberately absent: the rotation of key material inside KMS, which needs nothing from us.
 //!
+//! KMS is regional, so a key is asked for in the region of its ARN. A multi-Region key is one key in all its regions,
+//! and is asked for in this node's region first.
+//!
 //! Wrapped form, version 1: version (1), cluster id (16), length of the KMS key's ARN (2, big endian), the ARN as KMS
 //! gave it, ciphertext blob. ARN and cluster id stand in clear: the first says which key opens the record although the
 //! configuration names another by now, the second tells a foreign record from a damaged one.
@@ -13,8 +16,8 @@
 use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, cipher};
-use crate::remote::aws::{self, AwsConfig};
-use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Guard};
+use crate::remote::aws::{self, AwsConfig, Connection, KeyArn};
+use crate::remote::guard::{Call, Workload};
 use crate::remote::{CallError, ConfigError, Failure};
 use aws_sdk_kms::Client;
 use aws_sdk_kms::primitives::Blob;
@@ -24,7 +27,7 @@ use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 /// Name of this sealer in [`DataKey::sealer`].
@@ -45,9 +48,12 @@ pub struct AwsKmsConfig {
 
 /// Wraps and opens data keys under a KMS key.
 pub struct AwsKmsSealer {
-    client: Client,
+    aws: AwsConfig,
     key_id: String,
-    guard: Guard,
+    /// KMS in the region of `key_id`.
+    home: Arc<Connection<Client>>,
+    /// KMS in the other regions that data keys name.
+    abroad: Mutex<HashMap<String, Arc<Connection<Client>>>>,
     /// The ARN behind `key_id`, as far as KMS told: an alias can be moved at any time.
     current: Mutex<Option<String>>,
 }
@@ -62,18 +68,28 @@ impl AwsKmsSealer {
             let problem = "empty; give the id, ARN or alias of a symmetric key".to_owned();
             return Err(ConfigError::Value { what: "KMS key id", problem }.into());
         }
-        let loaded = aws::load(&config.aws, None).await?;
-        let guard = Guard::new(AWS_KMS_SEALER, aws::endpoint("AWS KMS", &loaded), ATTEMPT_DEADLINE);
-        let current = Mutex::new(config.key_id.starts_with("arn:").then(|| config.key_id.clone()));
-        let sealer = Self { client: Client::new(&loaded), key_id: config.key_id, guard, current };
-        sealer.forget_unless_key();
-        Ok(sealer)
+        let AwsKmsConfig { mut key_id, mut aws } = config;
+        let region = match KeyArn::parse(&key_id) {
+            Some(arn) if arn.is_multi_region() => {
+                let region = aws.region.clone().unwrap_or_else(|| arn.region.to_owned());
+                key_id = arn.in_region(&region);
+                region
+            }
+            Some(arn) => arn.region.to_owned(),
+            None => aws.find_region().await?,
+        };
+        aws.region.get_or_insert_with(|| region.clone());
+        // An alias has an ARN too, which is not that of its key.
+        let current = Mutex::new((key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()));
+        Ok(Self { home: connection(&aws, &region), abroad: Mutex::default(), aws, key_id, current })
     }
 
-    /// An alias has an ARN too, which is not that of its key.
-    fn forget_unless_key(&self) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        *current = current.take().filter(|arn| arn.contains(":key/"));
+    fn kms_of(&self, region: &str) -> Arc<Connection<Client>> {
+        if region == self.home.region() {
+            return Arc::clone(&self.home);
+        }
+        let mut abroad = self.abroad.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(abroad.entry(region.to_owned()).or_insert_with(|| connection(&self.aws, region)))
     }
 
     async fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealerError> {
@@ -89,10 +105,10 @@ impl AwsKmsSealer {
 
     async fn generate_under(&self, key_id: &str, cluster: &ClusterId, id: &[u8; 16]) -> Result<Fresh, CallError> {
         let call = Call { name: GENERATE, key: key_id };
-        let request = || async {
-            let request = self.client.generate_data_key().key_id(key_id).key_spec(DataKeySpec::Aes256);
+        let request = |client: Client| async move {
+            let request = client.generate_data_key().key_id(key_id).key_spec(DataKeySpec::Aes256);
             let answer = request.set_encryption_context(Some(context(cluster, id))).send().await;
-            let answer = answer.map_err(|error| aws::failed(call, self.guard.endpoint(), &error))?;
+            let answer = answer.map_err(|error| aws::failed(call, self.home.endpoint(), &error))?;
             let secret = answer.plaintext.and_then(secret_of);
             let (blob, arn) = (answer.ciphertext_blob.map(Blob::into_inner), answer.key_id);
             match (secret, blob, arn) {
@@ -100,7 +116,7 @@ impl AwsKmsSealer {
                 _ => Err(self.malformed(GENERATE, "neither 32 bytes, a blob or a key id may be missing")),
             }
         };
-        self.guard.call(call, request).await
+        self.home.call(call, request).await
     }
 
     async fn open(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, SealerError> {
@@ -110,22 +126,42 @@ impl AwsKmsSealer {
             let (wrapped, cluster) = (wrapped.cluster_id, *cluster_id);
             return Err(UnwrapError::OtherCluster { data_key: id, wrapped, cluster }.into());
         }
-        let call = Call { name: DECRYPT, key: wrapped.arn };
-        let request = || async {
-            let request = self.client.decrypt().key_id(wrapped.arn).ciphertext_blob(Blob::new(wrapped.blob));
-            match request.set_encryption_context(Some(context(cluster_id, &id))).send().await {
+        let secret = match KeyArn::parse(wrapped.arn) {
+            Some(arn) if arn.is_multi_region() && arn.region != self.home.region() => {
+                self.decrypt_with_replica(arn, &wrapped, &id).await?
+            }
+            Some(arn) => self.decrypt(&self.kms_of(arn.region), wrapped.arn, &wrapped, &id).await?,
+            None => self.decrypt(&self.home, wrapped.arn, &wrapped, &id).await?,
+        };
+        let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
+        Ok(PlainDataKey::new(id, *cluster_id, &secret))
+    }
+
+    /// Asks the replica in this node's region, and if that fails the region that made the data key.
+    async fn decrypt_with_replica(&self, arn: KeyArn<'_>, wrapped: &Wrapped<'_>, id: &[u8; 16]) -> Decrypted {
+        let here = match self.decrypt(&self.home, &arn.in_region(self.home.region()), wrapped, id).await {
+            Ok(secret) => return Ok(secret),
+            Err(error) => error,
+        };
+        let there = self.decrypt(&self.kms_of(arn.region), wrapped.arn, wrapped, id).await;
+        there.map_err(|there| if here.failure == Failure::NotFound { there } else { here })
+    }
+
+    async fn decrypt(&self, kms: &Connection<Client>, arn: &str, wrapped: &Wrapped<'_>, id: &[u8; 16]) -> Decrypted {
+        let call = Call { name: DECRYPT, key: arn };
+        let request = |client: Client| async move {
+            let request = client.decrypt().key_id(arn).ciphertext_blob(Blob::new(wrapped.blob));
+            match request.set_encryption_context(Some(context(&wrapped.cluster_id, id))).send().await {
                 Ok(answer) => {
                     let secret = answer.plaintext.and_then(secret_of);
                     secret.map(Some).ok_or_else(|| self.malformed(DECRYPT, "the plaintext has not 32 bytes"))
                 }
                 // KMS answered: this blob is not of this key and this context. Nothing to try again.
                 Err(error) if is_foreign(aws::code(&error)) => Ok(None),
-                Err(error) => Err(aws::failed(call, self.guard.endpoint(), &error)),
+                Err(error) => Err(aws::failed(call, kms.endpoint(), &error)),
             }
         };
-        let secret = self.guard.call(call, request).await?;
-        let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
-        Ok(PlainDataKey::new(id, *cluster_id, &secret))
+        kms.call(call, request).await
     }
 
     /// Asks for a data key that nobody uses: that needs no right beyond those that the sealer needs anyway, unlike
@@ -137,7 +173,7 @@ impl AwsKmsSealer {
     }
 
     fn malformed(&self, name: &'static str, problem: &str) -> CallError {
-        Call { name, key: &self.key_id }.failed(Failure::Malformed, self.guard.endpoint(), Some(problem.to_owned()))
+        Call { name, key: &self.key_id }.failed(Failure::Malformed, self.home.endpoint(), Some(problem.to_owned()))
     }
 }
 
@@ -148,9 +184,11 @@ impl Sealer for AwsKmsSealer {
 
     fn master(&self) -> String {
         let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        // Nodes that use replicas of one key name it alike.
+        let key_id = KeyArn::of_any_region(&self.key_id);
         match current.as_ref() {
-            Some(arn) if *arn != self.key_id => format!("{} ({arn})", self.key_id),
-            Some(_) | None => self.key_id.clone(),
+            Some(arn) if *arn != self.key_id => format!("{key_id} ({})", KeyArn::of_any_region(arn)),
+            Some(_) | None => key_id,
         }
     }
 
@@ -158,7 +196,7 @@ impl Sealer for AwsKmsSealer {
         let Ok(wrapped) = Wrapped::parse(data_key) else { return false };
         let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         match current.as_ref() {
-            Some(arn) => arn == wrapped.arn,
+            Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(wrapped.arn),
             None if self.key_id.contains("alias/") => true,
             None => wrapped.arn.rsplit('/').next() == Some(self.key_id.as_str()),
         }
@@ -189,6 +227,13 @@ impl fmt::Debug for AwsKmsSealer {
         write!(formatter, "AwsKmsSealer({})", self.key_id)
     }
 }
+
+fn connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
+    Arc::new(Connection::new((AWS_KMS_SEALER, "AWS KMS"), aws, region, Client::new, Workload::Single))
+}
+
+/// A data key, or `None` if the blob is not of this key and context.
+type Decrypted = Result<Option<Zeroizing<[u8; 32]>>, CallError>;
 
 /// A data key as KMS gave it.
 struct Fresh {

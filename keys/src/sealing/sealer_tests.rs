@@ -127,7 +127,7 @@ impl Sealer for Away {
 
 fn away(failure: Failure) -> CallError {
     let (call, key, hint) = ("test:Call".to_owned(), "key".to_owned(), "look there".to_owned());
-    CallError { call, key, failure, hint, cause: Some("refused by peer".into()) }
+    CallError { call, key, failure, hint, retry_after: None, cause: Some("refused by peer".into()) }
 }
 
 #[test]

@@ -15,7 +15,7 @@
 use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, cipher};
-use crate::remote::guard::{ATTEMPT_DEADLINE, Call};
+use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::vault::{self, Login, Session, VaultConfig};
 use crate::remote::{CallError, ConfigError, Failure};
 use base64::Engine as _;
@@ -27,7 +27,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use vaultrs::api::transit::requests::{DecryptDataRequest, EncryptDataRequest};
-use vaultrs::transit::data;
+use vaultrs::api::transit::responses::{DecryptDataResponse, EncryptDataResponse};
 use zeroize::Zeroizing;
 
 /// Name of this sealer in [`DataKey::sealer`].
@@ -75,7 +75,7 @@ impl VaultTransitSealer {
             problem: format!("{path:?} is not a path of mount and name"),
         })?;
         let namespace = config.vault.namespace.clone();
-        let session = Session::open(config.vault, VAULT_TRANSIT_SEALER, ATTEMPT_DEADLINE)?;
+        let session = Session::open(config.vault, VAULT_TRANSIT_SEALER, ATTEMPT_DEADLINE, Workload::Single)?;
         Ok(Self { session, path, namespace, version: AtomicU32::new(0) })
     }
 
@@ -105,16 +105,42 @@ impl VaultTransitSealer {
             .call(call, |login: Arc<Login>| {
                 let (plaintext, bound) = (plaintext.as_str(), bound.as_str());
                 async move {
-                    let mut options = EncryptDataRequest::builder();
-                    options.associated_data(bound).context(bound);
-                    let answer = data::encrypt(&login.client, mount, key, plaintext, Some(&mut options)).await;
+                    let request = EncryptDataRequest {
+                        mount: mount.clone(),
+                        name: key.clone(),
+                        plaintext: plaintext.to_owned(),
+                        associated_data: Some(bound.to_owned()),
+                        context: Some(bound.to_owned()),
+                        ..EncryptDataRequest::default()
+                    };
+                    let answer = login.client.data::<EncryptDataResponse>(request).await;
                     answer.map_err(|error| vault::failed(call, &self.session.place(place, "update"), &error))
                 }
             })
-            .await?;
+            .await;
+        let answer = match answer {
+            Err(denied) if denied.failure == Failure::Denied => return Err(self.explain(denied).await),
+            other => other?,
+        };
         let version = version_of(&answer.ciphertext).ok_or_else(|| self.malformed(ENCRYPT))?;
         self.version.fetch_max(version, Ordering::Relaxed);
         Ok(answer.ciphertext)
+    }
+
+    /// Encrypting under a missing key would create it, so Vault denies that like a missing right. Decrypting tells
+    /// the two apart.
+    async fn explain(&self, denied: CallError) -> CallError {
+        let KeyPath { mount, key } = &self.path;
+        match self.decrypt(&self.path, "vault:v1:", &[0; BINDING_BYTES]).await {
+            Err(missing) if missing.failure == Failure::NotFound => {
+                let hint = format!("{} A new key is made by: vault write -f {mount}/keys/{key}", missing.hint);
+                CallError { call: denied.call, hint, ..missing }
+            }
+            Err(unknown) if unknown.failure == Failure::Denied => {
+                CallError { hint: format!("{}, and the key {key} must exist", denied.hint), ..denied }
+            }
+            Ok(_) | Err(_) => denied,
+        }
     }
 
     async fn open(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, SealerError> {
@@ -125,7 +151,7 @@ impl VaultTransitSealer {
             return Err(UnwrapError::OtherCluster { data_key: id, wrapped, cluster }.into());
         }
         let binding = binding(cluster_id, &id);
-        let plaintext = self.decrypt(&wrapped, &binding).await?;
+        let plaintext = self.decrypt(&wrapped.path, wrapped.ciphertext, &binding).await?;
         let secret = plaintext.and_then(|plaintext| secret_of(&plaintext, &binding));
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
@@ -134,24 +160,31 @@ impl VaultTransitSealer {
     /// The plaintext in base64, or nothing if this is no ciphertext of this key and binding.
     async fn decrypt(
         &self,
-        wrapped: &Wrapped<'_>,
+        path: &KeyPath,
+        ciphertext: &str,
         binding: &[u8; BINDING_BYTES],
     ) -> Result<Option<Zeroizing<String>>, CallError> {
         let bound = STANDARD.encode(binding);
-        let key = wrapped.path.to_string();
+        let key = path.to_string();
         let call = Call { name: DECRYPT, key: &key };
-        let place = wrapped.path.for_policy("decrypt");
-        let (place, mount, key, ciphertext) = (&place, &wrapped.path.mount, &wrapped.path.key, wrapped.ciphertext);
+        let place = path.for_policy("decrypt");
+        let (place, mount, key) = (&place, &path.mount, &path.key);
         self.session
             .call(call, |login: Arc<Login>| {
                 let bound = bound.as_str();
                 async move {
-                    let mut options = DecryptDataRequest::builder();
-                    options.associated_data(bound).context(bound);
-                    match data::decrypt(&login.client, mount, key, ciphertext, Some(&mut options)).await {
+                    let request = DecryptDataRequest {
+                        mount: mount.clone(),
+                        name: key.clone(),
+                        ciphertext: ciphertext.to_owned(),
+                        associated_data: Some(bound.to_owned()),
+                        context: Some(bound.to_owned()),
+                        nonce: None,
+                    };
+                    match login.client.data::<DecryptDataResponse>(request).await {
                         Ok(answer) => Ok(Some(Zeroizing::new(answer.plaintext))),
-                        // The server answered: nothing to try again.
-                        Err(error) if vault::says(&error, FOREIGN) => Ok(None),
+                        // Nothing to try again, unless the server is behind: it calls that an invalid ciphertext too.
+                        Err(error) if error.says(FOREIGN) && !error.is_lagging() => Ok(None),
                         Err(error) => Err(vault::failed(call, &self.session.place(place, "update"), &error)),
                     }
                 }

@@ -10,8 +10,8 @@ use super::error::SourceError;
 use super::lines::{self, SECRETS_MAX};
 use super::remote::AwsSecretSpec;
 use super::{Candidate, Material};
-use crate::remote::aws::{self, AwsConfig};
-use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Guard};
+use crate::remote::aws::{self, AwsConfig, Connection};
+use crate::remote::guard::{Call, Workload};
 use crate::remote::{CallError, ConfigError, Failure};
 use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::Client;
@@ -28,6 +28,9 @@ const GET: &str = "secretsmanager:GetSecretValue";
 
 //= AWS Secrets Manager API, BatchGetSecretValue: SecretIdList, maximum number of 20 items.
 const BATCH_MAX: usize = 20;
+//= AWS Secrets Manager API, Filter: Values, maximum number of 10 items, maximum length of 512.
+const FILTER_VALUES_MAX: usize = 10;
+const FILTER_VALUE_BYTES_MAX: usize = 512;
 /// The largest page of a list.
 const PAGE_MAX: i32 = 100;
 /// Requests under way at once; 10,000 secrets are 500 requests.
@@ -71,30 +74,39 @@ impl AwsSecretsSource {
         let filter = |name: FilterNameStringType, values: Vec<String>| {
             (!values.is_empty()).then(|| Filter::builder().key(name).set_values(Some(values)).build())
         };
+        // The values of a filter are alternatives. A secret needs all tags, so any of them may narrow the list; it needs
+        // only one prefix, so those go all or not at all.
+        let some =
+            |values: Vec<String>| values.into_iter().filter(|value| fits(value)).take(FILTER_VALUES_MAX).collect();
         let (keys, values) = self.tags.iter().cloned().unzip();
-        // At most ten values fit into a filter; with more, only our own look at the list decides.
-        let prefixes = if self.prefixes.len() > 10 { Vec::new() } else { self.prefixes.clone() };
+        let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX && self.prefixes.iter().all(|prefix| fits(prefix));
+        let prefixes = if all_fit { self.prefixes.clone() } else { Vec::new() };
         let all = [
             filter(FilterNameStringType::Name, prefixes),
-            filter(FilterNameStringType::TagKey, keys),
-            filter(FilterNameStringType::TagValue, values),
+            filter(FilterNameStringType::TagKey, some(keys)),
+            filter(FilterNameStringType::TagValue, some(values)),
         ];
         let all: Vec<Filter> = all.into_iter().flatten().collect();
         (!all.is_empty()).then_some(all)
     }
 }
 
-/// A client with its guard.
+/// Whether the server takes a text as the value of a filter. It takes `!` too, but as a negation.
+fn fits(value: &str) -> bool {
+    (1..=FILTER_VALUE_BYTES_MAX).contains(&value.len())
+        && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" :_@/+=.-".contains(&byte))
+}
+
+/// Secrets Manager in one region.
 pub(super) struct Manager {
-    client: Client,
-    guard: Guard,
+    connection: Connection<Client>,
 }
 
 impl Manager {
     async fn connect(aws: &AwsConfig, credentials: Option<Credentials>) -> Result<Self, ConfigError> {
-        let loaded = aws::load(aws, credentials).await?;
-        let guard = Guard::new(SERVICE, aws::endpoint("AWS Secrets Manager", &loaded), ATTEMPT_DEADLINE);
-        Ok(Self { client: Client::new(&loaded), guard })
+        let region = aws.find_region().await?;
+        let connection = Connection::new((SERVICE, "AWS Secrets Manager"), aws, &region, Client::new, Workload::Bulk);
+        Ok(Self { connection: connection.with_credentials(credentials) })
     }
 
     /// A client for one secret of a key configuration.
@@ -113,12 +125,13 @@ impl Manager {
         let call = Call { name: LIST, key: &key };
         let (mut names, mut next) = (Vec::new(), None);
         loop {
-            let page = || async {
-                let request = self.client.list_secrets().max_results(PAGE_MAX).set_filters(source.filters());
-                let page = request.set_next_token(next.clone()).send().await;
-                page.map_err(|error| aws::failed(call, self.guard.endpoint(), &error))
+            let token = &next;
+            let page = |client: Client| async move {
+                let request = client.list_secrets().max_results(PAGE_MAX).set_filters(source.filters());
+                let page = request.set_next_token(token.clone()).send().await;
+                page.map_err(|error| aws::failed(call, self.connection.endpoint(), &error))
             };
-            let page = self.guard.call(call, page).await?;
+            let page = self.connection.call(call, page).await?;
             let wanted = page.secret_list().iter().filter(|entry| source.wants(entry));
             names.extend(wanted.filter_map(|entry| entry.name().map(str::to_owned)));
             if names.len() > SECRETS_MAX {
@@ -156,11 +169,11 @@ impl Manager {
     async fn batch(&self, names: &[String]) -> Result<HashMap<String, Vec<Candidate>>, CallError> {
         let key = format!("{} secrets from {}", names.len(), names.first().map_or("", String::as_str));
         let call = Call { name: BATCH, key: &key };
-        let request = || async {
-            let request = self.client.batch_get_secret_value().set_secret_id_list(Some(names.to_vec()));
-            request.send().await.map_err(|error| aws::failed(call, self.guard.endpoint(), &error))
+        let request = |client: Client| async move {
+            let request = client.batch_get_secret_value().set_secret_id_list(Some(names.to_vec()));
+            request.send().await.map_err(|error| aws::failed(call, self.connection.endpoint(), &error))
         };
-        let answer = self.guard.call(call, request).await?;
+        let answer = self.connection.call(call, request).await?;
         let mut fetched = HashMap::new();
         for value in answer.secret_values.unwrap_or_default() {
             if let Some(name) = value.name {
@@ -171,8 +184,12 @@ impl Manager {
         }
         for error in answer.errors.unwrap_or_default() {
             if let Some(name) = error.secret_id.clone().filter(|name| names.contains(name)) {
-                let candidate = lines::failed(&name, self.refused(&name, &error));
-                fetched.insert(name, vec![candidate]);
+                let error = self.refused(&name, &error);
+                // A secret that was throttled is left out, and so fetched by itself with patience.
+                if !error.failure.retry_helps() {
+                    let candidate = lines::failed(&name, error);
+                    fetched.insert(name, vec![candidate]);
+                }
             }
         }
         Ok(fetched)
@@ -182,17 +199,17 @@ impl Manager {
         let code = error.error_code().unwrap_or("no code");
         let cause = format!("{code}: {}", error.message().unwrap_or("no message"));
         let call = Call { name: GET, key: name };
-        aws::failed_with(call, self.guard.endpoint(), aws::by_code(code).unwrap_or(Failure::Refused), cause)
+        aws::failed_with(call, self.connection.endpoint(), aws::by_code(code).unwrap_or(Failure::Refused), cause)
     }
 
     /// The keys of one secret.
     pub(super) async fn fetch(&self, name: &str) -> Vec<Candidate> {
         let call = Call { name: GET, key: name };
-        let request = || async {
-            let answer = self.client.get_secret_value().secret_id(name).send().await;
-            answer.map_err(|error| aws::failed(call, self.guard.endpoint(), &error))
+        let request = |client: Client| async move {
+            let answer = client.get_secret_value().secret_id(name).send().await;
+            answer.map_err(|error| aws::failed(call, self.connection.endpoint(), &error))
         };
-        match self.guard.call(call, request).await {
+        match self.connection.call(call, request).await {
             Ok(answer) => candidates(name, answer.secret_string.map(Zeroizing::new)),
             Err(error) => vec![lines::failed(name, error)],
         }
@@ -214,7 +231,7 @@ fn failed_all(names: &[String], error: &CallError) -> Vec<Candidate> {
     let again = |name: &String| {
         let (call, key, hint) = (error.call.clone(), name.clone(), error.hint.clone());
         let cause = error.cause.as_ref().map(|cause| cause.to_string().into());
-        lines::failed(name, CallError { call, key, failure: error.failure, hint, cause })
+        lines::failed(name, CallError { call, key, failure: error.failure, hint, retry_after: None, cause })
     };
     names.iter().map(again).collect()
 }

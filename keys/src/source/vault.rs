@@ -9,9 +9,9 @@ use super::error::SourceError;
 use super::lines::{self, SECRETS_MAX};
 use super::remote::{VaultSecretAuth, VaultSecretSpec};
 use super::{Candidate, Material};
-use crate::remote::guard::{ATTEMPT_DEADLINE, Call};
+use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::vault::{self, Login, Pins, Session, VaultAuth, VaultConfig};
-use crate::remote::{CallError, ConfigError};
+use crate::remote::{CallError, ConfigError, Failure};
 use futures::stream::{self, StreamExt as _};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -19,13 +19,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use vaultrs::kv2;
+use vaultrs::api::kv1::requests::GetSecretRequest;
+use vaultrs::api::kv2::requests::{ListSecretsRequest, ReadSecretRequest};
+use vaultrs::api::kv2::responses::ListSecretsResponse;
 use zeroize::Zeroizing;
 
 /// Label of the metrics.
 const SERVICE: &str = "vault-kv";
 const LIST: &str = "vault:kv/metadata";
 const READ: &str = "vault:kv/data";
+const MOUNT: &str = "vault:sys/internal/ui/mounts";
 
 /// Folders inside folders.
 const DEPTH_MAX: usize = 8;
@@ -53,15 +56,20 @@ impl VaultKvSource {
     /// of that name. Must be called on a runtime.
     ///
     /// # Errors
-    /// [`SourceError`] when the settings cannot be used, a folder cannot be listed, or there are more than 100,000
-    /// secrets or eight levels.
+    /// [`SourceError`] when the settings cannot be used, the engine is not KV version 2, a folder cannot be listed, or
+    /// there are more than 100,000 secrets or eight levels.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         let (mount, path) = (self.mount.trim_matches('/').to_owned(), self.path.trim_matches('/').to_owned());
         if !vault::is_path(&mount) || !(path.is_empty() || vault::is_path(&path)) {
             return Err(SourceError::Unsupported(format!("{mount:?} and {path:?} are no mount and folder of Vault")));
         }
-        let engine = Engine { session: Session::open(self.vault.clone(), SERVICE, ATTEMPT_DEADLINE)?, mount };
+        let session = Session::open(self.vault.clone(), SERVICE, ATTEMPT_DEADLINE, Workload::Bulk)?;
+        let engine = Engine { session, mount };
         let secrets = engine.list_below(path).await?;
+        if secrets.is_empty() {
+            engine.check_version().await?;
+            tracing::warn!(mount = engine.mount, path = self.path, "this folder of Vault holds no secrets");
+        }
         let read = stream::iter(secrets).map(|path| engine.read_any(path)).buffered(CONCURRENCY);
         Ok(read.collect::<Vec<_>>().await.into_iter().flatten().collect())
     }
@@ -98,30 +106,76 @@ impl Engine {
         Ok(secrets)
     }
 
-    async fn list(&self, folder: &str) -> Result<Vec<String>, CallError> {
+    /// The names in a folder. Vault has no empty folders: one without secrets is not found.
+    async fn list(&self, folder: &str) -> Result<Vec<String>, SourceError> {
         let key = format!("{}/{folder}", self.mount);
         let call = Call { name: LIST, key: &key };
-        let policy = format!("{}/metadata/{folder}", self.mount);
-        let (mount, policy) = (&self.mount, &policy);
-        self.session
-            .call(call, |login: Arc<Login>| async move {
-                let names = kv2::list(&login.client, mount, folder).await;
-                names.map_err(|error| vault::failed(call, &self.session.place(policy, "list"), &error))
-            })
-            .await
+        let policy = &format!("{}/metadata/{folder}", self.mount);
+        let list = |login: Arc<Login>| async move {
+            let request = ListSecretsRequest { mount: self.mount.clone(), path: folder.to_owned() };
+            match login.client.data::<ListSecretsResponse>(request).await {
+                Ok(answer) => Ok(answer.keys),
+                Err(error) if error.is_empty() => Ok(Vec::new()),
+                Err(error) => Err(vault::failed(call, &self.session.place(policy, "list"), &error)),
+            }
+        };
+        match self.session.call(call, list).await {
+            Ok(names) => Ok(names),
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
+    /// In an engine of another kind the paths of version 2 are missing or forbidden, which would mislead.
+    async fn explain(&self, error: CallError) -> SourceError {
+        if matches!(error.failure, Failure::NotFound | Failure::Denied)
+            && let Err(other_engine) = self.check_version().await
+        {
+            return other_engine;
+        }
+        error.into()
+    }
+
+    /// Refuses an engine that is known not to be KV version 2. Asks as Vault's own command does, which any token with
+    /// a right inside the mount may.
+    async fn check_version(&self) -> Result<(), SourceError> {
+        let mount = &self.mount;
+        let call = Call { name: MOUNT, key: mount };
+        let ask = |login: Arc<Login>| async move {
+            // A plain read of any path.
+            let request = GetSecretRequest { mount: "sys/internal/ui/mounts".to_owned(), path: mount.clone() };
+            let answer = login.client.data::<serde_json::Value>(request).await;
+            answer.map_err(|error| vault::failed(call, &self.session.place(mount, "read"), &error))
+        };
+        let engine = self.session.call(call, ask).await.unwrap_or_default();
+        let problem = match (engine["type"].as_str(), engine["options"]["version"].as_str()) {
+            (None, _) | (Some("kv" | "generic"), Some("2")) => return Ok(()),
+            (Some("kv" | "generic"), _) => format!(
+                "{mount} is a KV engine of version 1, and only version 2 is read; copy the secrets to one, or upgrade \
+                 it: vault kv enable-versioning {mount}"
+            ),
+            (Some(kind), _) => {
+                format!("{mount} is an engine of type {kind:?}; name the mount of a KV engine of version 2")
+            }
+        };
+        Err(SourceError::Unsupported(problem))
     }
 
     /// The fields of a secret; nothing if its latest version was deleted.
     async fn fields(&self, path: &str) -> Result<Option<Fields>, CallError> {
+        #[derive(Deserialize)]
+        struct Secret {
+            data: Fields,
+        }
         let key = format!("{}/{path}", self.mount);
         let call = Call { name: READ, key: &key };
         let policy = format!("{}/data/{path}", self.mount);
         let (mount, policy) = (&self.mount, &policy);
         self.session
             .call(call, |login: Arc<Login>| async move {
-                match kv2::read::<Fields>(&login.client, mount, path).await {
-                    Ok(fields) => Ok(Some(fields)),
-                    Err(error) if vault::is_deleted(&error) => Ok(None),
+                let request = ReadSecretRequest { mount: mount.clone(), path: path.to_owned(), version: None };
+                match login.client.data::<Secret>(request).await {
+                    Ok(secret) => Ok(Some(secret.data)),
+                    Err(error) if error.is_deleted() => Ok(None),
                     Err(error) => Err(vault::failed(call, &self.session.place(policy, "read"), &error)),
                 }
             })
@@ -151,7 +205,7 @@ impl Engine {
         match self.fields(path).await {
             Ok(Some(fields)) => fields.keys(&origin, field),
             Ok(None) => vec![unsupported(&origin, "its latest version was deleted")],
-            Err(error) => vec![lines::failed(&origin, error)],
+            Err(error) => vec![Candidate::new(&origin, None, Material::Failed(self.explain(error).await))],
         }
     }
 
@@ -232,7 +286,7 @@ pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, ConfigErro
     };
     let address = format!("{scheme}://{server}");
     let config = VaultConfig { address, namespace: None, ca: None, auth };
-    Session::open_pinned(config, pins, SERVICE, spec.timeout.clamp(DEADLINE_MIN, DEADLINE_MAX))
+    Session::open_pinned(config, pins, SERVICE, spec.timeout.clamp(DEADLINE_MIN, DEADLINE_MAX), Workload::Bulk)
 }
 
 /// Fetches one secret of a key configuration with a login of its own; see [`fetcher`](super::fetcher) for many. Must be

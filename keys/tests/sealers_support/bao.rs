@@ -127,17 +127,21 @@ impl Bao {
     }
 
     /// Seconds since 1970 of a token's last renewal; nothing if it was not renewed or is gone.
-    pub fn last_renewal(&self, token: &str) -> Option<u64> {
-        let output = self.command(&["token", "lookup", "-format=json", token]).output().unwrap();
+    pub fn last_renewal(&self, token: &[&str]) -> Option<u64> {
+        let output = self.command(&["token", "lookup", "-format=json"]).args(token).output().unwrap();
         let answer: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
         answer["data"]["last_renewal_time"].as_u64()
+    }
+
+    /// Of all tokens that live.
+    pub fn accessors(&self) -> Vec<String> {
+        serde_json::from_str(&self.run(&["list", "-format=json", "auth/token/accessors"])).unwrap()
     }
 
     /// Logins by `AppRole` since the server's start: each makes an entity's token, and the audit of a development
     /// server is the list of leases, so logins are counted by their accessors, dead ones included.
     pub fn tokens_ever_made(&self) -> usize {
-        let listed = self.run(&["list", "-format=json", "auth/token/accessors"]);
-        let accessors: Vec<String> = serde_json::from_str(&listed).unwrap();
+        let accessors = self.accessors();
         let path = self.folder().join("accessors");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
         let mut all: std::collections::BTreeSet<&str> = known.lines().collect();

@@ -103,6 +103,7 @@ pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(name: &str, environment: &[(K,
             command.env_remove(&variable);
         }
     }
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
     command.env(CHILD, "1").envs(environment.iter().map(|(key, value)| (key, value)));
     let status = command.status().unwrap();
     assert!(status.success(), "the child process of {name} failed");

@@ -1,22 +1,77 @@
 //! The HTTP client of a login: whom it trusts, what it presents.
 //!
-//! In: [`VaultConfig`]. Out: a client without a token. vaultrs would trust the system's CAs beside the configured ones
-//! and follow redirects anywhere, so the HTTP client inside is replaced by ours. Deliberately absent: deadlines of
-//! calls, which are the guard's.
+//! vaultrs describes the requests; they are sent here. Its own client needs the system's CAs and trusts them beside the
+//! configured ones, follows redirects anywhere, hides `Retry-After`, and insists on fields that servers leave out.
 
 use super::super::config::{self, ConfigError};
+use super::super::guard::retry_after;
+use super::errors::{Refusal, VaultError};
 use super::{Pins, VaultAuth, VaultConfig};
+use reqwest::header::RETRY_AFTER;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Identity, Url};
+use rustify::Endpoint;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::error::Error as _;
 use std::path::Path;
 use std::time::Duration;
-use vaultrs::client::{VaultClient, VaultClientSettingsBuilder};
-use zeroize::Zeroizing;
+use vaultrs::api::EndpointMiddleware;
+use zeroize::{Zeroize as _, Zeroizing};
 
 /// Of an attempt's five seconds, so that an unreachable server is told from a slow one.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 /// A standby server may send us to the active one, once, and that one may be renamed.
 const REDIRECTS_MAX: usize = 2;
+/// A list of 100,000 long names fits.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+/// Sends requests to one server, with a token once it has one.
+pub(crate) struct Client {
+    http: reqwest::Client,
+    address: String,
+    headers: EndpointMiddleware,
+}
+
+impl Client {
+    pub(super) fn set_token(&mut self, token: &str) {
+        token.clone_into(&mut self.headers.token);
+    }
+
+    /// The `data` of the answer to a request.
+    pub(crate) async fn data<T: DeserializeOwned>(&self, endpoint: impl Endpoint) -> Result<T, VaultError> {
+        #[derive(Deserialize)]
+        struct Answer<T> {
+            data: T,
+        }
+        self.send(endpoint).await.map(|answer: Answer<T>| answer.data)
+    }
+
+    /// The whole answer to a request.
+    pub(super) async fn send<T: DeserializeOwned>(&self, endpoint: impl Endpoint) -> Result<T, VaultError> {
+        let request = endpoint.with_middleware(&self.headers).request(&self.address);
+        let request = request.map_err(|error| VaultError::Unsent(error.to_string()))?;
+        let mut response = self.http.execute(request.try_into()?).await?;
+        let mut body = Zeroizing::new(Vec::new());
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+                return Err(VaultError::Unreadable);
+            }
+            body.extend_from_slice(&chunk);
+        }
+        if response.status().is_success() {
+            return serde_json::from_slice(&body).map_err(|_| VaultError::Unreadable);
+        }
+        let pause = response.headers().get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?));
+        Err(VaultError::Refused(Refusal::new(response.status().as_u16(), pause, &body)))
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.headers.token.zeroize();
+    }
+}
 
 /// Checks what can be checked without a call: the address, the namespace, the CA file.
 pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), ConfigError> {
@@ -44,8 +99,7 @@ fn is_loopback(url: &Url) -> bool {
 }
 
 /// A client without a token, with the client certificate if that is the way to log in.
-pub(super) fn build(config: &VaultConfig, pins: Option<&Pins>) -> Result<VaultClient, ConfigError> {
-    let wrong = |problem: String| ConfigError::Value { what: "Vault client", problem };
+pub(super) fn build(config: &VaultConfig, pins: Option<&Pins>) -> Result<Client, ConfigError> {
     let identity = match &config.auth {
         VaultAuth::Certificate { cert, key, .. } => Some(identity(cert, key)?),
         VaultAuth::Token { .. }
@@ -54,16 +108,9 @@ pub(super) fn build(config: &VaultConfig, pins: Option<&Pins>) -> Result<VaultCl
         | VaultAuth::Kubernetes { .. } => None,
     };
     let http = http_client(config, pins, identity)?;
-    let mut settings = VaultClientSettingsBuilder::default();
-    // Nothing is left to vaultrs' own reading of the environment.
-    settings.address(&config.address).token("").ca_certs(Vec::new()).identity(None).verify(true);
-    if let Some(namespace) = &config.namespace {
-        settings.set_namespace(namespace.clone());
-    }
-    let settings = settings.build().map_err(|error| wrong(error.to_string()))?;
-    let mut client = VaultClient::new(settings).map_err(|error| wrong(error.to_string()))?;
-    client.http.http = http;
-    Ok(client)
+    let namespace = config.namespace.clone();
+    let headers = EndpointMiddleware { token: String::new(), version: "v1".to_owned(), wrap: None, namespace };
+    Ok(Client { http, address: config.address.clone(), headers })
 }
 
 fn http_client(
@@ -93,7 +140,13 @@ fn http_client(
     if let Some(identity) = identity {
         builder = builder.identity(identity);
     }
-    builder.build().map_err(|error| ConfigError::Value { what: "Vault client", problem: error.to_string() })
+    builder.build().map_err(|error| {
+        let mut problem = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+        if secure && pins.is_none() && config.ca.is_none() {
+            problem.push_str("; if this system has no CA certificates, name the server's CA (ca, --vault-ca)");
+        }
+        ConfigError::Value { what: "Vault client", problem }
+    })
 }
 
 fn authorities(path: &Path) -> Result<Vec<Certificate>, ConfigError> {

@@ -3,15 +3,17 @@
 //! In: what the server says of a token. Out: when it is due for renewal. Deliberately absent: renewing it (the session).
 
 use super::super::failure::{CallError, Failure};
+use super::client::Client;
+use super::errors::VaultError;
 use rustify::Endpoint;
 use rustify::enums::{RequestMethod, RequestType, ResponseType};
 use rustify::errors::ClientError as RestError;
+use serde::Deserialize;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
-use vaultrs::api::AuthInfo;
-use vaultrs::client::{Client as _, VaultClient};
-use vaultrs::error::ClientError;
+use vaultrs::api::auth::approle::requests::LoginWithApproleRequest;
+use vaultrs::api::auth::kubernetes::requests::LoginWithKubernetesRequest;
 use zeroize::{Zeroize, Zeroizing};
 
 /// A token that was refused within this time after its login is not the cause: the right is missing.
@@ -25,7 +27,7 @@ const POSTPONED_FOR: Duration = Duration::from_secs(5);
 
 /// A client with a token.
 pub(crate) struct Login {
-    pub(crate) client: VaultClient,
+    pub(crate) client: Client,
     at: Instant,
     /// Whether the server has said that the token is good.
     proven: bool,
@@ -49,7 +51,7 @@ pub(super) enum Stage {
 
 impl Login {
     /// A client that has no token yet.
-    pub(super) fn anonymous(client: VaultClient) -> Self {
+    pub(super) fn anonymous(client: Client) -> Self {
         Self { client, at: Instant::now(), proven: true, lease: Mutex::new(None) }
     }
 
@@ -108,11 +110,40 @@ impl Login {
     }
 }
 
-impl Drop for Login {
-    fn drop(&mut self) {
-        self.client.settings.token.zeroize();
-        self.client.middle.token.zeroize();
+/// What a login or a renewal grants. Servers leave out other fields, such as `token_policies` of a role without any.
+#[derive(Deserialize)]
+pub(super) struct Grant {
+    pub(super) client_token: String,
+    pub(super) lease_duration: u64,
+    #[serde(default)]
+    pub(super) renewable: bool,
+}
+
+impl Grant {
+    /// Sends a login or a renewal.
+    pub(super) async fn ask(client: &Client, endpoint: impl Endpoint) -> Result<Self, VaultError> {
+        #[derive(Deserialize)]
+        struct Answer {
+            auth: Grant,
+        }
+        let Answer { auth } = client.send(endpoint).await?;
+        // It has to fit into a header.
+        let is_token = auth.client_token.bytes().all(|byte| byte.is_ascii_graphic());
+        if is_token { Ok(auth) } else { Err(VaultError::Unreadable) }
     }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        self.client_token.zeroize();
+    }
+}
+
+/// What a token learns about itself.
+#[derive(Deserialize)]
+pub(super) struct Lookup {
+    pub(super) ttl: u64,
+    pub(super) renewable: Option<bool>,
 }
 
 impl Lease {
@@ -134,13 +165,17 @@ pub(super) enum Method<'a> {
 }
 
 impl Method<'_> {
-    pub(super) async fn log_in(&self, client: &VaultClient, mount: &str) -> Result<AuthInfo, ClientError> {
+    pub(super) async fn log_in(&self, client: &Client, mount: &str) -> Result<Grant, VaultError> {
         match self {
             Self::AppRole { role_id, secret_id } => {
-                vaultrs::auth::approle::login(client, mount, role_id, secret_id).await
+                let (role_id, secret_id) = (role_id.to_string(), secret_id.to_string());
+                Grant::ask(client, LoginWithApproleRequest { mount: mount.to_owned(), role_id, secret_id }).await
             }
-            Self::Kubernetes { role, jwt } => vaultrs::auth::kubernetes::login(client, mount, role, jwt).await,
-            Self::Certificate { role } => vaultrs::api::auth(client, CertificateLogin { mount, role }).await,
+            Self::Kubernetes { role, jwt } => {
+                let (role, jwt) = ((*role).to_owned(), jwt.to_string());
+                Grant::ask(client, LoginWithKubernetesRequest { mount: mount.to_owned(), role, jwt }).await
+            }
+            Self::Certificate { role } => Grant::ask(client, CertificateLogin { mount, role }).await,
         }
     }
 }

@@ -13,7 +13,7 @@ mod login;
 mod pinned;
 mod session;
 
-pub(crate) use errors::{Place, failed, is_deleted, says};
+pub(crate) use errors::{Place, failed};
 pub(crate) use login::Login;
 pub(crate) use pinned::Pins;
 pub(crate) use session::Session;

@@ -10,16 +10,15 @@
 
 use super::super::config::{self, ConfigError};
 use super::super::failure::{CallError, Failure};
-use super::super::guard::{Call, Guard, below};
-use super::login::{Lease, Login, Method, Stage};
+use super::super::guard::{Call, Guard, Workload, below};
+use super::login::{Grant, Lease, Login, Lookup, Method, Stage};
 use super::{Pins, Place, VaultAuth, VaultConfig, client, failed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
 use tokio::task::AbortHandle;
-use vaultrs::api::AuthInfo;
-use vaultrs::client::Client as _;
-use zeroize::{Zeroize, Zeroizing};
+use vaultrs::api::token::requests::{LookupTokenSelfRequest, RenewTokenSelfRequest};
+use zeroize::Zeroizing;
 
 /// A renewal or login that failed is tried again after this time, doubled up to the longest.
 const RETRY_MIN: Duration = Duration::from_secs(5);
@@ -47,8 +46,9 @@ impl Session {
         config: VaultConfig,
         service: &'static str,
         deadline: Duration,
+        workload: Workload,
     ) -> Result<Arc<Self>, ConfigError> {
-        Self::open_pinned(config, None, service, deadline)
+        Self::open_pinned(config, None, service, deadline, workload)
     }
 
     /// As [`open`](Self::open), but trusts the server's certificate by its fingerprint if there are pins.
@@ -57,9 +57,10 @@ impl Session {
         pins: Option<Pins>,
         service: &'static str,
         deadline: Duration,
+        workload: Workload,
     ) -> Result<Arc<Self>, ConfigError> {
         client::check(&config, pins.as_ref())?;
-        let guard = Guard::new(service, &config.address, deadline);
+        let guard = Guard::new(service, &config.address, deadline, workload);
         let changed = Arc::new(Notify::new());
         let (login, keeper) = (Mutex::new(None), OnceLock::new());
         let session = Arc::new(Self { config, pins, guard, deadline, login, changed: Arc::clone(&changed), keeper });
@@ -134,11 +135,13 @@ impl Session {
     async fn renew(&self, login: &Login, before: Lease) -> bool {
         let call = Call { name: "vault:auth/token/renew-self", key: "the token" };
         let place = self.place("auth/token/renew-self", "update");
-        let attempt = || async { login.client.renew(None).await.map_err(|error| failed(call, &place, &error)) };
+        let attempt = || async {
+            let answer = Grant::ask(&login.client, RenewTokenSelfRequest::default()).await;
+            answer.map_err(|error| failed(call, &place, &error))
+        };
         match self.guard.call(call, attempt).await {
             Ok(answer) => {
                 let lasts = Duration::from_secs(answer.lease_duration);
-                wipe(answer);
                 // At the end of its longest life a token is renewed to less and less: then a new login is due.
                 let renewable = lasts >= before.lasts / 2;
                 login.set_lease(Lease::of(lasts, renewable));
@@ -191,11 +194,13 @@ impl Session {
         let mut login = self.anonymous(call.name)?;
         login.take(&token);
         let place = self.place("auth/token/lookup-self", "read");
-        let attempt = || async { login.client.lookup().await.map_err(|error| failed(call, &place, &error)) };
+        let attempt = || async {
+            let answer = login.client.data::<Lookup>(LookupTokenSelfRequest {}).await;
+            answer.map_err(|error| failed(call, &place, &error))
+        };
         match self.guard.call(call, attempt).await {
-            Ok(mut answer) => {
+            Ok(answer) => {
                 login.set_lease(Lease::of(Duration::from_secs(answer.ttl), answer.renewable == Some(true)));
-                answer.id.zeroize();
             }
             // Expired, or without the policy `default`: then it may not look itself up and may still be good.
             Err(error) if error.failure == Failure::Denied => login.doubt(),
@@ -216,7 +221,6 @@ impl Session {
         let answer = self.guard.call(call, attempt).await?;
         login.set_lease(Lease::of(Duration::from_secs(answer.lease_duration), answer.renewable));
         login.take(&answer.client_token);
-        wipe(answer);
         Ok(login)
     }
 
@@ -273,8 +277,4 @@ fn refused(mut error: CallError) -> CallError {
         "is the role, secret or token right, not expired and not used up?".clone_into(&mut error.hint);
     }
     error
-}
-
-fn wipe(mut answer: AuthInfo) {
-    answer.client_token.zeroize();
 }

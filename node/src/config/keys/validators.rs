@@ -27,7 +27,7 @@ pub(super) const KEYS: &[Key] = &[
         "Files with earlier passphrases, until `keys rewrap` is done",
     ),
     optional("keys.sealer.aws-kms.key-id", Form::Text, "KMS key that wraps the data keys: id, ARN or alias"),
-    optional("keys.sealer.aws-kms.region", Form::Text, "AWS region; the standard chain's without it"),
+    optional("keys.sealer.aws-kms.region", Form::Text, "AWS region; the ARN's or the standard chain's without it"),
     optional("keys.sealer.aws-kms.endpoint", Form::Url, "Another KMS endpoint than the region's"),
     optional("keys.sealer.aws-kms.profile", Form::Text, "Profile of the AWS configuration files"),
     optional("keys.sealer.vault-transit.address", Form::Url, "Vault server whose transit engine wraps the data keys"),

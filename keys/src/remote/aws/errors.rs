@@ -1,68 +1,20 @@
-//! The AWS SDK: how it is set up here, and what its errors mean.
-//!
-//! In: region, endpoint, profile. Out: a configuration for clients; [`CallError`]s. Credentials come from the standard
-//! chain: environment, profile, web identity (IRSA), container and instance role. Deliberately absent: credentials in
-//! our configuration, the SDK's own retries (the guard makes them, with its breaker), and response bodies in errors.
+//! What the errors of the AWS SDK mean. Response bodies never get into ours.
 
-use super::config::ConfigError;
-use super::failure::{CallError, Failure};
-use super::guard::{ATTEMPT_DEADLINE, Call};
-use aws_config::retry::RetryConfig;
-use aws_config::{BehaviorVersion, Region, SdkConfig};
-use aws_sdk_kms::config::Credentials;
+use super::super::failure::{CallError, Failure};
+use super::super::guard::{ATTEMPT_DEADLINE, Call, retry_after};
 use aws_sdk_kms::config::http::HttpResponse;
 use aws_sdk_kms::error::{ProvideErrorMetadata, SdkError};
 use std::error::Error;
 use std::time::Duration;
 
-/// Reading profiles and asking the instance for its region; far away from AWS the latter waits for nobody.
-const LOAD_DEADLINE: Duration = Duration::from_secs(10);
 /// Links of a chain of causes that are worth telling.
-const CAUSES_MAX: usize = 6;
+const CAUSES_MAX: usize = 8;
 /// Longest text of a cause.
-const CAUSE_CHARACTERS_MAX: usize = 500;
+const CAUSE_CHARACTERS_MAX: usize = 800;
 
-/// How AWS is reached.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AwsConfig {
-    /// If not the chain's (`AWS_REGION`, profile, instance).
-    pub region: Option<String>,
-    /// Another endpoint than the region's.
-    pub endpoint: Option<String>,
-    /// Profile of the shared configuration files, if not `AWS_PROFILE` or `default`.
-    pub profile: Option<String>,
-}
-
-/// Reads the environment and the shared configuration files; makes no call to AWS but for an unknown region.
-///
-/// # Errors
-/// [`ConfigError::Value`] without a region.
-pub(crate) async fn load(config: &AwsConfig, credentials: Option<Credentials>) -> Result<SdkConfig, ConfigError> {
-    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12()).retry_config(RetryConfig::disabled());
-    if let Some(region) = &config.region {
-        loader = loader.region(Region::new(region.clone()));
-    }
-    if let Some(endpoint) = &config.endpoint {
-        loader = loader.endpoint_url(endpoint);
-    }
-    if let Some(profile) = &config.profile {
-        loader = loader.profile_name(profile);
-    }
-    if let Some(credentials) = credentials {
-        loader = loader.credentials_provider(credentials);
-    }
-    let loaded = tokio::time::timeout(LOAD_DEADLINE, loader.load()).await.ok();
-    loaded.filter(|loaded| loaded.region().is_some()).ok_or_else(|| ConfigError::Value {
-        what: "AWS region",
-        problem: "neither configured nor in AWS_REGION, the profile or the instance's metadata".to_owned(),
-    })
-}
-
-/// Where the calls of a configuration go, for hints.
-pub(crate) fn endpoint(service: &str, config: &SdkConfig) -> String {
-    let region = config.region().map_or("?", Region::as_ref);
-    config.endpoint_url().map_or_else(|| format!("{service} of region {region}"), str::to_owned)
-}
+const NO_CREDENTIALS: &str = "no valid AWS credentials in the standard chain: environment, profile, web identity \
+                              (IRSA), container role, instance role";
+const HOP_LIMIT: &str = "a container on EC2 reaches the instance role only with a metadata hop limit of 2";
 
 /// What the service calls the error, such as `AccessDeniedException`.
 pub(crate) fn code<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Option<&str> {
@@ -74,7 +26,36 @@ pub(crate) fn failed<E>(call: Call<'_>, endpoint: &str, error: &SdkError<E, Http
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
-    failed_with(call, endpoint, classify(error), cause(error))
+    let mut failed = failed_with(call, endpoint, classify(error), cause(error));
+    if code(error) == Some("KMSInvalidStateException") {
+        failed.hint = "see the key's state (aws kms describe-key): it may wait for deletion or for its material, or \
+                       its key store may be disconnected"
+            .to_owned();
+    }
+    failed.retry_after = error.raw_response().and_then(|response| retry_after(response.headers().get("retry-after")?));
+    failed
+}
+
+/// The chain gave no credentials, for this reason.
+pub(super) fn no_credentials(call: Call<'_>, why: String) -> CallError {
+    let hint = if why.contains("external process") {
+        "the profile's credential_process failed; does it run as this user, and inside the service's sandbox?"
+            .to_owned()
+    } else if ["SSO", "/sso/", "Session token"].iter().any(|word| why.contains(word)) {
+        "the profile's SSO session gives no credentials; run `aws sso login` as this user".to_owned()
+    } else if why.contains("communicate with IMDS") {
+        format!("{NO_CREDENTIALS}; {HOP_LIMIT}")
+    } else {
+        NO_CREDENTIALS.to_owned()
+    };
+    call.failed(Failure::Unauthenticated, hint, Some(why))
+}
+
+/// The chain has not answered.
+pub(super) fn credentials_late(call: Call<'_>, deadline: Duration) -> CallError {
+    let seconds = deadline.as_secs();
+    let hint = format!("no AWS credentials within {seconds} s: credential_process, STS or SSO hangs; {HOP_LIMIT}");
+    call.failed(Failure::Unauthenticated, hint, None)
 }
 
 /// A failure with the hint that fits it.
@@ -84,14 +65,13 @@ pub(crate) fn failed_with(call: Call<'_>, endpoint: &str, failure: Failure, caus
         Failure::Denied => {
             format!("allow the IAM action {} on this resource to this node's role or user", call.name)
         }
-        Failure::Unauthenticated => "no valid AWS credentials in the standard chain: environment, profile, web \
-                                     identity (IRSA), container role, instance role; is the clock right?"
-            .to_owned(),
+        Failure::Unauthenticated => format!("{NO_CREDENTIALS}; is the clock right?"),
         Failure::Disabled => "enable the key, or cancel its deletion".to_owned(),
         Failure::NotFound => format!("is the id right, and does it exist at {endpoint}?"),
         Failure::Unreachable | Failure::TimedOut(_) => reach,
-        Failure::Throttled
-        | Failure::Service
+        Failure::Throttled => format!("raise the account's request quota for {}", call.name),
+        Failure::Service
+        | Failure::Lagging
         | Failure::Sealed
         | Failure::Refused
         | Failure::Malformed
@@ -104,8 +84,6 @@ fn classify<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpR
     match error {
         SdkError::TimeoutError(_) => Failure::TimedOut(ATTEMPT_DEADLINE),
         SdkError::DispatchFailure(failure) if failure.is_timeout() => Failure::TimedOut(ATTEMPT_DEADLINE),
-        SdkError::DispatchFailure(failure) if failure.is_io() => Failure::Unreachable,
-        SdkError::DispatchFailure(_) if lacks_credentials(error) => Failure::Unauthenticated,
         SdkError::DispatchFailure(_) => Failure::Unreachable,
         SdkError::ResponseError(_) => by_status(error).unwrap_or(Failure::Malformed),
         SdkError::ServiceError(_) => {
@@ -113,7 +91,6 @@ fn classify<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpR
             code.or_else(|| by_status(error)).unwrap_or(Failure::Refused)
         }
         // What later versions of the SDK may add is treated like a request that could not be made.
-        SdkError::ConstructionFailure(_) | _ if lacks_credentials(error) => Failure::Unauthenticated,
         SdkError::ConstructionFailure(_) | _ => Failure::Refused,
     }
 }
@@ -158,18 +135,10 @@ fn by_status<E>(error: &SdkError<E, HttpResponse>) -> Option<Failure> {
         200..=299 => Some(Failure::Malformed),
         401 => Some(Failure::Unauthenticated),
         403 => Some(Failure::Denied),
-        408 | 429 => Some(Failure::Throttled),
-        500.. => Some(Failure::Service),
+        429 => Some(Failure::Throttled),
+        408 | 500.. => Some(Failure::Service),
         _ => None,
     }
-}
-
-/// The SDK reports credentials that it cannot load as a failed dispatch of some other kind.
-fn lacks_credentials<E: Error + 'static>(error: &SdkError<E, HttpResponse>) -> bool {
-    causes(error).any(|cause| {
-        let text = cause.to_string();
-        text.contains("credential") || text.contains("identity")
-    })
 }
 
 /// Code and message of the service, or the chain of causes. Never `Debug`: that would hold the response's body.
@@ -180,9 +149,18 @@ fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResp
         }
         // A body that could not be read may well be quoted by the reader.
         None if matches!(error, SdkError::ResponseError(_)) => "the response could not be read".to_owned(),
-        None => causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": "),
+        None => with_causes(error),
     };
     text.chars().take(CAUSE_CHARACTERS_MAX).collect()
+}
+
+/// An error and its causes on one line.
+pub(super) fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let text = causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": ");
+    // The chain and each provider in it say this before every reason.
+    let text = text.replace("an error occurred while loading credentials: ", "");
+    let text = text.replace("the credential provider was not enabled: ", "").replace("\n  ", "; ").replace(":;", ":");
+    text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(CAUSE_CHARACTERS_MAX).collect()
 }
 
 fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {

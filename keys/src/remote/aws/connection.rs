@@ -1,0 +1,200 @@
+//! A client of one AWS service in one region, built anew whenever its credentials expire or are refused.
+//!
+//! The SDK reads profiles once and keeps even their errors, so only a new client sees rotated keys or a mended profile.
+//! Credentials are fetched before the call and under a deadline of their own, so that their trouble is not blamed on
+//! the service.
+
+use super::super::config::ConfigError;
+use super::super::failure::{CallError, Failure};
+use super::super::guard::{ATTEMPT_DEADLINE, Call, Guard, Workload};
+use super::{AwsConfig, errors};
+use aws_config::retry::RetryConfig;
+use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_sdk_kms::config::{Credentials, ProvideCredentials as _, SharedCredentialsProvider};
+use futures::future::{BoxFuture, FutureExt as _, Shared};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// Reading profiles and asking the instance for its region; far away from AWS the latter waits for nobody.
+const REGION_DEADLINE: Duration = Duration::from_secs(10);
+/// How long calls wait for credentials; a `credential_process` may need seconds.
+const CREDENTIALS_DEADLINE: Duration = Duration::from_secs(20);
+/// The SDK never ends a `credential_process` that hangs, so the next one is started only after this time.
+const ABANDONED_AFTER: Duration = Duration::from_secs(300);
+/// Credentials are replaced this long before they expire, so that they outlast a call.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
+/// Credentials without an end are read again after this time, as the SDK does.
+const LIFE_DEFAULT: Duration = Duration::from_secs(900);
+/// A client, or the failure to get one, serves at least this long: thousands of secrets do not each start a process.
+const LIFE_MIN: Duration = Duration::from_secs(1);
+/// Credentials this fresh are not why access is denied.
+const TRUSTED_FOR: Duration = Duration::from_secs(5);
+
+/// Makes guarded calls with a client of type `C`.
+pub(crate) struct Connection<C> {
+    config: AwsConfig,
+    region: String,
+    /// In place of the chain.
+    credentials: Option<Credentials>,
+    make: fn(&SdkConfig) -> C,
+    guard: Guard,
+    build: Mutex<Option<Build<C>>>,
+}
+
+/// One attempt to get a client. It runs as a task, so a caller that gives up does not start it all over.
+#[derive(Clone)]
+struct Build<C> {
+    began: Instant,
+    outcome: Shared<BoxFuture<'static, Built<C>>>,
+}
+
+#[derive(Clone)]
+struct Built<C> {
+    /// Or why there are no credentials.
+    client: Result<C, String>,
+    /// By the wall clock, as credentials expire: a laptop may sleep.
+    until: SystemTime,
+}
+
+impl<C: Clone + Send + Sync + 'static> Connection<C> {
+    /// Asks nobody yet. `service` labels the metrics, `title` names it for people.
+    pub(crate) fn new(
+        (service, title): (&'static str, &str),
+        config: &AwsConfig,
+        region: &str,
+        make: fn(&SdkConfig) -> C,
+        workload: Workload,
+    ) -> Self {
+        let endpoint = match &config.endpoint {
+            None => format!("{title} of region {region}"),
+            Some(endpoint) if config.region.as_ref().is_none_or(|own| own == region) => endpoint.clone(),
+            Some(endpoint) => format!("{endpoint} (asked for region {region})"),
+        };
+        let guard = Guard::new(service, endpoint, ATTEMPT_DEADLINE, workload);
+        let config = AwsConfig { region: Some(region.to_owned()), ..config.clone() };
+        Self { config, region: region.to_owned(), credentials: None, make, guard, build: Mutex::new(None) }
+    }
+
+    /// With these credentials, if any, in place of the chain.
+    pub(crate) fn with_credentials(self, credentials: Option<Credentials>) -> Self {
+        Self { credentials, ..self }
+    }
+
+    pub(crate) fn region(&self) -> &str {
+        &self.region
+    }
+
+    /// Where the calls go, for hints.
+    pub(crate) fn endpoint(&self) -> &str {
+        self.guard.endpoint()
+    }
+
+    /// Makes a call, and once more with new credentials if older ones are refused.
+    pub(crate) async fn call<T, F>(&self, call: Call<'_>, attempt: impl Fn(C) -> F) -> Result<T, CallError>
+    where
+        F: Future<Output = Result<T, CallError>>,
+    {
+        let mut is_fresh = false;
+        loop {
+            let began = Instant::now();
+            let build = self.current();
+            is_fresh |= build.began >= began;
+            let client = match timeout_at(build.began + CREDENTIALS_DEADLINE, build.outcome).await {
+                Ok(built) => built.client.map_err(|why| errors::no_credentials(call, why))?,
+                Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
+            };
+            let result = self.guard.call(call, || attempt(client.clone())).await;
+            let age = build.began.elapsed();
+            let is_suspect = result.as_ref().is_err_and(|error| {
+                (error.failure == Failure::Unauthenticated && age >= LIFE_MIN)
+                    || (error.failure == Failure::Denied && age >= TRUSTED_FOR)
+            });
+            if is_suspect {
+                self.build().take_if(|current| current.began == build.began);
+            }
+            if !is_suspect || is_fresh {
+                return result;
+            }
+            is_fresh = true;
+        }
+    }
+
+    /// The build that serves now, or a new one.
+    fn current(&self) -> Build<C> {
+        let mut build = self.build();
+        build.take_if(|build| match build.outcome.clone().now_or_never() {
+            Some(built) => SystemTime::now() >= built.until,
+            None => build.began.elapsed() >= ABANDONED_AFTER,
+        });
+        build.get_or_insert_with(|| self.start()).clone()
+    }
+
+    fn start(&self) -> Build<C> {
+        let (config, credentials, make) = (self.config.clone(), self.credentials.clone(), self.make);
+        let task = tokio::spawn(timeout(ABANDONED_AFTER, async move {
+            match with_credentials(&config, credentials).await {
+                Ok((loaded, until)) => Built::new(Ok(make(&loaded)), until),
+                Err(why) => Built::new(Err(why), SystemTime::now()),
+            }
+        }));
+        let abandoned = || Built::new(Err("the search was abandoned".to_owned()), SystemTime::now());
+        let outcome = task.map(move |ended| ended.ok().and_then(Result::ok).unwrap_or_else(abandoned));
+        Build { began: Instant::now(), outcome: outcome.boxed().shared() }
+    }
+
+    fn build(&self) -> MutexGuard<'_, Option<Build<C>>> {
+        self.build.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<C> Built<C> {
+    fn new(client: Result<C, String>, until: SystemTime) -> Self {
+        Self { client, until: until.max(SystemTime::now() + LIFE_MIN) }
+    }
+}
+
+impl AwsConfig {
+    /// The configured region, or the chain's.
+    ///
+    /// # Errors
+    /// [`ConfigError::Value`] if there is none.
+    pub(crate) async fn find_region(&self) -> Result<String, ConfigError> {
+        if let Some(region) = &self.region {
+            return Ok(region.clone());
+        }
+        let loaded = timeout(REGION_DEADLINE, self.load()).await.ok();
+        loaded.and_then(|loaded| loaded.region().map(Region::to_string)).ok_or_else(|| ConfigError::Value {
+            what: "AWS region",
+            problem: "neither configured nor in AWS_REGION, the profile or the instance's metadata".to_owned(),
+        })
+    }
+
+    /// Reads the environment and the shared configuration files.
+    async fn load(&self) -> SdkConfig {
+        // These retries are for STS and SSO.
+        let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12()).retry_config(RetryConfig::standard());
+        if let Some(region) = &self.region {
+            loader = loader.region(Region::new(region.clone()));
+        }
+        if let Some(endpoint) = &self.endpoint {
+            loader = loader.endpoint_url(endpoint);
+        }
+        if let Some(profile) = &self.profile {
+            loader = loader.profile_name(profile);
+        }
+        Box::pin(loader.load()).await
+    }
+}
+
+/// A configuration with credentials at hand, and until when they serve.
+async fn with_credentials(config: &AwsConfig, given: Option<Credentials>) -> Result<(SdkConfig, SystemTime), String> {
+    let loaded = config.load().await;
+    let provider = given.map(SharedCredentialsProvider::new).or_else(|| loaded.credentials_provider());
+    let provider = provider.ok_or("no provider of credentials")?;
+    let credentials = provider.provide_credentials().await.map_err(|error| errors::with_causes(&error))?;
+    let until = credentials.expiry().map_or_else(|| SystemTime::now() + LIFE_DEFAULT, |end| end - EXPIRY_MARGIN);
+    // The guard repeats calls to the service itself.
+    let loaded = loaded.into_builder().retry_config(RetryConfig::disabled());
+    Ok((loaded.credentials_provider(SharedCredentialsProvider::new(credentials)).build(), until))
+}
