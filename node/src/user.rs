@@ -95,9 +95,10 @@ impl User {
             (!allows(&self.reader, (mode, owner, group), &acl(path), needed)).then(|| {
                 let (name, owner, group) = (self.name(), name_in(USERS, owner), name_in(GROUPS, group));
                 let path = path.display();
+                let cure =
+                    if needed == ENTER { format!("let {name} enter it") } else { format!("chown {name} {path}") };
                 format!(
-                    "by user {name} ({found_by}): {path} belongs to {owner}:{group} and has mode {mode:03o}; \
-                     give {name} access, e.g. chown {name} {path}"
+                    "by user {name} ({found_by}): {path} belongs to {owner}:{group} and has mode {mode:03o}; {cure}"
                 )
             })
         })

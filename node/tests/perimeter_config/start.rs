@@ -119,6 +119,7 @@ fn what_others_will_refuse_is_a_warning() {
         ),
         (CONFIG.replace("127.0.0.1:9001", "127.0.0.2:9001"), "peer.advertise: 127.0.0.2 is not among"),
         (api("advertise-url: https://signer.example"), "api.advertise-url: signer.example is not among"),
+        (api("advertise-url: https://signer.example:9000"), "api.host-allowlist: does not allow signer.example:9000"),
         (CONFIG.replace(API, &format!("{suites}, {API}")), "api.tls.cipher-suites: no suite of TLS 1.2 works"),
         (CONFIG.replace(API, &format!("crl: [other.crl], {API}")), "api.tls: no revocation list of this CA"),
         (CONFIG.replace("cluster: {", "cluster: {join-token-file: join-token, "), "join-token is empty"),

@@ -85,6 +85,12 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
 
 /// What does not keep a node from starting, but from doing all of its work.
 fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
+    if let Some(host) = config.api.advertise_url.as_deref().and_then(|url| url.strip_prefix("https://"))
+        && !config.api.host_allowlist.allows(host)
+    {
+        let what = format!("does not allow {host} of api.advertise-url, so redirected clients get 403: add its host");
+        findings.warn("api.host-allowlist", what);
+    }
     // It need not be there: it comes before the node joins, and goes afterwards.
     if let Some(file) = config.node.join_token_file.as_deref().filter(|file| file.try_exists().unwrap_or(true)) {
         let unreadable = user.obstacle(file, user::READ).map(|why| format!("{} cannot be read {why}", file.display()));
