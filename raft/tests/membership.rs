@@ -308,6 +308,34 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
+    let mut lab = Lab::steady(3, 10_000).await;
+    until("the rules", || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
+    let lost = lab.follower().await;
+    lab.stop(lost).await;
+    let other = lab.follower().await;
+    let asked = lab.cluster(other).clone();
+    assert!(sign(&asked, &attestation(0, 1, 1)).await.is_ok());
+    lab.hand_down(lost, 4);
+    let new = lab.newcomer(4, true).await;
+    let refused = refusal(asked.add_member(new.clone()).await).to_string();
+    assert!(refused.contains(&format!("consigner cluster replace --id {lost}")), "{refused}");
+
+    let made = asked.replace_member(lost, AddMember { peer_addr: String::new(), ..new }).await.unwrap();
+    assert!(made.voters.len() == 3 && made.voters.contains(&4) && !made.voters.contains(&lost), "{made:?}");
+    let double = sign(lab.cluster(4), &attestation(0, 1, 2)).await;
+    assert!(matches!(double, Err(AuthorizeError::Refused { .. })), "{double:?}");
+    assert!(lab.nodes.values().all(|node| node.fatal().is_empty()));
+
+    // A node that still runs keeps its name.
+    lab.hand_down(other, 5);
+    lab.move_to(5, &format!("node{other}"));
+    let twin = lab.newcomer(5, true).await;
+    let refused = refusal(asked.replace_member(other, twin).await);
+    assert!(matches!(refused, MembershipRefusal::Taken { member, .. } if member == other), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     let mut lab = Lab::steady(3, 10_000).await;
     until("the rules", || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;

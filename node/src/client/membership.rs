@@ -20,7 +20,8 @@ const ACCEPT_RESTART: &str = "/admin/v1/cluster/accept-restart";
 pub struct NewMember {
     /// Node id.
     pub id: u64,
-    /// `host:port` between the nodes.
+    /// `host:port` between the nodes; empty: that of the node that it replaces.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub peer_addr: String,
     /// `https://host:port`; empty: as the node advertises itself.
     pub api_url: String,

@@ -287,8 +287,8 @@ impl Cluster {
 /// What to do with a node that must not go on as who it was.
 pub fn way_out(node: u64) -> String {
     format!(
-        "keep its data directory aside, give it a new one and a new id, and `consigner cluster replace --id {node} --with \
-         NEW_ID`"
+        "keep its data directory aside, give it a new one, a new id and a join token (`consigner cluster join-token --id \
+         NEW_ID`), start it, and `consigner cluster replace --id {node} --with NEW_ID`"
     )
 }
 

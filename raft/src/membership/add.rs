@@ -21,9 +21,9 @@ impl Cluster {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
         if !new.promote {
-            return self.take_in(new, &view).await.map(drop);
+            return self.take_in(new, &view, None).await.map(drop);
         }
-        let member = self.take_in_and_level(new, &view).await?;
+        let member = self.take_in_and_level(new, &view, None).await?;
         if let Err(error) = self.give_votes(BTreeSet::from([new.node])).await {
             warnings.clear();
             return Err(error);
@@ -39,7 +39,7 @@ impl Cluster {
         warnings: &mut Vec<String>,
     ) -> Result<(), MembershipError> {
         let view = self.members_view();
-        view.member(old)?;
+        let replaced = view.member(old)?;
         if view.is_learner(old) {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
         }
@@ -52,7 +52,12 @@ impl Cluster {
         let is_second_half = view.voters == BTreeSet::from([old, new.node]);
         let member = match view.nodes.get(&new.node) {
             Some(member) if is_second_half && member.peer_addr == new.peer_addr => member.clone(),
-            Some(_) | None => self.take_in_and_level(new, &view).await?,
+            Some(_) | None => {
+                // The same machine with a new disk keeps its address and name. Calls carry the id and the disk that they
+                // are meant for, so the new node never answers for the old one.
+                let is_gone = self.look_at(old, replaced).await.is_err();
+                self.take_in_and_level(new, &view, is_gone.then_some(old)).await?
+            }
         };
         if old == self.node_id() {
             // The only voter: the new one must vote before it can lead, and goes on as the leader.
@@ -93,6 +98,10 @@ impl Cluster {
     /// The last step, one for all: the others must have a quorum with them, and they count from here on.
     async fn give_votes(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
         let view = self.members_view();
+        for node in &nodes {
+            // A replacement that was cut off leaves a learner with the certificate of a voter: no machine gets two votes.
+            check_distinct(&view.without(&[*node]), view.member(*node)?)?;
+        }
         let after = view.voters.union(&nodes).copied().collect();
         self.check_live_quorum(&after, &view.nodes).await?;
         self.agree_members(ChangeMembers::AddVoterIds(nodes)).await
@@ -119,21 +128,22 @@ impl Cluster {
     }
 
     /// From an address to a learner. A change that was cut off goes on from the learner that it left.
-    async fn take_in(&self, new: &AddMember, view: &View) -> Result<Member, MembershipError> {
+    ///
+    /// `gone` is the member that it replaces, whose address and name it may have.
+    async fn take_in(&self, new: &AddMember, view: &View, gone: Option<u64>) -> Result<Member, MembershipError> {
+        let others = view.without(&[new.node, gone.unwrap_or(new.node)]);
         if let Some(member) = view.nodes.get(&new.node).filter(|_| view.is_learner(new.node))
             && member.peer_addr == new.peer_addr
             && (new.api_url.is_empty() || member.api_url == new.api_url)
         {
+            check_distinct(&others, member)?;
             return Ok(member.clone());
         }
         self.check_id_is_free(new.node)?;
-        check_not_taken(view, "peer address", &new.peer_addr, |member| &member.peer_addr)?;
+        check_not_taken(&others, "peer address", &new.peer_addr, |member| &member.peer_addr)?;
         let (identified, question) = self.ask_who(new.node, &new.peer_addr).await?;
         let member = check_identity(new, &identified)?;
-        check_not_taken(view, "name", &member.name, |member| &member.name)?;
-        if !member.api_url.is_empty() {
-            check_not_taken(view, "API URL", &member.api_url, |member| &member.api_url)?;
-        }
+        check_distinct(&others, &member)?;
         let needed = self.read(consigner_rules::State::rules_version);
         if identified.rules_max < needed {
             let Identified { version, rules_max: knows, .. } = identified;
@@ -167,9 +177,14 @@ impl Cluster {
     }
 
     /// From an address to a learner that is level. One that is late goes again, unless it was a learner before.
-    async fn take_in_and_level(&self, new: &AddMember, view: &View) -> Result<Member, MembershipError> {
+    async fn take_in_and_level(
+        &self,
+        new: &AddMember,
+        view: &View,
+        gone: Option<u64>,
+    ) -> Result<Member, MembershipError> {
         let node = new.node;
-        let member = self.take_in(new, view).await?;
+        let member = self.take_in(new, view, gone).await?;
         let Err(at) = self.await_level(node, &member, new.catch_up).await? else { return Ok(member) };
         if view.is_learner(node) {
             return Err(at.not_level(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
@@ -196,6 +211,16 @@ impl Cluster {
 /// The voters after one took the place of another.
 fn successors(view: &View, old: u64, new: u64) -> BTreeSet<u64> {
     view.voters.iter().copied().filter(|voter| *voter != old).chain([new]).collect()
+}
+
+/// Refuses a node that could be mistaken for one of `others`.
+pub(super) fn check_distinct(others: &View, node: &Member) -> Result<(), MembershipRefusal> {
+    check_not_taken(others, "peer address", &node.peer_addr, |member| &member.peer_addr)?;
+    check_not_taken(others, "name", &node.name, |member| &member.name)?;
+    if node.api_url.is_empty() {
+        return Ok(());
+    }
+    check_not_taken(others, "API URL", &node.api_url, |member| &member.api_url)
 }
 
 pub(super) fn check_not_taken(

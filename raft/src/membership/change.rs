@@ -18,7 +18,7 @@ use tokio::time::Instant;
 pub struct AddMember {
     /// Its id, which no node ever had.
     pub node: u64,
-    /// Where the other nodes reach it, `host:port`.
+    /// Where the other nodes reach it, `host:port`. In a replacement, empty means the address of the node that goes.
     pub peer_addr: String,
     /// Where clients reach it; empty: as it advertises itself.
     pub api_url: String,
@@ -155,7 +155,12 @@ impl Cluster {
     ///
     /// # Errors
     /// [`MembershipError`].
-    pub async fn change(&self, change: Change) -> Result<MembershipChange, MembershipError> {
+    pub async fn change(&self, mut change: Change) -> Result<MembershipChange, MembershipError> {
+        if let Change::Replace { old, new } = &mut change
+            && new.peer_addr.is_empty()
+        {
+            new.peer_addr.clone_from(&self.members_view().member(*old)?.peer_addr);
+        }
         if let Change::Move { node, peer_addr } = &change {
             // Here first: where all have moved there is no leader before they find each other.
             self.go_by(*node, peer_addr, true).await?;

@@ -77,7 +77,10 @@ pub enum MembershipRefusal {
         node: u64,
     },
     /// Two members must not be mistaken for each other.
-    #[error("node {member} has the {what} {value} already")]
+    #[error(
+        "node {member} has the {what} {value} already: give the new node its own; or, if it takes the place of node \
+         {member}, stop that one and use `consigner cluster replace --id {member} --with NEW_ID`"
+    )]
     Taken {
         /// Who has it.
         member: u64,

@@ -1,9 +1,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::MembershipRefusal;
+use super::add::check_distinct;
 use super::identify::join_proof;
 use super::join_token::join_token_hash;
 use super::quorum::{check_quorum, majority, warning};
+use super::view::View;
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,4 +67,21 @@ fn a_proof_is_for_one_token_one_question_and_one_disk() {
     ];
     assert!(others.iter().all(|other| *other != proof));
     assert_eq!(join_token_hash(" cjt_a\n"), token, "space around it does not count");
+}
+
+#[test]
+fn a_learner_shares_a_machine_only_with_the_member_that_it_replaces() {
+    let machine = |name: &str, peer_addr: &str, api_url: &str| Member {
+        name: name.to_owned(),
+        peer_addr: peer_addr.to_owned(),
+        api_url: api_url.to_owned(),
+        ..Member::default()
+    };
+    let nodes = [(1, machine("a", "a:1", "")), (2, machine("b", "b:1", "https://b"))].into();
+    let view = View { voters: voters(2), nodes, joint: false };
+    for heir in [machine("b", "c:1", ""), machine("c", "b:1", ""), machine("c", "c:1", "https://b")] {
+        assert_eq!(check_distinct(&view.without(&[2]), &heir), Ok(()));
+        let refused = check_distinct(&view.without(&[1]), &heir);
+        assert!(matches!(refused, Err(MembershipRefusal::Taken { member: 2, .. })), "{heir:?}");
+    }
 }

@@ -25,6 +25,14 @@ impl View {
         self.nodes.keys().copied().filter(|node| !self.voters.contains(node)).collect()
     }
 
+    /// The view without these members.
+    pub fn without(&self, nodes: &[u64]) -> Self {
+        let mut rest = self.clone();
+        rest.nodes.retain(|node, _| !nodes.contains(node));
+        rest.voters.retain(|node| !nodes.contains(node));
+        rest
+    }
+
     /// # Errors
     /// It is no member.
     pub fn member(&self, node: u64) -> Result<&Member, MembershipRefusal> {

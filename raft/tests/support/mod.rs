@@ -247,6 +247,14 @@ impl Lab {
         AddMember { promote, ..self.stranger(id, Some(hash)).await }
     }
 
+    /// Gives the next start of `new` the addresses, name and certificate of `old`.
+    pub fn hand_down(&mut self, old: u64, new: u64) {
+        self.members.insert(new, self.members[&old].clone());
+        for what in ["cert", "key"] {
+            std::fs::copy(self.file(old, what), self.file(new, what)).unwrap();
+        }
+    }
+
     /// Starts a new node, or the same again, that shows the join token of this hash.
     pub async fn stranger(&mut self, id: u64, token: Option<[u8; 32]>) -> AddMember {
         if self.nodes.contains_key(&id) {

@@ -33,7 +33,8 @@ const CATCH_UP_S_MAX: u64 = 200;
 #[serde(deny_unknown_fields)]
 struct Add {
     id: u64,
-    peer_addr: String,
+    #[serde(default)]
+    peer_addr: Option<String>,
     #[serde(default)]
     api_url: String,
     #[serde(default = "yes")]
@@ -166,6 +167,9 @@ pub(super) fn read_add(body: &[u8]) -> Result<Wanted, ApiError> {
         body,
         "{\"id\": number, \"peer_addr\": \"host:port\", \"api_url\": \"..\", \"promote\": bool, \"catch_up_s\": number}",
     )?;
+    if asked.peer_addr.is_none() {
+        return Err(ApiError::BadRequest("missing field `peer_addr`: must be host:port".to_owned()));
+    }
     let new = new_member(asked, "")?;
     let sentence = format!("node {} at {}", new.node, new.peer_addr);
     Ok(Wanted { operation: audit::Operation::MemberAdd, sentence, change: Change::Add(new) })
@@ -195,7 +199,8 @@ pub(super) fn read_remove(body: &[u8]) -> Result<Wanted, ApiError> {
 pub(super) fn read_replace(body: &[u8]) -> Result<Wanted, ApiError> {
     let Replace { id, with } = understood(body, "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}")?;
     let new = new_member(with, "with.")?;
-    let sentence = format!("node {id} by node {} at {}", new.node, new.peer_addr);
+    let address = if new.peer_addr.is_empty() { "the same address" } else { &new.peer_addr };
+    let sentence = format!("node {id} by node {} at {address}", new.node);
     Ok(Wanted { change: Change::Replace { old: id, new }, operation: audit::Operation::MemberReplace, sentence })
 }
 
@@ -221,12 +226,13 @@ fn new_member(asked: Add, prefix: &str) -> Result<AddMember, ApiError> {
     if id == 0 {
         return refuse("id", "must be greater than 0");
     }
-    if !is_host_and_port(&peer_addr) {
+    if !peer_addr.as_deref().is_none_or(is_host_and_port) {
         return refuse("peer_addr", "must be host:port");
     }
     if !api_url.is_empty() && !is_base_url(&api_url) {
         return refuse("api_url", "must be https://host:port without a path, or empty");
     }
+    let peer_addr = peer_addr.unwrap_or_default();
     Ok(AddMember { node: id, peer_addr, api_url, catch_up: catch_up(catch_up_s, prefix)?, promote })
 }
 

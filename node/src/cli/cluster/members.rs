@@ -11,9 +11,6 @@ use std::time::Duration;
 /// The node to be taken in.
 #[derive(Debug, Args)]
 struct NewNode {
-    /// Where the other nodes reach it
-    #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
-    peer_addr: String,
     /// Where clients reach it [default: as the node advertises itself]
     #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
     api_url: String,
@@ -30,6 +27,9 @@ pub(super) struct AddArgs {
     /// Id of the new node; one that no node ever had
     #[arg(long, value_name = "ID")]
     id: u64,
+    /// Where the other nodes reach it
+    #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
+    peer_addr: String,
     #[command(flatten)]
     new: NewNode,
     /// Leave it a learner, which receives everything and does not vote
@@ -58,6 +58,9 @@ pub(super) struct ReplaceArgs {
     /// Id of the node that comes; one that no node ever had
     #[arg(long, value_name = "NEW")]
     with: u64,
+    /// Where the other nodes reach it [default: the address of the node that goes]
+    #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
+    peer_addr: Option<String>,
     #[command(flatten)]
     new: NewNode,
 }
@@ -65,8 +68,10 @@ pub(super) struct ReplaceArgs {
 const REPLACE_EXAMPLES: &str = "Examples:
   consigner cluster join-token --dir ./consigner-dev --id 4 --to node4/join-token
   consigner cluster replace --dir ./consigner-dev --id 2 --with 4 --peer-addr 127.0.0.1:9031
+The same machine with a new disk keeps its addresses, name and certificate:
+  consigner cluster replace --dir ./consigner-dev --id 2 --with 4
 
-The new node needs an empty data directory, a certificate and a join token of its own, as for `cluster add`.
+The new node needs an empty data directory, a new node.id and a join token, as for `cluster add`.
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 
 #[derive(Debug, Args)]
@@ -163,10 +168,10 @@ pub(super) fn seconds(text: &str) -> Result<Duration, String> {
 }
 
 impl NewNode {
-    fn member(&self, id: u64, promote: bool) -> NewMember {
+    fn member(&self, id: u64, peer_addr: &str, promote: bool) -> NewMember {
         NewMember {
             id,
-            peer_addr: self.peer_addr.clone(),
+            peer_addr: peer_addr.to_owned(),
             api_url: self.api_url.clone(),
             promote,
             catch_up_s: self.catch_up.as_secs(),
@@ -175,14 +180,14 @@ impl NewNode {
 }
 
 pub(super) async fn add(args: &AddArgs) -> Exit {
-    let new = args.new.member(args.id, !args.no_promote);
+    let new = args.new.member(args.id, &args.peer_addr, !args.no_promote);
     let what = if args.no_promote { "is a learner" } else { "votes" };
     let said = format!("node {} {what}", args.id);
     run(&args.access, &said, async |client| membership::add(&client, &new).await).await
 }
 
 pub(super) async fn replace(args: &ReplaceArgs) -> Exit {
-    let new = args.new.member(args.with, true);
+    let new = args.new.member(args.with, args.peer_addr.as_deref().unwrap_or_default(), true);
     let said = format!("node {} votes, node {} is out", args.with, args.id);
     run(&args.access, &said, async |client| membership::replace(&client, args.id, &new).await).await
 }
