@@ -62,7 +62,7 @@ mod router;
 mod secrets;
 
 pub use admin::{ArchiveView, TOKEN_LIFE_MAX};
-pub use admission::{AddressGroup, CLUSTER_HEADER, INSTANCE_HEADER, RecentCallers, policy_addresses};
+pub use admission::{AddressGroup, CLUSTER_HEADER, INSTANCE_HEADER, RecentCallers, STALE_HEADER, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
 pub use archive::{
     ArchiveAccess, ArchiveCall, ArchiveFault, ArchiveTrouble, Backfilled, ExporterState, ExporterStatus, GivenRows,

@@ -14,6 +14,10 @@ pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-clus
 /// Of every answer once there is one, and of requests that are for this instance only.
 pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
 
+/// Of answers below `/admin/` from a node that is out of contact with a quorum: the log index that it has applied, 0 if it
+/// holds no cluster. A client with several endpoints asks the next one.
+pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
+
 /// In the query of a health check.
 const ASKED_FOR: &str = "cluster=";
 
@@ -25,6 +29,15 @@ pub(super) fn name(app: &App, answer: &mut HeaderMap) {
         if let Some(Ok(id)) = id.map(HeaderValue::try_from) {
             answer.insert(name, id);
         }
+    }
+}
+
+/// Marks the answer of a node that may not know the present state of the cluster.
+pub(super) fn mark_stale(app: &App, answer: &mut HeaderMap) {
+    if app.cluster.read(|state| state.identity().is_none()) {
+        answer.insert(STALE_HEADER, 0.into());
+    } else if !app.cluster.is_in_contact() {
+        answer.insert(STALE_HEADER, app.cluster.applied_index().max(1).into());
     }
 }
 

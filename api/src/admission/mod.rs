@@ -21,7 +21,7 @@ mod recent;
 mod steps;
 
 pub use bounds::{AddressGroup, policy_addresses};
-pub use instance::{CLUSTER_HEADER, INSTANCE_HEADER};
+pub use instance::{CLUSTER_HEADER, INSTANCE_HEADER, STALE_HEADER};
 pub use recent::RecentCallers;
 
 pub(crate) use body::{BodyError, BodyRules, HeldBody, read as read_body};

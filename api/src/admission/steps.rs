@@ -87,9 +87,13 @@ impl Admission {
 
 /// Lets a request through to its endpoint, or answers in its place. Outermost: an answer leaves through here.
 pub(crate) async fn admit(State(admission): State<Arc<Admission>>, request: Request, next: Next) -> Response {
+    let is_admin = request.uri().path().starts_with("/admin/");
     let mut response = answer(&admission, request, next).await;
     if let Some(app) = &admission.app {
         instance::name(app, response.headers_mut());
+        if is_admin {
+            instance::mark_stale(app, response.headers_mut());
+        }
     }
     response
 }

@@ -56,7 +56,7 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<MarkView>, CallError>
                     furthest = view.mark;
                 }
             }
-            Err(error) => failure = error,
+            Err(error) => failure = failure.or(error),
         }
     }
     if answered { Ok(furthest) } else { Err(failure) }

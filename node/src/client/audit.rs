@@ -36,14 +36,14 @@ struct Line {
 pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut found = Anchors::default();
     let mut newest: BTreeMap<(u64, [u8; 32]), Anchor> = BTreeMap::new();
-    let mut failure = None;
+    let mut failure = CallError::NoEndpoint;
     let mut answered = false;
     for endpoint in client.endpoints() {
         let anchors = match ask(&client.only(endpoint)).await {
             Ok(anchors) => anchors,
             Err(error) => {
                 found.silent.push(format!("{endpoint}: {}", crate::report::one_line(&error)));
-                failure = Some(error);
+                failure = failure.or(error);
                 continue;
             }
         };
@@ -60,10 +60,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
         }
     }
     found.anchors = newest.into_values().collect();
-    match failure {
-        Some(failure) if !answered => Err(failure),
-        Some(_) | None => Ok(found),
-    }
+    if answered { Ok(found) } else { Err(failure) }
 }
 
 async fn ask(client: &ClusterClient) -> Result<Vec<Anchor>, CallError> {

@@ -13,18 +13,22 @@ pub type Members = BTreeMap<u64, Result<String, String>>;
 pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
     let asked = client.endpoints().iter().map(|url| async move { (url, admin::status(&client.only(url)).await) });
     let mut endpoints = BTreeMap::new();
-    let mut answered = None;
+    let mut answered = Vec::new();
     let mut failure = CallError::NoEndpoint;
     for (url, status) in futures::future::join_all(asked).await {
         match status {
             Ok(status) => {
                 endpoints.insert(status.node, url.clone());
-                answered.get_or_insert(status);
+                answered.push(status);
             }
-            Err(error) => failure = error,
+            Err(error) => failure = failure.or(error),
         }
     }
-    let status = answered.ok_or(failure)?;
+    // A node that was wiped or removed knows other members than the cluster has.
+    let applied = |status: &admin::ClusterStatus| {
+        status.nodes.iter().find(|node| node.id == status.node)?.status.as_ref()?.applied_index
+    };
+    let status = answered.into_iter().max_by_key(applied).ok_or(failure)?;
     let url_of = |node: &admin::MemberStatus| {
         if let Some(url) = endpoints.get(&node.id) {
             return Ok(url.clone());
@@ -36,4 +40,18 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
         }
     };
     Ok(status.nodes.iter().map(|node| (node.id, url_of(node))).collect())
+}
+
+/// The one of several endpoints that answers as this node.
+pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterClient> {
+    if client.endpoints().len() == 1 {
+        return None;
+    }
+    let asked = client.endpoints().iter().map(|url| {
+        let only = client.only(url);
+        Box::pin(
+            async move { admin::status(&only).await.ok().filter(|status| status.node == node).map(|_| only).ok_or(()) },
+        )
+    });
+    futures::future::select_ok(asked).await.ok().map(|(only, _)| only)
 }

@@ -7,6 +7,7 @@ pub mod admin;
 pub mod archive;
 pub mod audit;
 pub mod deployment;
+mod failover;
 pub mod faults;
 pub mod history;
 pub mod keys;
@@ -24,9 +25,10 @@ use bytes::Bytes;
 use consigner_api::INSTANCE_HEADER;
 use consigner_gate::tls::{ALPN_API, client_config};
 use consigner_gate::{ClientError, ClientTls, HttpsClient, Response, TlsError};
+use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// Deadline of a call that only looks.
@@ -34,6 +36,9 @@ pub const LOOK: Duration = Duration::from_secs(10);
 
 /// Deadline of a call that moves a whole history.
 pub const OPERATE: Duration = Duration::from_secs(300);
+
+/// Deadline of the other endpoints once a node out of contact has answered: during an outage they may never do.
+const SECOND_OPINION: Duration = Duration::from_secs(4);
 
 /// How much of an answer that is not understood is shown.
 const SHOWN_BYTES_MAX: usize = 400;
@@ -45,6 +50,8 @@ pub struct ClusterClient {
     endpoints: Vec<String>,
     /// What the first answer named: the endpoints may belong to several clusters by mistake.
     instance: Arc<OnceLock<HeaderValue>>,
+    /// Of the node that answered last.
+    contact: Arc<Mutex<Contact>>,
 }
 
 /// Why a cluster gave no useful answer.
@@ -104,14 +111,14 @@ impl ClusterClient {
         }
         let endpoints = endpoints.into_iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
         let http = HttpsClient::new(client_config(tls, ALPN_API)?, idle_per_host);
-        Ok(Self { http, endpoints, instance: Arc::default() })
+        Ok(Self { http, endpoints, instance: Arc::default(), contact: Arc::default() })
     }
 
     /// The same identity towards one endpoint only.
     #[must_use]
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
-        Self { http: self.http.clone(), endpoints, instance: Arc::default() }
+        Self { http: self.http.clone(), endpoints, instance: Arc::default(), contact: Arc::default() }
     }
 
     /// The same client, following redirects to the leader or not (default: not).
@@ -133,8 +140,9 @@ impl ClusterClient {
         self.instance.get()?.to_str().ok()
     }
 
-    /// Sends one request to one URL path of the first endpoint that answers; a node that answers 503 is passed over, and one
-    /// of another cluster than the first that answered.
+    /// Sends one request to one URL path of the first endpoint that answers. Passed over are a node that answers 503, one of
+    /// another cluster than the first that answered, and one that is not in the cluster or out of contact. If all are, the
+    /// most telling answer is returned.
     ///
     /// # Errors
     /// [`CallError::Unreachable`] when none answers. Other statuses are answers.
@@ -147,8 +155,11 @@ impl ClusterClient {
         deadline: Duration,
     ) -> Result<Answer, CallError> {
         let mut refusals = Vec::new();
-        let mut unavailable = None;
+        let mut best: Option<(_, Answer)> = None;
+        let is_read = method == Method::GET || path == policy::CHECK;
         for endpoint in &self.endpoints {
+            let has_answer = best.as_ref().is_some_and(|(_, answer)| answer.response.status.is_success());
+            let deadline = if has_answer { deadline.min(SECOND_OPINION) } else { deadline };
             let url = format!("{endpoint}{path}");
             let named = self.instance.get().map(|instance| (INSTANCE_HEADER, instance.clone()));
             let headers: Vec<_> = headers.iter().cloned().chain(named).collect();
@@ -157,15 +168,20 @@ impl ClusterClient {
                     if let Some(instance) = response.headers.get(INSTANCE_HEADER) {
                         self.instance.get_or_init(|| instance.clone());
                     }
-                    if !matches!(response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::MISDIRECTED_REQUEST) {
+                    let contact = Contact::of(&response.headers);
+                    *self.contact.lock().unwrap_or_else(PoisonError::into_inner) = contact;
+                    if contact.is_final(response.status, is_read) {
                         return Ok(Answer { url, response });
                     }
-                    unavailable.get_or_insert(Answer { url, response });
+                    let rank = contact.rank(response.status);
+                    if best.as_ref().is_none_or(|(known, _)| rank > *known) {
+                        best = Some((rank, Answer { url, response }));
+                    }
                 }
                 Err(error) => refusals.push(chain(&error)),
             }
         }
-        unavailable.ok_or(CallError::Unreachable(refusals))
+        best.map(|(_, answer)| answer).ok_or(CallError::Unreachable(refusals))
     }
 
     /// `GET` that expects JSON.
@@ -214,7 +230,11 @@ impl Answer {
     /// The answer as an error.
     #[must_use]
     pub fn refusal(self) -> CallError {
-        let message = self.message();
+        let mut message = self.message();
+        let is_unexplained = matches!(self.response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::FORBIDDEN);
+        if is_unexplained && Contact::of(&self.response.headers) == Contact::Empty {
+            message.push_str(NO_CLUSTER);
+        }
         CallError::Status { url: self.url, status: self.response.status, message }
     }
 

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 const POLICY: &str = "/admin/v1/policy";
 const APPLY: &str = "/admin/v1/policy/apply";
-const CHECK: &str = "/admin/v1/policy/check";
+pub(super) const CHECK: &str = "/admin/v1/policy/check";
 const TOKENS: &str = "/admin/v1/policy/tokens";
 const REVOKE: &str = "/admin/v1/policy/tokens/revoke";
 

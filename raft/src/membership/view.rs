@@ -46,6 +46,14 @@ pub(super) fn list<'n>(nodes: impl IntoIterator<Item = &'n u64>) -> String {
 }
 
 impl Cluster {
+    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that was removed may never
+    /// be told so; it only loses contact.
+    #[must_use]
+    pub fn is_in_contact(&self) -> bool {
+        let is_member = self.members_view().nodes.contains_key(&self.node_id());
+        is_member && self.entry_waits_for().is_none() && self.lease_is_alive()
+    }
+
     pub(super) fn members_view(&self) -> View {
         let metrics = self.raft().metrics();
         let now = metrics.borrow();

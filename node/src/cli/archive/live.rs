@@ -112,7 +112,7 @@ impl Live {
                         break;
                     }
                 }
-                Err(LiveError::Call(error)) => failure = error,
+                Err(LiveError::Call(error)) => failure = failure.or(error),
                 Err(error @ LiveError::Answer(_)) => return Err(error),
             }
         }

@@ -2,6 +2,7 @@
 
 use super::super::access::{AccessArgs, AccessError};
 use super::super::{Exit, fail, output};
+use crate::client::members;
 use crate::client::membership;
 use crate::client::{ClusterClient, Deployment};
 use clap::Args;
@@ -25,7 +26,7 @@ are gone for good and you know that this disk is the newest: an older one could 
 Exit codes: 0 done, 1 failed or refused, 2 usage.";
 
 pub(super) async fn main(args: &AcceptRestartArgs) -> Exit {
-    let client = match own_client(args) {
+    let client = match own_client(args).await {
         Ok(client) => client,
         Err(error) => return error.report(),
     };
@@ -48,9 +49,9 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> Exit {
 }
 
 /// Towards the node itself: no other can open its gate.
-fn own_client(args: &AcceptRestartArgs) -> Result<ClusterClient, AccessError> {
+async fn own_client(args: &AcceptRestartArgs) -> Result<ClusterClient, AccessError> {
     let client = args.access.admin()?;
-    let Some(dir) = &args.access.dir else { return Ok(client) };
+    let Some(dir) = &args.access.dir else { return Ok(members::endpoint_of(&client, args.id).await.unwrap_or(client)) };
     let deployment = Deployment::read(dir)?;
     Ok(deployment.node(args.id).map_or_else(|| client.clone(), |node| client.only(&node.api_url)))
 }

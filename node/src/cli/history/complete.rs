@@ -84,16 +84,7 @@ pub(super) async fn export(client: &ClusterClient, which: &Which, to: Option<&Pa
 
 /// The first node that answers gives all pages: each has an outbox of its own.
 async fn first_page(client: &ClusterClient, which: &Which) -> Result<(ClusterClient, Page), CallError> {
-    let mut last = CallError::NoEndpoint;
-    for endpoint in client.endpoints() {
-        let only = client.only(endpoint);
-        match records::recorded(&only, "0", None, which).await {
-            Ok(page) => return Ok((only, page)),
-            Err(error) if error.may_pass() => last = error,
-            Err(error) => return Err(error),
-        }
-    }
-    Err(last)
+    client.first_to_answer(async |node| records::recorded(node, "0", None, which).await).await
 }
 
 fn check(page: &Page, node: u64) -> Result<(), ExportError> {

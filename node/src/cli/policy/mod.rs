@@ -56,14 +56,5 @@ async fn first_to_answer<T>(
     client: &ClusterClient,
     look: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
 ) -> Result<(ClusterClient, T), CallError> {
-    let mut last = CallError::NoEndpoint;
-    for endpoint in client.endpoints() {
-        let only = client.only(endpoint);
-        match look(&only).await {
-            Ok(seen) => return Ok((only, seen)),
-            Err(error) if error.may_pass() => last = error,
-            Err(error) => return Err(error),
-        }
-    }
-    Err(last)
+    client.first_to_answer(look).await
 }

@@ -1,0 +1,139 @@
+//! Which endpoint's answer counts, when some are down, wiped, removed or out of contact.
+
+use super::{CallError, ClusterClient};
+use consigner_api::STALE_HEADER;
+use http::{HeaderMap, StatusCode};
+use std::sync::PoisonError;
+
+/// Ends the refusal of a node that holds no cluster; its own reason ("no leader is known") would mislead.
+pub(super) const NO_CLUSTER: &str = " (this node is not in a cluster: it is new, wiped or not initialised)";
+
+/// How current a node is, by its last answer. Greater is better.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Contact {
+    /// It holds no cluster.
+    Empty,
+    /// It is cut off or was removed, and has applied this log index.
+    Stale(u64),
+    /// It is in contact with a quorum, or too old a version to say.
+    #[default]
+    Current,
+}
+
+impl Contact {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        match headers.get(STALE_HEADER).and_then(|index| index.to_str().ok()?.parse().ok()) {
+            None => Self::Current,
+            Some(0) => Self::Empty,
+            Some(index) => Self::Stale(index),
+        }
+    }
+
+    /// Whether no other endpoint is asked after this answer. What may have changed something is not repeated.
+    pub(super) fn is_final(self, status: StatusCode, is_read: bool) -> bool {
+        match status {
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::MISDIRECTED_REQUEST => false,
+            // It does not know the cluster's policy.
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if self == Self::Empty => false,
+            _ => self == Self::Current || !is_read,
+        }
+    }
+
+    /// Orders answers that are not final: the greatest is shown.
+    pub(super) fn rank(self, status: StatusCode) -> impl Ord + Copy {
+        let is_this_cluster = status != StatusCode::MISDIRECTED_REQUEST;
+        (is_this_cluster, self != Self::Empty, self == Self::Current, status.is_success(), self)
+    }
+}
+
+impl CallError {
+    /// The more telling of the errors of two endpoints; the earlier one if they are alike.
+    #[must_use]
+    pub fn or(self, later: Self) -> Self {
+        match (self, later) {
+            (Self::Unreachable(earlier), Self::Unreachable(later)) => Self::Unreachable([earlier, later].concat()),
+            (earlier, later) if later.rank() > earlier.rank() => later,
+            (earlier, _) => earlier,
+        }
+    }
+
+    fn rank(&self) -> u8 {
+        match self {
+            Self::NoEndpoint => 0,
+            Self::Unreachable(_) => 1,
+            Self::Status { status: StatusCode::MISDIRECTED_REQUEST, .. } => 2,
+            Self::Status { message, .. } if message.ends_with(NO_CLUSTER) => 3,
+            Self::Status { .. } | Self::Answer { .. } | Self::Tls(_) => 4,
+        }
+    }
+}
+
+impl ClusterClient {
+    /// The first endpoint in contact that answers this look, alone, and what it said; else the most current one. For calls
+    /// that must all go to one node.
+    ///
+    /// # Errors
+    /// The most telling error of all endpoints.
+    pub async fn first_to_answer<T>(
+        &self,
+        look: impl AsyncFn(&Self) -> Result<T, CallError>,
+    ) -> Result<(Self, T), CallError> {
+        let mut failure = CallError::NoEndpoint;
+        let mut best: Option<(Contact, Self, T)> = None;
+        for endpoint in self.endpoints() {
+            let only = self.only(endpoint);
+            let looked = look(&only).await;
+            let contact = *only.contact.lock().unwrap_or_else(PoisonError::into_inner);
+            match looked {
+                Ok(seen) if contact == Contact::Current => return Ok((only, seen)),
+                Ok(seen) if best.as_ref().is_none_or(|(known, ..)| contact > *known) => {
+                    best = Some((contact, only, seen))
+                }
+                Ok(_) => {}
+                Err(error) if error.may_pass() || contact != Contact::Current => failure = failure.or(error),
+                Err(error) => return Err(error),
+            }
+        }
+        best.map(|(_, only, seen)| (only, seen)).ok_or(failure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Contact::{Current, Empty, Stale};
+    use super::*;
+
+    #[test]
+    fn only_reads_and_refusals_that_changed_nothing_go_to_the_next_endpoint() {
+        for contact in [Empty, Stale(7)] {
+            assert!(!contact.is_final(StatusCode::OK, true));
+            assert!(contact.is_final(StatusCode::OK, false) && contact.is_final(StatusCode::CONFLICT, false));
+        }
+        assert!(!Empty.is_final(StatusCode::FORBIDDEN, false));
+        assert!(Current.is_final(StatusCode::FORBIDDEN, true) && Current.is_final(StatusCode::OK, true));
+    }
+
+    #[test]
+    fn a_member_tells_more_than_a_removed_or_an_empty_node() {
+        let worst_first = [
+            (Current, StatusCode::MISDIRECTED_REQUEST),
+            (Empty, StatusCode::OK),
+            (Stale(9), StatusCode::SERVICE_UNAVAILABLE),
+            (Stale(7), StatusCode::OK),
+            (Stale(9), StatusCode::OK),
+            (Current, StatusCode::SERVICE_UNAVAILABLE),
+        ];
+        assert!(worst_first.map(|(contact, status)| contact.rank(status)).is_sorted_by(|one, next| one < next));
+    }
+
+    #[test]
+    fn the_most_telling_error_is_kept_in_any_order() {
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        let said = |message: &str| CallError::Status { url: "u".to_owned(), status, message: message.to_owned() };
+        let down = |why: &str| CallError::Unreachable(vec![why.to_owned()]);
+        let kept = |errors: [CallError; 3]| errors.into_iter().fold(CallError::NoEndpoint, CallError::or).to_string();
+        assert!(kept([said("no quorum"), said(NO_CLUSTER), down("a")]).ends_with("no quorum"));
+        assert!(kept([down("a"), said(NO_CLUSTER), said("no quorum")]).ends_with("no quorum"));
+        assert_eq!(kept([down("a"), down("b"), down("c")]), "no endpoint answered: a; b; c");
+    }
+}
