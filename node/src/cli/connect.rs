@@ -1,5 +1,6 @@
 //! `consigner connect`.
 
+use super::access::{AccessArgs, AccessError};
 use super::{Exit, fail, output};
 use crate::client::Deployment;
 use crate::config::{LogConfig, LogFormat, values};
@@ -18,19 +19,22 @@ pub struct ConnectArgs {
     /// Where the validator client connects, without TLS: IP:PORT or unix:PATH
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9900", value_parser = listen)]
     listen: Listen,
-    /// URL of a node, e.g. https://node1.example:9000; all of them, with commas
-    #[arg(long, value_name = "URL", value_delimiter = ',', requires_all = ["ca", "cert", "key"])]
+    /// URL of a node, e.g. https://node1.example:9000; all of them, with commas [env: CONSIGNER_ENDPOINT]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
-    /// CA certificates that issued the nodes' certificates, PEM
+    /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// The validator client's certificate, PEM
+    /// The validator client's certificate, PEM [env: CONSIGNER_CERT]
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// Its private key, PEM
+    /// Its private key, PEM [env: CONSIGNER_KEY]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Directory of `consigner dev`, in place of the four above
+    /// YAML file with endpoint, ca, cert and key; the default profile is not read [env: CONSIGNER_PROFILE]
+    #[arg(long, value_name = "FILE|NAME")]
+    profile: Option<PathBuf>,
+    /// Directory of `consigner dev`, in place of the five above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
     /// From a request to its answer, retries included; below the patience of the client (Nimbus: 3 s)
@@ -98,7 +102,7 @@ fn level(text: &str) -> Result<String, String> {
 
 impl ConnectArgs {
     fn options(self) -> Result<ConnectOptions, Exit> {
-        let (endpoints, tls) = self.cluster()?;
+        let (endpoints, tls) = self.cluster().map_err(|error| error.report())?;
         Ok(ConnectOptions {
             hosts: self.hosts()?,
             listen: self.listen,
@@ -112,25 +116,21 @@ impl ConnectArgs {
         })
     }
 
-    fn cluster(&self) -> Result<(Vec<String>, ClientTls), Exit> {
-        if let Some(dir) = &self.dir {
-            let deployment = Deployment::read(dir).map_err(|error| fail(&error))?;
-            let endpoints = deployment.endpoints();
-            let Deployment { ca, client_cert: cert, client_key: key, .. } = deployment;
-            return Ok((endpoints, ClientTls { cert, key, ca }));
-        }
-        match (&self.ca, &self.cert, &self.key) {
-            (Some(ca), Some(cert), Some(key)) if !self.endpoint.is_empty() => {
-                let tls = ClientTls { cert: cert.clone(), key: key.clone(), ca: ca.clone() };
-                Ok((self.endpoint.clone(), tls))
-            }
-            _ => {
-                output::complain(
-                    "say which cluster: --endpoint with --ca, --cert and --key, or --dir of `consigner dev`",
-                );
-                Err(Exit::Usage)
-            }
-        }
+    fn cluster(&self) -> Result<(Vec<String>, ClientTls), AccessError> {
+        let access = AccessArgs {
+            endpoint: self.endpoint.clone(),
+            ca: self.ca.clone(),
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+            profile: self.profile.clone(),
+            dir: self.dir.clone(),
+            json: false,
+        };
+        // The default profile is an operator's: its certificate must not end up behind an open port by accident.
+        let Some(deployment) = access.deployment()? else { return access.remote(false) };
+        let endpoints = deployment.endpoints();
+        let Deployment { ca, client_cert: cert, client_key: key, .. } = deployment;
+        Ok((endpoints, ClientTls { cert, key, ca }))
     }
 
     /// Ours, the address itself, and what was added; `*` stands alone.

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
     /// A node's configuration file, examined on the machine that it runs on
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoint", "dir"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoint", "profile", "dir"])]
     config: Option<PathBuf>,
     /// The node's user: name, UID or UID:GID [default: you; for root, who runs the node or owns its data]
     #[arg(long, value_name = "USER", value_parser = User::parse, requires = "config")]
@@ -59,8 +59,10 @@ async fn examine(args: &DoctorArgs) -> Result<Report, Exit> {
         let variables: Vec<(String, String)> = crate::config::environment().collect();
         return doctor::configuration(file, &variables, args.user.clone(), &host).await.map_err(|error| usage(&error));
     }
-    if args.access.dir.is_none() && args.access.endpoint.is_empty() {
-        output::complain("say what to examine: --config FILE, --dir DIR, or --endpoint with --ca, --cert and --key");
+    if !args.access.names_cluster() {
+        output::complain(
+            "say what to examine: --config FILE, --dir DIR, --profile, or --endpoint with --ca, --cert and --key",
+        );
         return Err(Exit::Usage);
     }
     let client = args.access.admin().map_err(|error| error.report())?;

@@ -62,6 +62,9 @@ const EXAMPLES: &str = "Examples:
   consigner history export --dir ./consigner-dev --to history.json
   consigner archive status --dir ./consigner-dev
 
+A cluster is named by --endpoint, --ca, --cert and --key; by CONSIGNER_ENDPOINT, CONSIGNER_CA, CONSIGNER_CERT and
+CONSIGNER_KEY; or by a profile (--profile, CONSIGNER_PROFILE, ~/.config/consigner/profile.yaml). The first wins.
+
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (each item reported).";
 
 /// The commands.

@@ -22,6 +22,7 @@ pub mod own_door;
 pub mod perimeter;
 #[cfg(test)]
 mod perimeter_tests;
+pub mod profile;
 mod resolve;
 pub mod sealer;
 pub mod settings;

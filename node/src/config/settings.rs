@@ -139,6 +139,9 @@ impl Settings {
                 self.by_path.insert(key.path, Setting { texts: split(key, &text), origin: Origin::Variable(name) });
                 continue;
             }
+            if super::profile::VARIABLES.contains(&name.as_str()) {
+                continue;
+            }
             // Not an error: Kubernetes sets CONSIGNER_SERVICE_HOST and the like for a service of that name.
             let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
             let hint = keys::nearest(&name, known.iter().map(String::as_str))

@@ -20,6 +20,9 @@ pub(super) struct VerifyArgs {
     source: SourceArgs,
     #[command(flatten)]
     access: AccessArgs,
+    /// Do not compare with the cluster of --dir, the environment or a profile
+    #[arg(long, conflicts_with = "endpoint")]
+    offline: bool,
 }
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -68,7 +71,7 @@ pub(super) async fn main(args: &VerifyArgs) -> Exit {
         Ok(source) => source,
         Err(exit) => return exit,
     };
-    let live = match live(&args.access).await {
+    let live = match live(args).await {
         Ok(live) => live,
         Err(exit) => return exit,
     };
@@ -83,8 +86,8 @@ pub(super) async fn main(args: &VerifyArgs) -> Exit {
     }
 }
 
-async fn live(access: &AccessArgs) -> Result<Option<Live>, Exit> {
-    if access.dir.is_none() && access.endpoint.is_empty() {
+async fn live(VerifyArgs { access, offline, .. }: &VerifyArgs) -> Result<Option<Live>, Exit> {
+    if *offline || !access.names_cluster() {
         return Ok(None);
     }
     let client = access.admin().map_err(|error| error.report())?;

@@ -18,7 +18,7 @@ pub(super) struct VerifyArgs {
     place: PlaceArgs,
     #[command(flatten)]
     access: AccessArgs,
-    /// Do not ask the development cluster of --dir what it remembers
+    /// Do not ask the cluster of --dir, the environment or a profile what it remembers
     #[arg(long)]
     offline: bool,
     /// The key that must have signed the checkpoints: the 64 digits of `key.pub`, kept elsewhere
@@ -36,7 +36,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner audit verify --dir ./consigner-dev          every node, compared with what the cluster remembers
   consigner audit verify --data-dir ./copy --public-key \"$(cat node1-key.pub)\" --json
 
-With --endpoint or --dir the cluster is asked for its anchors: what they name cannot have been cut off or rewritten,
+A cluster that is named in any way is asked for its anchors: what they name cannot have been cut off or rewritten,
 not even by the owner of the node's disk. Ask nodes other than the one that is verified.
 Exit codes: 0 every log holds, 1 one does not (file, line and number are named) or cannot be read, 2 usage.";
 
@@ -99,7 +99,7 @@ fn exit(logs: &[Verified]) -> Exit {
 
 /// What the cluster remembers, if it is to be asked.
 async fn anchors(args: &VerifyArgs) -> Result<(Option<Vec<consigner_storage::audit::Anchor>>, Vec<String>), Exit> {
-    let wanted = !args.access.endpoint.is_empty() || (args.access.dir.is_some() && !args.offline);
+    let wanted = !args.access.endpoint.is_empty() || (!args.offline && args.access.names_cluster());
     if !wanted {
         return Ok((None, Vec::new()));
     }
@@ -109,7 +109,7 @@ async fn anchors(args: &VerifyArgs) -> Result<(Option<Vec<consigner_storage::aud
         Err(error) => {
             let why = crate::report::one_line(&error);
             output::complain(&format!("the cluster cannot be asked what it remembers of the logs: {why}"));
-            if args.access.dir.is_some() {
+            if args.access.endpoint.is_empty() {
                 output::complain("with --offline the logs are verified without it");
             }
             Err(Exit::Failed)

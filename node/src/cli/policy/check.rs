@@ -13,7 +13,7 @@ use std::path::PathBuf;
 #[command(after_help = EXAMPLES)]
 pub(super) struct CheckArgs {
     /// URL of a node; several with commas, tried in this order
-    #[arg(long, value_name = "URL", value_delimiter = ',', requires_all = ["ca", "cert", "key"])]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
     /// CA certificates that issued the nodes' certificates, PEM
     #[arg(long, value_name = "FILE")]
@@ -21,6 +21,9 @@ pub(super) struct CheckArgs {
     /// The operator's certificate, PEM
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
+    /// YAML file with endpoint, ca, cert and key, as for every other command; their CONSIGNER_* variables count, too
+    #[arg(long, value_name = "FILE|NAME")]
+    profile: Option<PathBuf>,
     /// Directory of `consigner dev`, in place of --endpoint, --ca, --cert and the operator's --key
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert"])]
     dir: Option<PathBuf>,
@@ -99,7 +102,7 @@ impl CheckArgs {
         if validators.len() > 1 || files.len() > 1 {
             return Err("--key names at most one validator and one file");
         }
-        if self.dir.is_some() && !files.is_empty() {
+        if files.iter().any(|file| self.dir.is_some() || (file.starts_with("0x") && !PathBuf::from(file).exists())) {
             return Err("--key: not a public key (0x and 96 hexadecimal digits)");
         }
         let access = AccessArgs {
@@ -107,6 +110,7 @@ impl CheckArgs {
             ca: self.ca.clone(),
             cert: self.cert.clone(),
             key: files.first().map(PathBuf::from),
+            profile: self.profile.clone(),
             dir: self.dir.clone(),
             json: self.json,
         };

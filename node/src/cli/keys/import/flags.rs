@@ -67,9 +67,9 @@ struct AwsArgs {
     /// AWS region [default: the standard chain's]
     #[arg(long, value_name = "REGION", requires = "aws_secrets")]
     region: Option<String>,
-    /// Profile of the AWS configuration files
+    /// Profile of the AWS configuration files. Without it, --profile means this beside --aws-secrets
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
-    profile: Option<String>,
+    aws_profile: Option<String>,
     /// Another endpoint than the region's
     #[arg(long, value_name = "URL", requires = "aws_secrets", value_parser = service_url)]
     aws_endpoint: Option<String>,
@@ -118,6 +118,13 @@ stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was d
 is reported with file and reason).";
 
 impl SourceArgs {
+    /// Beside `--aws-secrets`, `--profile` names the AWS profile unless `--aws-profile` does.
+    pub(in crate::cli::keys) fn take_aws_profile(&mut self, access: &mut AccessArgs) {
+        if self.aws.aws_secrets && self.aws.aws_profile.is_none() {
+            self.aws.aws_profile = access.profile.take().map(|name| name.display().to_string());
+        }
+    }
+
     /// The sources that the flags name.
     pub(in crate::cli::keys) fn config(&self) -> Result<SourceConfig, String> {
         let keystores = self.from.clone().map(|path| KeystoresConfig { path, passwords: self.passwords_of() });
@@ -172,7 +179,7 @@ impl AwsArgs {
         let access = AwsAccess {
             region: self.region.clone(),
             endpoint: self.aws_endpoint.clone(),
-            profile: self.profile.clone(),
+            profile: self.aws_profile.clone(),
         };
         Ok(Some(AwsSecretsConfig { access, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
     }

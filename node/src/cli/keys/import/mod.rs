@@ -56,8 +56,9 @@ pub(super) struct Report {
 }
 
 /// Runs the command.
-pub(super) async fn main(args: ImportArgs) -> Exit {
+pub(super) async fn main(mut args: ImportArgs) -> Exit {
     harden();
+    args.source.take_aws_profile(&mut args.access);
     let config = match args.source.config() {
         Ok(config) => config,
         Err(complaint) => {

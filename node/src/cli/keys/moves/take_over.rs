@@ -56,8 +56,9 @@ pub(in crate::cli::keys) struct TakeOverArgs {
 }
 
 /// Runs the command.
-pub(in crate::cli::keys) async fn main(args: TakeOverArgs) -> Exit {
+pub(in crate::cli::keys) async fn main(mut args: TakeOverArgs) -> Exit {
     harden();
+    args.source.take_aws_profile(&mut args.sides.access);
     run(&args).await.unwrap_or_else(|exit| exit)
 }
 

@@ -1,0 +1,212 @@
+//! Which cluster a command talks to, and with which certificate: flags, then the environment, then a profile file.
+
+use super::error::{Origin, Problem};
+use super::keys::nearest;
+use super::tree::{Tree, Value};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+/// Variables of the command line. A node passes over them.
+pub const VARIABLES: [&str; 5] = [ENDPOINT, CA, CERT, KEY, PROFILE];
+
+const ENDPOINT: &str = "CONSIGNER_ENDPOINT";
+const CA: &str = "CONSIGNER_CA";
+const CERT: &str = "CONSIGNER_CERT";
+const KEY: &str = "CONSIGNER_KEY";
+const PROFILE: &str = "CONSIGNER_PROFILE";
+
+/// The keys of a profile file.
+const KEYS: [&str; 4] = ["endpoint", "ca", "cert", "key"];
+
+/// The profile that is read when none is named, in the user's configuration directory.
+const DEFAULT_FILE: &str = "profile.yaml";
+
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Looks up an environment variable.
+pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// What is known of the way to a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Profile {
+    /// Base URLs of nodes.
+    pub endpoints: Vec<String>,
+    /// Issuers of the nodes' certificates.
+    pub ca: Option<PathBuf>,
+    /// The caller's certificate.
+    pub cert: Option<PathBuf>,
+    /// Its private key.
+    pub key: Option<PathBuf>,
+}
+
+impl Profile {
+    /// Fills what the flags left out from the environment, then from the profile: `named`, else the environment's, else
+    /// the user's default if `use_default`.
+    ///
+    /// # Errors
+    /// The first value that cannot be used, with where it stands.
+    pub fn complete(mut self, named: Option<&Path>, use_default: bool, env: Environment<'_>) -> Result<Self, Problem> {
+        let flag = |name: &str| Origin::Flag(format!("--{name}"));
+        self.endpoints = endpoints(&self.endpoints.join(",")).map_err(|what| problem(flag("endpoint"), "", what))?;
+        self.fill_from_environment(env)?;
+        // A command that names everything works whatever state the user's profile is in.
+        if named.is_none() && self.missing().is_empty() {
+            return Ok(self);
+        }
+        let file = match named.map(Path::to_owned).or_else(|| variable(env, PROFILE).map(PathBuf::from)) {
+            Some(named) => Some(find(named, env)),
+            None => directory(env).map(|dir| dir.join(DEFAULT_FILE)).filter(|file| use_default && file.exists()),
+        };
+        let Some(file) = file else { return Ok(self) };
+        let Self { endpoints, ca, cert, key } = Self::read(&file, env)?;
+        let endpoints = if self.endpoints.is_empty() { endpoints } else { self.endpoints };
+        Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key) })
+    }
+
+    /// The keys that have no value.
+    #[must_use]
+    pub fn missing(&self) -> Vec<&'static str> {
+        let is_missing = [self.endpoints.is_empty(), self.ca.is_none(), self.cert.is_none(), self.key.is_none()];
+        KEYS.into_iter().zip(is_missing).filter_map(|(key, is_missing)| is_missing.then_some(key)).collect()
+    }
+
+    fn fill_from_environment(&mut self, env: Environment<'_>) -> Result<(), Problem> {
+        let wrong = |name: &str, what| problem(Origin::Variable(name.to_owned()), "", what);
+        if let Some(text) = variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
+            self.endpoints = endpoints(&text).map_err(|what| wrong(ENDPOINT, what))?;
+        }
+        for (name, file) in [(CA, &mut self.ca), (CERT, &mut self.cert), (KEY, &mut self.key)] {
+            if let Some(text) = variable(env, name).filter(|_| file.is_none()) {
+                *file = Some(path(&text, env).map_err(|what| wrong(name, what))?);
+            }
+        }
+        Ok(())
+    }
+
+    fn read(file: &Path, env: Environment<'_>) -> Result<Self, Problem> {
+        let at = |line| Origin::File { file: file.to_owned(), line };
+        let text = text_of(file).map_err(|why| problem(at(0), "", format!("the profile cannot be read: {why}")))?;
+        let tree = Tree::parse(text.trim_start_matches('\u{feff}'));
+        let tree = tree.map_err(|error| problem(at(error.line), "", error.what))?;
+        let Value::Map(entries) = tree.value else {
+            return Err(problem(at(tree.line), "", format!("a profile is YAML with the keys {}", KEYS.join(", "))));
+        };
+        let base = file.parent().unwrap_or(Path::new(""));
+        let mut profile = Self::default();
+        for (key, entry) in entries {
+            profile.set(&key, &entry.value, base, env).map_err(|what| problem(at(entry.line), &key, what))?;
+        }
+        Ok(profile)
+    }
+
+    fn set(&mut self, key: &str, value: &Value, base: &Path, env: Environment<'_>) -> Result<(), String> {
+        let file = match key {
+            "endpoint" => {
+                let text = joined(value).ok_or("must be a URL or a list of URLs, e.g. https://node1.example:9000")?;
+                self.endpoints = endpoints(&text)?;
+                return Ok(());
+            }
+            "ca" => &mut self.ca,
+            "cert" => &mut self.cert,
+            "key" => &mut self.key,
+            _ => {
+                let hint = nearest(key, KEYS.into_iter()).map(|near| format!("; did you mean {near}?"));
+                return Err(format!("unknown key; a profile has {}{}", KEYS.join(", "), hint.unwrap_or_default()));
+            }
+        };
+        *file = match value {
+            Value::Null => None,
+            Value::Text(text) => Some(base.join(path(text, env)?)),
+            Value::List(_) | Value::Map(_) => return Err("must be the path of one PEM file".to_owned()),
+        };
+        Ok(())
+    }
+}
+
+fn problem(origin: Origin, key: &str, what: String) -> Problem {
+    Problem { origin, key: key.to_owned(), what, may_pass: false }
+}
+
+/// An empty variable counts as unset. Environment files of containers keep quotes and carriage returns.
+fn variable(env: Environment<'_>, name: &str) -> Option<String> {
+    let text = env(name)?.trim().trim_matches(['"', '\'']).to_owned();
+    (!text.is_empty()).then_some(text)
+}
+
+/// Where the user's profiles are.
+fn directory(env: Environment<'_>) -> Option<PathBuf> {
+    let own = variable(env, "XDG_CONFIG_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
+    Some(own.or_else(|| Some(Path::new(&variable(env, "HOME")?).join(".config")))?.join("consigner"))
+}
+
+/// A bare name such as `hoodi` is a file of the user's configuration directory, whatever the working directory holds.
+fn find(named: PathBuf, env: Environment<'_>) -> PathBuf {
+    let name = named.to_str().filter(|name| !name.contains(['/', '.']));
+    match name.zip(directory(env)) {
+        Some((name, dir)) => dir.join(format!("{name}.yaml")),
+        None => from_home(&named, env),
+    }
+}
+
+fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
+    match (path.strip_prefix("~"), variable(env, "HOME")) {
+        (Ok(rest), Some(home)) => Path::new(&home).join(rest),
+        _ => path.to_owned(),
+    }
+}
+
+/// The content of a key file is refused here: as a path it would be repeated in an error.
+fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
+    if text.contains("-----BEGIN") {
+        return Err("holds PEM text; put that into a file and give its path".to_owned());
+    }
+    Ok(from_home(Path::new(text), env))
+}
+
+fn text_of(file: &Path) -> std::io::Result<String> {
+    let mut text = String::new();
+    std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
+    if text.len() as u64 > FILE_BYTES_MAX {
+        return Err(std::io::Error::other(format!("it is larger than {} KiB", FILE_BYTES_MAX >> 10)));
+    }
+    Ok(text)
+}
+
+fn joined(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => Some(String::new()),
+        Value::Text(text) => Some(text.clone()),
+        Value::List(items) => Some(items.iter().map(|item| joined(&item.value)).collect::<Option<Vec<_>>>()?.join(",")),
+        Value::Map(_) => None,
+    }
+}
+
+fn endpoints(text: &str) -> Result<Vec<String>, String> {
+    text.split(|c: char| c == ',' || c.is_whitespace()).filter(|url| !url.is_empty()).map(endpoint).collect()
+}
+
+/// Nodes speak TLS only, so `host:port` can mean one thing.
+fn endpoint(text: &str) -> Result<String, String> {
+    if text.contains('@') {
+        return Err("an endpoint takes no user or password: the certificate says who calls".to_owned());
+    }
+    let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
+    let url = format!("https://{}", rest.trim_end_matches('/'));
+    if !scheme.eq_ignore_ascii_case("https") {
+        return Err(format!("{text}: nodes speak TLS only; write {url}"));
+    }
+    let is_base = |uri: http::Uri| {
+        let Some(authority) = uri.authority() else { return false };
+        let is_port_valid =
+            authority.port_u16().is_some_and(|port| port != 0) || authority.as_str() == authority.host();
+        !authority.host().is_empty() && is_port_valid && uri.query().is_none()
+    };
+    if url.parse().is_ok_and(is_base) {
+        return Ok(url);
+    }
+    Err(format!("{text:?} is not an endpoint: write https://HOST:PORT, e.g. https://node1.example:9000"))
+}
+
+#[cfg(test)]
+#[path = "profile_tests.rs"]
+mod tests;

@@ -1,0 +1,91 @@
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use super::*;
+
+const WHOLE: &str = "endpoint: [a:1, https://b:2/]\nca: ca.pem\ncert: ~/cert.pem\nkey: /etc/key.pem\n";
+
+/// A home directory with these profiles.
+fn home(profiles: &[(&str, &str)]) -> tempfile::TempDir {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path().join(".config/consigner");
+    std::fs::create_dir_all(&dir).unwrap();
+    for (name, text) in profiles {
+        std::fs::write(dir.join(name), text).unwrap();
+    }
+    home
+}
+
+fn completed(home: &Path, flags: Profile, named: Option<&str>, set: &[(&str, &str)]) -> Result<Profile, String> {
+    let env = |name: &str| {
+        let value = set.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned());
+        value.or_else(|| (name == "HOME").then(|| home.display().to_string()))
+    };
+    flags.complete(named.map(Path::new), true, &env).map_err(|problem| problem.to_string())
+}
+
+#[test]
+fn flags_beat_the_environment_which_beats_the_profile() {
+    let saved_on_windows = format!("\u{feff}{}", WHOLE.replace('\n', "\r\n"));
+    let home = home(&[("profile.yaml", &saved_on_windows)]);
+    let home = home.path();
+    let of_file = Profile {
+        endpoints: vec!["https://a:1".to_owned(), "https://b:2".to_owned()],
+        ca: Some(home.join(".config/consigner/ca.pem")),
+        cert: Some(home.join("cert.pem")),
+        key: Some("/etc/key.pem".into()),
+    };
+    assert_eq!(completed(home, Profile::default(), None, &[(CA, "")]), Ok(of_file.clone()));
+    let flags = Profile { cert: Some("flag.pem".into()), ..Profile::default() };
+    let set = [(CERT, "env.pem"), (KEY, "\"env-key.pem\"\r"), (ENDPOINT, "c:3, [::1]:4,")];
+    let mixed = Profile {
+        endpoints: vec!["https://c:3".to_owned(), "https://[::1]:4".to_owned()],
+        cert: Some("flag.pem".into()),
+        key: Some("env-key.pem".into()),
+        ..of_file
+    };
+    assert_eq!(completed(home, flags, None, &set), Ok(mixed));
+}
+
+#[test]
+fn a_named_profile_takes_the_place_of_the_default() {
+    let home = home(&[("profile.yaml", WHOLE), ("hoodi.yaml", "endpoint: h:1"), ("main.yaml", "endpoint: m:1")]);
+    let found = |named, set: &[_]| completed(home.path(), Profile::default(), named, set);
+    let hoodi = found(None, &[(PROFILE, "hoodi")]).unwrap();
+    assert_eq!((hoodi.endpoints[0].as_str(), hoodi.missing()), ("https://h:1", vec!["ca", "cert", "key"]));
+    assert_eq!(found(Some("~/.config/consigner/main.yaml"), &[(PROFILE, "hoodi")]).unwrap().endpoints, ["https://m:1"]);
+    assert!(found(Some("gone"), &[]).unwrap_err().contains("gone.yaml: the profile cannot be read"));
+    let env = |name: &str| (name == "HOME").then(|| home.path().display().to_string());
+    assert_eq!(Profile::default().complete(None, false, &env), Ok(Profile::default()));
+}
+
+#[test]
+fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
+    for (text, said) in [
+        (
+            "ca: a\nendpoints: a:1",
+            "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key; did you mean endpoint?",
+        ),
+        ("endpoint: http://a:1", "profile.yaml:1: endpoint: http://a:1: nodes speak TLS only; write https://a:1"),
+        ("ca: [a, b]", "profile.yaml:1: ca: must be the path of one PEM file"),
+        (
+            "key: |\n  -----BEGIN PRIVATE KEY-----\n  c2VjcmV0\n",
+            "key: holds PEM text; put that into a file and give its path",
+        ),
+        ("CONSIGNER_CA=a", "a profile is YAML with the keys endpoint, ca, cert, key"),
+    ] {
+        let home = home(&[("profile.yaml", text)]);
+        let error = completed(home.path(), Profile::default(), None, &[]).unwrap_err();
+        assert!(error.ends_with(said), "{error}");
+        let all = [(ENDPOINT, "a:1"), (CA, "a"), (CERT, "b"), (KEY, "c")];
+        assert!(completed(home.path(), Profile::default(), None, &all).is_ok());
+    }
+}
+
+#[test]
+fn what_is_no_endpoint_is_refused() {
+    assert_eq!(endpoint("HTTPS://node_1/"), Ok("https://node_1".to_owned()));
+    for text in ["http://a:1", "tcp://a:1", "https://", ":9000", "a:port", "a:70000", "a:0", "a:1/?q", "https:/a:1"] {
+        assert!(endpoint(text).is_err(), "{text}");
+    }
+    assert!(!endpoint("http://user:secret@a:1").unwrap_err().contains("secret"));
+}
