@@ -15,6 +15,7 @@
 //! | `history` | what every call does with histories that come from outside |
 //! | `key_import`, `key_delete` | what both APIs do with keys: seal and propose; disable, settle, export |
 //! | `key_floor` | what a key that arrives without a history may have signed |
+//! | `idle` | validators that have not attested lately |
 //! | `reload` | `/reload` |
 //! | `admin` | `/admin/v1`: status, initialisation, history, keys, policy and tokens, for operators |
 //! | `archive` | what this crate knows of an archive in a database |
@@ -47,6 +48,7 @@ mod follow;
 pub mod fuzzing;
 mod health;
 mod history;
+mod idle;
 mod json;
 mod key_delete;
 mod key_floor;
@@ -68,6 +70,7 @@ pub use archive::{
     ArchiveAccess, ArchiveCall, ArchiveFault, ArchiveTrouble, Backfilled, ExporterState, ExporterStatus, GivenRows,
     MarkView,
 };
+pub use idle::{IdleGauges, IdleReason, IdleReport, IdleValidator};
 pub use key_floor::{Beginning, KeyFloor};
 pub use key_import::{Deletions, ImportResult, ImportStatus, Origin, Wish, import_secrets};
 pub use keymanager::{

@@ -159,6 +159,7 @@ fn administration() -> Router<Arc<Shared>> {
     let look = Router::new()
         .route("/admin/v1/cluster/status", get(admin::cluster_status))
         .route("/admin/v1/keys", get(admin::keys_list))
+        .route("/admin/v1/keys/idle", get(admin::keys_idle))
         .route("/admin/v1/policy", get(admin::policy_show))
         .route("/admin/v1/policy/check", post(admin::policy_check))
         .route("/admin/v1/audit/anchors", get(admin::audit_anchors))

@@ -87,6 +87,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     post("/admin/v1/history/watermarks/high", admin(AdminVerb::Cluster)),
     post("/admin/v1/history/watermarks/high/clear", admin(AdminVerb::Cluster)),
     get("/admin/v1/keys", admin(AdminVerb::KeysList)),
+    get("/admin/v1/keys/idle", admin(AdminVerb::KeysList)),
     post("/admin/v1/keys/import", admin(AdminVerb::KeysImport)),
     post("/admin/v1/keys/delete", admin(AdminVerb::KeysDelete)),
     post("/admin/v1/keys/rewrap", admin(AdminVerb::KeysRewrap)),

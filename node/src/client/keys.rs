@@ -5,6 +5,7 @@
 
 use super::{Answer, CallError, ClusterClient, LOOK, OPERATE};
 use bytes::Bytes;
+use consigner_api::IdleReport;
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use std::fmt::Write as _;
 use zeroize::Zeroizing;
 
 const KEYS: &str = "/admin/v1/keys";
+const IDLE: &str = "/admin/v1/keys/idle";
 const IMPORT: &str = "/admin/v1/keys/import";
 const DELETE: &str = "/admin/v1/keys/delete";
 const DATA_KEYS: &str = "/admin/v1/keys/data-keys";
@@ -137,6 +139,27 @@ struct NewDataKey {
 /// See [`CallError`].
 pub async fn list(client: &ClusterClient) -> Result<Vec<KeyEntry>, CallError> {
     Ok(client.get_json(KEYS, OPERATE).await?.json::<Data<KeyEntry>>()?.data)
+}
+
+/// How long a validator must have been without an attestation to count as idle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdleFor {
+    /// So many whole epochs.
+    Epochs(u64),
+    /// So many seconds, rounded up to epochs.
+    Seconds(u64),
+}
+
+/// The validators that have not attested lately.
+///
+/// # Errors
+/// See [`CallError`].
+pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleReport, CallError> {
+    let path = match idle_for {
+        IdleFor::Epochs(epochs) => format!("{IDLE}?epochs={epochs}"),
+        IdleFor::Seconds(seconds) => format!("{IDLE}?seconds={seconds}"),
+    };
+    client.get_json(&path, LOOK).await?.json()
 }
 
 /// Imports secrets, each with what `history` (EIP-3076, as text) says of it; an answer per secret, in order. A key that was

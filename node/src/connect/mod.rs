@@ -290,5 +290,9 @@ fn metrics_service(hosts: HostAllowlist, dispatcher: Arc<Dispatcher>, loops: &mu
             upkeep.run_upkeep();
         }
     });
-    MetricsService::new(recorder, hosts, Arc::new(move || telemetry::record(dispatcher.nodes())))
+    let before = move || {
+        telemetry::record(dispatcher.nodes());
+        String::new()
+    };
+    MetricsService::new(recorder, hosts, Arc::new(before))
 }

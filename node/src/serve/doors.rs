@@ -229,12 +229,14 @@ async fn serve_metrics(
     telemetry::record_cluster(config.cluster_id);
     audit::describe();
     let (app, doors, audit) = (app.clone(), opening.counters, audit.cloned());
+    let idle = consigner_api::IdleGauges::default();
     let before = Arc::new(move || {
         consigner_api::record_gauges(&app);
         consigner_api::record_ready(&app, &ready);
         telemetry::record_keyring(&app.keyring);
         audit.iter().for_each(|audit| audit.record());
         doors.iter().for_each(|(door, counters)| telemetry::record_door(door, counters));
+        idle.record(&app)
     });
     let service = MetricsService::new(handle, metrics.host_allowlist.clone(), before);
     Ok(Some(Serving::spawn("metrics", on_fatal, |stop| door.serve(service, stop))))

@@ -91,8 +91,8 @@ pub fn record_keyring(keyring: &Keyring) {
     gauge!(MEMORY_LOCKED).set(f64::from(u8::from(keyring.is_memory_locked())));
 }
 
-/// Sets gauges before a scrape.
-pub type BeforeScrape = Arc<dyn Fn() + Send + Sync>;
+/// Sets gauges before a scrape, and returns the series that the recorder does not hold.
+pub type BeforeScrape = Arc<dyn Fn() -> String + Send + Sync>;
 
 /// Answers `GET /metrics`.
 #[derive(Clone)]
@@ -120,9 +120,9 @@ impl MetricsService {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
         }
-        (self.before)();
+        let more = (self.before)();
         record_process();
-        text(StatusCode::OK, self.handle.render())
+        text(StatusCode::OK, self.handle.render() + &more)
     }
 }
 

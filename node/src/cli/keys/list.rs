@@ -1,9 +1,10 @@
 //! `consigner keys list`.
 
+use super::idle;
 use crate::cli::access::AccessArgs;
 use crate::cli::{Exit, output};
 use crate::client::ClusterClient;
-use crate::client::keys::{self, KeyEntry};
+use crate::client::keys::{self, IdleFor, KeyEntry};
 use crate::report::one_line;
 use clap::Args;
 use consigner_rules::PublicKey;
@@ -16,14 +17,20 @@ use std::collections::BTreeMap;
 pub(super) struct ListArgs {
     #[command(flatten)]
     access: AccessArgs,
+    /// Only validators without an attestation for so long (2h, 7d, 10epochs) or since a date [default: 3epochs]
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::idle_for)]
+    idle: Option<IdleFor>,
 }
 
 const EXAMPLES: &str = "Examples:
   consigner keys list --dir ./consigner-dev
   consigner keys list --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --json
+  consigner keys list --dir ./consigner-dev --idle
+  consigner keys list --dir ./consigner-dev --idle=1d --json
 
-Every endpoint is asked for its own view. Exit codes: 0 all answered, 1 none did, 3 some did.";
+Every endpoint is asked for its own view. Exit codes: 0 all answered, 1 none did, 3 some did.
+With --idle one answer is enough, for all nodes give the same: 0 answered, idle validators or not; 1 no answer.";
 
 #[derive(Debug, Serialize)]
 struct Listing {
@@ -52,6 +59,9 @@ pub(super) async fn main(args: &ListArgs) -> Exit {
         Ok(client) => client,
         Err(error) => return error.report(),
     };
+    if let Some(idle_for) = args.idle {
+        return idle::main(&args.access, &client, idle_for).await;
+    }
     let listing = listing(&client).await;
     if !args.access.printed_json(&listing) {
         print(&listing);
@@ -92,6 +102,11 @@ fn merge(merged: &mut BTreeMap<PublicKey, Listed>, url: &str, entry: KeyEntry) {
 
 fn print(listing: &Listing) {
     let asked = listing.endpoints.len();
+    let errors: Vec<&String> = listing.endpoints.iter().filter_map(|endpoint| endpoint.error.as_ref()).collect();
+    if errors.len() == asked {
+        output::complain("no node lists its keys");
+        return errors.into_iter().for_each(|error| output::complain(error));
+    }
     let row = |key: &Listed| {
         let open_on = if key.open_on.len() == asked { "all".to_owned() } else { key.open_on.join(" ") };
         vec![key.pubkey.to_string(), key.data_key.clone(), key.sealer.clone().unwrap_or_default(), open_on]

@@ -2,6 +2,7 @@
 
 mod delete;
 mod generate;
+mod idle;
 mod import;
 mod list;
 #[cfg(feature = "postgres")]
@@ -35,7 +36,7 @@ enum KeysCommand {
     Generate(generate::GenerateArgs),
     /// Import keys from keystores, Web3Signer configuration, AWS Secrets Manager or Vault
     Import(Box<import::ImportArgs>),
-    /// Show the keys of the cluster and where they are open
+    /// Show the keys of the cluster and where they are open, or those that have not attested lately
     List(list::ListArgs),
     /// Delete keys on all nodes and write what they have signed
     Delete(delete::DeleteArgs),

@@ -1,0 +1,57 @@
+//! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for so long.
+
+use super::history_query::pairs;
+use crate::admission::Admin;
+use crate::app::Shared;
+use crate::error::ApiError;
+use crate::eth2::BARRIER_DEADLINE;
+use crate::idle::{self, IDLE_EPOCHS};
+use crate::json::Json;
+use crate::offload::compute;
+use axum::extract::{RawQuery, State};
+use axum::response::{IntoResponse as _, Response};
+use std::sync::Arc;
+
+pub(crate) async fn get(
+    State(shared): State<Arc<Shared>>,
+    admin: Admin,
+    RawQuery(query): RawQuery,
+) -> Result<Response, ApiError> {
+    let query = query.unwrap_or_default();
+    let epochs = epochs(&query, idle::epoch_ms(&shared.app.network)).ok_or_else(|| {
+        ApiError::BadRequest("the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned())
+    })?;
+    shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
+    admin.is_still(&shared)?;
+    compute(move || {
+        let reach = admin.reach(&shared)?;
+        Ok(Json(idle::report(&shared.app, epochs, |keys| reach.among(keys))).into_response())
+    })
+    .await?
+}
+
+/// A time is rounded up to whole epochs.
+fn epochs(query: &str, epoch_ms: u64) -> Option<u64> {
+    let epochs = match pairs(query).collect::<Vec<_>>()[..] {
+        [] => IDLE_EPOCHS,
+        [("epochs", count)] => count.parse().ok()?,
+        [("seconds", count)] => count.parse::<u64>().ok()?.saturating_mul(1000).div_ceil(epoch_ms),
+        _ => return None,
+    };
+    (epochs > 0).then_some(epochs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::epochs;
+
+    #[test]
+    fn a_time_is_rounded_up_to_epochs() {
+        for (query, expected) in [("", 3), ("epochs=7", 7), ("seconds=1", 1), ("seconds=384", 1), ("seconds=385", 2)] {
+            assert_eq!(epochs(query, 384_000), Some(expected), "{query}");
+        }
+        for query in ["epochs=0", "seconds=-1", "epochs=1&seconds=1", "days=1"] {
+            assert_eq!(epochs(query, 384_000), None, "{query}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Validators that have not attested lately, judged by the replicated slashing records: every node gives the same answer.
+
+use crate::admission::now_ms;
+use crate::app::App;
+use consigner_raft::iso_8601;
+use consigner_raft::restore::current_epoch;
+use consigner_rules::slashing::AttestationMark;
+use consigner_rules::{Epoch, Network, PublicKey, State};
+use metrics::{describe_gauge, gauge};
+use serde::{Deserialize, Serialize};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+/// Whole epochs without an attestation after which a validator is idle, unless the caller says otherwise.
+pub(crate) const IDLE_EPOCHS: u64 = 3;
+
+/// Floors and clients with a fast clock leave records up to this many epochs ahead.
+const AHEAD_MAX: u64 = 2;
+
+const IDLE_COUNT: &str = "consigner_validators_idle";
+const IDLE_NAMED: &str = "consigner_validator_idle";
+
+/// Bounds the series of [`IDLE_NAMED`].
+const NAMED_MAX: usize = 100;
+
+/// A look at 100,000 validators holds up `apply` for a millisecond or two: scrapes within this time share one.
+const FRESH: Duration = Duration::from_secs(1);
+
+/// What a validator's slashing record says, if it shows no recent attestation by this cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IdleReason {
+    /// Its last attestation was signed here, too long ago.
+    Stopped,
+    /// It has no attestation on record.
+    Never,
+    /// Its record was imported or raised, and it has not attested here since.
+    Imported,
+    /// Its record lies in the future: it cannot attest until then.
+    Ahead,
+}
+
+/// One validator without a recent attestation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleValidator {
+    /// The validator.
+    pub pubkey: PublicKey,
+    /// Why it is listed.
+    pub reason: IdleReason,
+    /// The greatest target epoch of its record.
+    pub last_epoch: Option<Epoch>,
+    /// When that epoch begins, in UTC; `None` without a clock.
+    pub last_time: Option<String>,
+}
+
+/// The answer of `GET /admin/v1/keys/idle`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleReport {
+    /// The present epoch: by the clock, or without one the newest for which this cluster signed an attestation.
+    pub epoch: Epoch,
+    /// Whether the chain's genesis time is known.
+    pub has_clock: bool,
+    /// Whole epochs without an attestation that count as idle.
+    pub idle_epochs: u64,
+    /// Keys that were looked at.
+    pub keys: usize,
+    /// The idle ones, by public key.
+    pub data: Vec<IdleValidator>,
+    /// Those whose record was imported or raised too recently to tell, and that have not attested here since.
+    pub waiting: Vec<IdleValidator>,
+}
+
+/// The epochs in which an attestation is expected.
+#[derive(Debug, Clone, Copy)]
+struct Window {
+    present: Epoch,
+    epochs: u64,
+}
+
+impl Window {
+    fn new(state: &State, clock: Option<&Network>, epochs: u64) -> Self {
+        let signed_here = || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
+        let by_clock = clock.and_then(|clock| current_epoch(clock, now_ms()));
+        let present = by_clock.or_else(|| signed_here().map(|mark| mark.max_target).max());
+        // Where nothing was signed here either, no imported record counts as lying in the future.
+        let present = present.or_else(|| marks(state).filter_map(|(_, mark)| Some(mark?.max_target)).max());
+        Self { present: present.unwrap_or(0), epochs }
+    }
+
+    /// `None`: it is not idle.
+    fn judge(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
+        let Some(mark) = mark else { return Some(IdleReason::Never) };
+        if mark.max_target > self.present.saturating_add(AHEAD_MAX) {
+            return Some(IdleReason::Ahead);
+        }
+        let reason = if mark.newest.is_some() { IdleReason::Stopped } else { IdleReason::Imported };
+        (self.present.saturating_sub(mark.max_target) > self.epochs).then_some(reason)
+    }
+}
+
+/// The attestation record of every key that the cluster holds. Deleted keys are not expected to sign.
+fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
+    let held = state.validators().filter(|(_, validator)| validator.key.is_some());
+    held.map(|(pubkey, validator)| (*pubkey, validator.history.attestation))
+}
+
+/// Milliseconds of an epoch.
+pub(crate) fn epoch_ms(network: &Network) -> u64 {
+    network.slot_duration_ms().saturating_mul(network.slots_per_epoch()).max(1)
+}
+
+fn begin_of(clock: &Network, epoch: Epoch) -> Option<String> {
+    let ms = epoch.checked_mul(epoch_ms(clock))?.checked_add(clock.genesis_time()?.checked_mul(1000)?)?;
+    Some(iso_8601(UNIX_EPOCH + Duration::from_millis(ms)))
+}
+
+/// Looks at the keys that `reached` leaves.
+pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> IdleReport {
+    let clock = app.key_floor.clock.as_deref();
+    let (window, marks) =
+        app.cluster.read(|state| (Window::new(state, clock, epochs), marks(state).collect::<Vec<_>>()));
+    let reached = reached(marks.iter().map(|(pubkey, _)| *pubkey).collect());
+    let (mut data, mut waiting) = (Vec::new(), Vec::new());
+    for pubkey in &reached {
+        let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else { continue };
+        let mark = marks[found].1;
+        let entry = |reason| {
+            let last_epoch = mark.map(|mark| mark.max_target);
+            let last_time = clock.zip(last_epoch).and_then(|(clock, epoch)| begin_of(clock, epoch));
+            IdleValidator { pubkey: *pubkey, reason, last_epoch, last_time }
+        };
+        match window.judge(mark) {
+            Some(reason) => data.push(entry(reason)),
+            None if mark.is_some_and(|mark| mark.newest.is_none()) => waiting.push(entry(IdleReason::Imported)),
+            None => {}
+        }
+    }
+    IdleReport {
+        epoch: window.present,
+        has_clock: clock.is_some(),
+        idle_epochs: epochs,
+        keys: reached.len(),
+        data,
+        waiting,
+    }
+}
+
+/// The gauges of idle validators.
+#[derive(Debug, Default)]
+pub struct IdleGauges(Mutex<Option<(Instant, String)>>);
+
+impl IdleGauges {
+    /// Sets the count, and returns the named series in Prometheus' text format. They bypass the recorder, which never
+    /// forgets a series. Call before each scrape.
+    pub fn record(&self, app: &App) -> String {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, text)) = last.as_ref().filter(|(taken, _)| taken.elapsed() < FRESH) {
+            return text.clone();
+        }
+        let clock = app.key_floor.clock.as_deref();
+        let (count, named) = app.cluster.read(|state| census(Window::new(state, clock, IDLE_EPOCHS), marks(state)));
+        describe_gauge!(IDLE_COUNT, "Validators without an attestation for the last 3 epochs");
+        gauge!(IDLE_COUNT).set(count);
+        let head =
+            format!("# HELP {IDLE_NAMED} 1 for each of up to {NAMED_MAX} idle validators\n# TYPE {IDLE_NAMED} gauge\n");
+        let series: String = named.iter().map(|pubkey| format!("{IDLE_NAMED}{{pubkey=\"{pubkey}\"}} 1\n")).collect();
+        let text = if named.is_empty() { series } else { head + &series };
+        *last = Some((Instant::now(), text.clone()));
+        text
+    }
+}
+
+/// How many are idle, and which are named: keys that wait for activation must not crowd out those that stopped.
+fn census(window: Window, marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>) -> (u32, Vec<PublicKey>) {
+    let (mut count, mut stopped, mut others) = (0, Vec::new(), Vec::new());
+    for (pubkey, mark) in marks {
+        let named = match window.judge(mark) {
+            None => continue,
+            Some(IdleReason::Stopped | IdleReason::Ahead) => &mut stopped,
+            Some(IdleReason::Never | IdleReason::Imported) => &mut others,
+        };
+        count += 1;
+        if named.len() < NAMED_MAX {
+            named.push(pubkey);
+        }
+    }
+    (count, stopped.into_iter().chain(others).take(NAMED_MAX).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+    use consigner_rules::Root;
+    use consigner_rules::slashing::NewestAttestation;
+
+    const WINDOW: Window = Window { present: 100, epochs: IDLE_EPOCHS };
+
+    fn imported(target: Epoch) -> Option<AttestationMark> {
+        Some(AttestationMark { max_source: 0, max_target: target, newest: None })
+    }
+
+    fn signed(target: Epoch) -> Option<AttestationMark> {
+        let newest = Some(NewestAttestation { source: 0, root: Root([1; 32]) });
+        Some(AttestationMark { max_source: 0, max_target: target, newest })
+    }
+
+    #[test]
+    fn a_validator_is_idle_after_three_whole_epochs_or_with_a_record_in_the_future() {
+        for (mark, expected) in [
+            (None, Some(IdleReason::Never)),
+            (signed(96), Some(IdleReason::Stopped)),
+            (signed(97), None),
+            (signed(100), None),
+            (imported(96), Some(IdleReason::Imported)),
+            (imported(102), None),
+            (imported(103), Some(IdleReason::Ahead)),
+            (signed(u64::MAX), Some(IdleReason::Ahead)),
+        ] {
+            assert_eq!(WINDOW.judge(mark), expected, "{mark:?}");
+        }
+    }
+
+    #[test]
+    fn all_are_counted_and_those_that_stopped_are_named_first() {
+        let never = (0..200).map(|key| (PublicKey([key; 48]), None));
+        let others = [(PublicKey([200; 48]), signed(100)), (PublicKey([201; 48]), signed(5))];
+        let (count, named) = census(WINDOW, never.chain(others));
+        assert_eq!((count, named.len(), named[0]), (201, NAMED_MAX, PublicKey([201; 48])));
+    }
+
+    #[test]
+    fn an_epoch_has_a_date_unless_it_is_absurd() {
+        let mainnet = Network::by_name("mainnet").unwrap();
+        assert_eq!(begin_of(&mainnet, 1).as_deref(), Some("2020-12-01T12:06:47Z"));
+        assert_eq!(begin_of(&mainnet, u64::MAX), None);
+    }
+}
