@@ -1,7 +1,8 @@
-//! Errors as people read them: one line, causes behind colons.
+//! Errors and times as people read them.
 
 use std::error::Error;
 use std::fmt::Write as _;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The error and its causes, outermost first.
 #[must_use]
@@ -17,4 +18,16 @@ pub fn one_line(error: &(dyn Error + 'static)) -> String {
         cause = error.source();
     }
     text
+}
+
+/// `2026-01-31T12:00:00Z` of milliseconds since 1970.
+#[must_use]
+pub fn date(unix_ms: u64) -> String {
+    consigner_raft::iso_8601(UNIX_EPOCH + Duration::from_millis(unix_ms))
+}
+
+/// [`date`] of seconds since 1970, as certificates have them.
+#[must_use]
+pub fn date_of_seconds(unix: i64) -> String {
+    date(u64::try_from(unix).unwrap_or(0).saturating_mul(1000))
 }

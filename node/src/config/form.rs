@@ -51,6 +51,8 @@ pub enum Form {
     Switch,
     /// A time with a unit.
     Duration,
+    /// A date, or seconds since 1970.
+    Date,
 }
 
 impl Form {
@@ -91,6 +93,9 @@ impl Form {
             Self::Addresses => "a list of addresses and networks, e.g. 10.0.0.0/8, or \"*\" alone".into(),
             Self::Balancers => "a list of addresses and networks, e.g. 10.0.0.5".into(),
             Self::Bytes => "an amount of memory with a unit KiB, MiB or GiB, e.g. 512MiB".into(),
+            Self::Date => {
+                "a date in UTC, e.g. 2020-12-01T12:00:23Z, or seconds since 1970: a whole number from 1 up".into()
+            }
             Self::Switch => "true or false".into(),
             Self::Duration => "a time with a unit ms, s or min, e.g. 350ms".into(),
         }

@@ -113,7 +113,7 @@ impl Resolver<'_> {
             }
         });
         let genesis_validators_root = self.optional_parsed("genesis-validators-root");
-        let genesis_time = self.optional("genesis-time", |text| values::number(text, 1));
+        let genesis_time = self.optional("genesis-time", values::date);
         Some(NetworkConfig { name_or_file: name_or_file?, genesis_validators_root, genesis_time })
     }
 

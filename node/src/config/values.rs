@@ -16,6 +16,11 @@ pub fn number(text: &str, least: u64) -> Option<u64> {
     text.parse().ok().filter(|number| *number >= least)
 }
 
+/// Seconds since 1970, written as such or as a date.
+pub fn date(text: &str) -> Option<u64> {
+    number(text, 1).or_else(|| Some(consigner_storage::audit::parse_time(text)? / 1000).filter(|seconds| *seconds > 0))
+}
+
 /// A common name.
 pub fn name(text: &str) -> Option<String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');

@@ -208,7 +208,7 @@ fn tell(file: &Path, summary: &BackupSummary, json: bool) {
     ));
     output::line(&format!("  chain     {}", identity.genesis_validators_root));
     output::line(&format!("  up to     {at}, {records} records, digest {digest}"));
-    output::line(&format!("  made      {} s after 1970 by node {node}, version {version}", taken_at_ms / 1000));
+    output::line(&format!("  made      {} by node {node}, version {version}", crate::report::date(*taken_at_ms)));
     output::line(&format!("  keys      {keys} sealed"));
     output::line(&format!("  signed    {}", describe(&summary.maxima)));
 }

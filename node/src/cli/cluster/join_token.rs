@@ -2,10 +2,11 @@
 
 use super::super::access::AccessArgs;
 use super::super::{Exit, fail, output};
-use super::members::seconds;
+use super::members::lifetime;
 use crate::client::ClusterClient;
 use crate::client::membership::{self, JoinTokenEntry};
 use crate::files;
+use crate::report::date;
 use clap::Args;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -20,8 +21,8 @@ pub(super) struct JoinTokenArgs {
     #[arg(long, value_name = "ID", required_unless_present_any = ["list", "revoke"])]
     #[arg(conflicts_with_all = ["list", "revoke"])]
     id: Option<u64>,
-    /// How long it may
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = seconds)]
+    /// How long it may (10m, 2d), or until when (2026-01-31T12:00:00Z)
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
     expires: Duration,
     /// Write the token to this new file (mode 0600) instead of printing it
     #[arg(long, value_name = "FILE", requires = "id")]
@@ -72,7 +73,12 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, id: u64) -> Exit {
     }
     let public = json!({"id": made.id, "node": made.node, "expires_ms": made.expires_ms, "file": file});
     if !args.access.printed_json(&public) {
-        output::line(&format!("join token {} for node {id} is in {}", made.id, file.display()));
+        output::line(&format!(
+            "join token {} for node {id} is in {}; it ends {}",
+            made.id,
+            file.display(),
+            date(made.expires_ms)
+        ));
     }
     Exit::Done
 }
@@ -109,7 +115,7 @@ async fn list(args: &JoinTokenArgs, client: &ClusterClient) -> Exit {
     };
     if !args.access.printed_json(&json!({"data": tokens})) {
         let rows: Vec<Vec<String>> = tokens.iter().map(row).collect();
-        output::line(&output::table(&["TOKEN", "NODE", "STATE"], &rows));
+        output::line(&output::table(&["TOKEN", "NODE", "STATE", "ENDS"], &rows));
     }
     Exit::Done
 }
@@ -118,5 +124,5 @@ fn row(token: &JoinTokenEntry) -> Vec<String> {
     let lives = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
     let state =
         if token.expired { "expired".to_owned() } else { format!("made for {}", super::super::progress::human(lives)) };
-    vec![token.id.clone(), token.node.to_string(), state]
+    vec![token.id.clone(), token.node.to_string(), state, date(token.expires_ms)]
 }

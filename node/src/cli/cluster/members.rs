@@ -6,7 +6,8 @@ use crate::client::membership::{self, Membership, NewMember};
 use crate::client::{CallError, ClusterClient};
 use crate::config::values;
 use clap::Args;
-use std::time::Duration;
+use consigner_storage::audit::parse_time;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The node to be taken in.
 #[derive(Debug, Args)]
@@ -167,6 +168,16 @@ pub(super) fn seconds(text: &str) -> Result<Duration, String> {
     count.checked_mul(unit).filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(wrong)
 }
 
+/// [`seconds`], or the time from now until a date.
+pub(in crate::cli) fn lifetime(text: &str) -> Result<Duration, String> {
+    let Some(end_ms) = parse_time(text) else {
+        return seconds(text).map_err(|why| format!("{why}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z"));
+    };
+    let left = (UNIX_EPOCH + Duration::from_millis(end_ms)).duration_since(SystemTime::now());
+    // Rounded up, so that it does not end before the date.
+    left.map(|left| Duration::from_secs(left.as_secs() + 1)).map_err(|_| "that date (UTC) has passed".to_owned())
+}
+
 impl NewNode {
     fn member(&self, id: u64, peer_addr: &str, promote: bool) -> NewMember {
         NewMember {
@@ -263,6 +274,14 @@ mod tests {
         for text in ["", "5", "0s", "h", "1w", "-1s", "99999999999999999999d", "18446744073709551615d"] {
             assert!(seconds(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_lifetime_may_end_at_a_date() {
+        let in_an_hour = consigner_raft::iso_8601(SystemTime::now() + Duration::from_secs(3_600));
+        assert!((3_000..=3_600).contains(&lifetime(&in_an_hour).unwrap().as_secs()));
+        assert_eq!(lifetime("2m"), Ok(Duration::from_secs(120)));
+        assert!(lifetime("2020-01-31").unwrap_err().contains("has passed"));
     }
 
     #[test]

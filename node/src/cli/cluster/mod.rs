@@ -9,6 +9,8 @@ mod restore;
 mod resume;
 mod status;
 
+pub(super) use members::lifetime;
+
 use super::Exit;
 use super::access::AccessArgs;
 use crate::client::ClusterClient;

@@ -6,7 +6,7 @@ use crate::cli::progress::human;
 use crate::cli::{Exit, fail, output};
 use crate::client::policy::{self, NewToken, Revoked, TokenEntry};
 use crate::files;
-use crate::report::one_line;
+use crate::report::{date, one_line};
 use clap::{Args, Subcommand};
 use consigner_api::TOKEN_LIFE_MAX;
 use serde_json::json;
@@ -48,7 +48,7 @@ struct CreateArgs {
     /// A role of the policy; several with commas or by repeating the flag
     #[arg(long = "role", value_name = "ROLE", required = true, value_delimiter = ',')]
     roles: Vec<String>,
-    /// When it ends, from now: 12h, 30d (default: never)
+    /// When it ends: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
     #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = expiry)]
     expires: Option<Duration>,
     /// New file for the token, readable by its owner alone, in place of standard output
@@ -91,18 +91,8 @@ When the command returns, no node takes them any more. It may be repeated. Exit 
 3 some are not known or failed.";
 
 fn expiry(text: &str) -> Result<Duration, String> {
-    let said = || "not a time such as 90s, 30min, 12h or 30d, up to ten years".to_owned();
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or_else(said)?);
-    let seconds = match unit {
-        "s" => 1,
-        "min" | "m" => 60,
-        "h" => 60 * 60,
-        "d" => 24 * 60 * 60,
-        _ => return Err(said()),
-    };
-    let seconds = digits.parse::<u64>().ok().and_then(|count| count.checked_mul(seconds));
-    let expiry = seconds.map(Duration::from_secs).ok_or_else(said)?;
-    if expiry.is_zero() || expiry > TOKEN_LIFE_MAX { Err(said()) } else { Ok(expiry) }
+    let expiry = crate::cli::cluster::lifetime(text)?;
+    if expiry > TOKEN_LIFE_MAX { Err("a token lives up to ten years".to_owned()) } else { Ok(expiry) }
 }
 
 /// Runs the command.
@@ -181,8 +171,8 @@ async fn list(args: &ListArgs) -> Exit {
 fn row(token: &TokenEntry) -> Vec<String> {
     let ends = match (token.expires_ms, token.expired) {
         (None, _) => "never".to_owned(),
-        (Some(_), true) => "has ended".to_owned(),
-        (Some(ends), false) => format!("in {}", left(ends)),
+        (Some(ends), true) => format!("has ended, {}", date(ends)),
+        (Some(ends), false) => format!("in {}, {}", left(ends), date(ends)),
     };
     vec![token.id.clone(), token.name.clone(), token.roles.join(","), ends]
 }
@@ -234,7 +224,9 @@ mod tests {
         for (text, seconds) in [("90s", 90), ("30min", 1_800), ("2m", 120), ("12h", 43_200), ("30d", 2_592_000)] {
             assert_eq!(expiry(text).unwrap().as_secs(), seconds, "{text}");
         }
-        for text in ["", "0s", "30", "d", "-1d", "1.5d", "1w", "3651d", "99999999999999999999d", "1 d"] {
+        for text in
+            ["", "0s", "30", "d", "-1d", "1.5d", "1w", "3651d", "99999999999999999999d", "2020-01-31", "9999-01-31"]
+        {
             assert!(expiry(text).is_err(), "{text}");
         }
     }

@@ -109,7 +109,7 @@ const NODE: &[Key] = &[
     ),
     optional(
         "genesis-time",
-        Form::Id,
+        Form::Date,
         "When the chain began, in seconds since 1970, if the network does not know it: for future-slots of a policy, and for keys without a history",
     ),
 ];

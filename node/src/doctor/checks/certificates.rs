@@ -40,11 +40,12 @@ pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
         }
     };
     let name = format!("{door}: {what} {subject}");
+    let date = crate::report::date_of_seconds(*unix);
     match left {
-        ..0 => Verdict::fail(format!("{name} ended {} day(s) ago", -left), fix),
-        left if left < ENDS_DAYS => Verdict::fail(format!("{name} ends in {left} day(s)"), fix),
-        left if left < RENEW_DAYS => Verdict::warn(format!("{name} ends in {left} day(s)"), fix),
-        left => Verdict::pass(format!("{name} ends in {left} day(s)")),
+        ..0 => Verdict::fail(format!("{name} ended {} day(s) ago, {date}", -left), fix),
+        left if left < ENDS_DAYS => Verdict::fail(format!("{name} ends in {left} day(s), {date}"), fix),
+        left if left < RENEW_DAYS => Verdict::warn(format!("{name} ends in {left} day(s), {date}"), fix),
+        left => Verdict::pass(format!("{name} ends in {left} day(s), {date}")),
     }
 }
 
