@@ -29,6 +29,9 @@ pub struct Description {
     /// The file system of the data directory.
     #[serde(default)]
     pub disk: Option<DiskUse>,
+    /// Its use in percent, as `df` prints it: blocks that are reserved for root count as neither used nor free.
+    #[serde(default)]
+    pub disk_used_percent: Option<u8>,
     /// Microseconds that a write to the disk takes.
     #[serde(default)]
     pub disk_write_us: Option<u64>,

@@ -22,6 +22,7 @@ impl Cluster {
     pub fn status(&self) -> NodeStatus {
         let ready = self.ready_to_sign();
         let disk = self.inner.disk.status();
+        let disk_used_percent = (disk.total_bytes > 0).then_some(disk.used_percent);
         let disk = Some(DiskUse { free_bytes: disk.free_bytes, total_bytes: disk.total_bytes });
         let paces = &self.inner.links.paces;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
@@ -30,6 +31,7 @@ impl Cluster {
         let timeout = |node| micros(paces.patience(node, Work::Write, PATIENCE_MIN));
         let description = Description {
             disk,
+            disk_used_percent,
             disk_write_us: paces.usual(self.node_id(), Work::Write).map(micros),
             round_trips_us: sound.filter_map(|(node, link)| Some((*node, micros(link.round_trip?)))).collect(),
             lease_us: Some(micros(self.inner.lease.length())),

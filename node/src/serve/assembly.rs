@@ -115,7 +115,13 @@ pub(super) fn cluster_options(
             Box::pin(async move { custody.settled().await })
         }),
         on_policy: Arc::new(move |state| perimeter.follow(state)),
-        describe: describer(parts.custody.clone(), parts.peer_tls.clone(), readiness.clone(), config.preferred_leader),
+        describe: describer(
+            parts.custody.clone(),
+            parts.peer_tls.clone(),
+            parts.door_tls.clone(),
+            readiness.clone(),
+            config.preferred_leader,
+        ),
         join_token: join_token::reader(config.node.join_token_file.clone()),
         rules_max: config.rules_max.map_or(consigner_rules::RULES_VERSION, NonZeroU32::get),
         accept_digest: config.accept_digest,

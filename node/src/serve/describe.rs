@@ -4,8 +4,8 @@
 //! Deliberately absent: the disk, which the cluster's own guard measures.
 
 use super::readiness::Readiness;
-use consigner_gate::ReloadableClientTls;
-use consigner_gate::tls::{Expiry, What};
+use consigner_gate::tls::What;
+use consigner_gate::{ReloadableClientTls, ReloadableTls};
 use consigner_keys::Custody;
 use consigner_raft::{CertificateEnd, Describe, Description, SealerHealth};
 use std::collections::BTreeMap;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 pub(super) fn describer(
     custody: Arc<Custody>,
     peer_tls: Arc<ReloadableClientTls>,
+    door_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
     readiness: Readiness,
     prefers_to_lead: bool,
 ) -> Describe {
@@ -26,7 +27,7 @@ pub(super) fn describer(
             sealers: sealers(&status.data_keys),
             keys_open: custody.keyring().len() as u64,
             keys_waiting,
-            certificate: first(peer_tls.expiries()),
+            certificate: first(&peer_tls, &door_tls),
             prefers_to_lead,
             ..Description::default()
         }
@@ -47,7 +48,9 @@ fn sealers(data_keys: &[consigner_keys::DataKeyStatus]) -> Vec<SealerHealth> {
 }
 
 /// The certificate or CA that ends first. Revocation lists always end within days, and would hide it.
-fn first(expiries: Vec<Expiry>) -> Option<CertificateEnd> {
-    let first = expiries.into_iter().filter(|expiry| expiry.what != What::Crl).min_by_key(|expiry| expiry.unix)?;
-    Some(CertificateEnd { what: format!("peer {}", first.what.label()), not_after: first.unix })
+fn first(peer_tls: &ReloadableClientTls, listeners: &[(&str, Arc<ReloadableTls>)]) -> Option<CertificateEnd> {
+    let all = listeners.iter().map(|(name, tls)| (*name, tls.expiries())).chain([("peer", peer_tls.expiries())]);
+    let ends = all.flat_map(|(name, ends)| ends.into_iter().map(move |end| (name, end)));
+    let (name, first) = ends.filter(|(_, end)| end.what != What::Crl).min_by_key(|(_, end)| end.unix)?;
+    Some(CertificateEnd { what: format!("{name} {}", first.what.label()), not_after: first.unix })
 }

@@ -4,6 +4,7 @@ use super::super::access::AccessArgs;
 use super::super::{Exit, fail, output};
 use crate::client::admin::{self, ClusterStatus, Endpoint, MemberStatus};
 use crate::client::{CallError, ClusterClient};
+use crate::report::date_of_seconds;
 use clap::Args;
 use consigner_raft::{Description, NodeStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,7 @@ const EXAMPLES: &str = "Examples:
 LAG is the number of entries that a node has not applied yet; BOOT counts the starts of its data directory; ARCHIVE is what
 waits for the archive; SEALERS says whether every data key is open; CERTIFICATE is the one that ends first; WRITE is how long
 the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
-LEASE is raft.lease. Warnings about links and disks follow the tables.
+LEASE is raft.lease. Why a node is not ready, and warnings about links and disks, follow the tables.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, or
 the endpoints belong to different clusters.";
 
@@ -112,6 +113,7 @@ fn rendered(status: &ClusterStatus, now: i64) -> String {
         String::new(),
         output::table(&timing, &answered.iter().map(|node| timing_row(node)).collect::<Vec<_>>()),
     ];
+    parts.extend(answered.iter().flat_map(|node| reasons(node)));
     parts.extend(warnings(&answered));
     parts.extend(status.nodes.iter().filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))));
     parts.extend(clusters(&status.endpoints));
@@ -151,23 +153,30 @@ fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
         index(status.snapshot_index),
         status.keys.to_string(),
         status.digest.chars().take(14).collect(),
-        readiness(status),
+        if not_ready(status).is_some() { "no" } else { "yes" }.to_owned(),
     ]
 }
 
-fn readiness(status: &NodeStatus) -> String {
-    let why = status.not_ready.clone().or_else(|| status.description.not_ready.clone());
-    why.unwrap_or_else(|| "yes".to_owned())
+fn not_ready(status: &NodeStatus) -> Option<&String> {
+    status.not_ready.as_ref().or(status.description.not_ready.as_ref())
+}
+
+/// What is too long for a cell.
+fn reasons(node: &NodeStatus) -> Vec<String> {
+    let not_ready = not_ready(node).map(|why| format!("node {} is not ready: {why}", node.id));
+    let sealers = node.description.sealers.iter();
+    let failed =
+        sealers.filter_map(|sealer| Some(format!("node {}: {}: {}", node.id, sealer.kind, sealer.error.as_ref()?)));
+    not_ready.into_iter().chain(failed).collect()
 }
 
 fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
     let Some(status) = &node.status else { return vec![node.id.to_string(), "no answer".to_owned()] };
-    let Description { certificate, disk, .. } = &status.description;
-    let certificate = certificate.as_ref().map(|end| format!("{} d ({})", (end.not_after - now) / 86_400, end.what));
-    let disk = disk.filter(|disk| disk.total_bytes > 0).map(|disk| {
-        let used = disk.total_bytes.saturating_sub(disk.free_bytes);
-        format!("{} %", u128::from(used) * 100 / u128::from(disk.total_bytes))
+    let Description { certificate, disk_used_percent, .. } = &status.description;
+    let certificate = certificate.as_ref().map(|end| {
+        format!("{}, {} d ({})", date_of_seconds(end.not_after), (end.not_after - now).div_euclid(86_400), end.what)
     });
+    let disk = disk_used_percent.map(|percent| format!("{percent} %"));
     vec![
         status.id.to_string(),
         status.version.clone(),
@@ -205,8 +214,11 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
 }
 
 fn sealers(description: &Description) -> String {
-    let failed =
-        description.sealers.iter().filter_map(|sealer| Some(format!("{}: {}", sealer.kind, sealer.error.as_ref()?)));
+    let failed = description
+        .sealers
+        .iter()
+        .filter(|sealer| sealer.error.is_some())
+        .map(|sealer| format!("{} fails", sealer.kind));
     let failed: Vec<String> = failed.collect();
     match (failed.is_empty(), description.sealers.is_empty()) {
         (false, _) => failed.join("; "),

@@ -37,6 +37,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
         sealers: vec![SealerHealth { kind: "local".to_owned(), error: None }],
         certificate: Some(CertificateEnd { what: "api".to_owned(), not_after: 10 * 86_400 }),
         disk: Some(DiskUse { free_bytes: 30, total_bytes: 100 }),
+        disk_used_percent: Some(18),
         disk_write_us: Some(1_250),
         round_trips_us: [(2, 45_000), (3, 290_400)].into(),
         lease_us: Some(750_000),
@@ -55,18 +56,19 @@ fn every_member_has_its_lines_and_warnings_follow() {
         ClusterStatus { node: 1, nodes: vec![status(1, 100, well), status(2, 90, ill), silent], endpoints: vec![] };
     let text = rendered(&all, 0);
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 3, "{text}");
+    assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
     let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
     assert_eq!(words(lines[1])[..8], ["1", "node1", "leader", "7", "100", "100", "100", "0"]);
     assert_eq!(words(lines[2])[2..8], ["learner", "7", "90", "90", "90", "10"]);
-    assert!(lines[1].ends_with("yes") && lines[2].ends_with("2 keys wait"), "{text}");
-    assert_eq!(words(lines[6]).join(" "), "1 0.1.0 2 of 3 5 ok 12 10 d (api) 70 %");
-    assert!(lines[7].contains("aws-kms: denied"), "{text}");
+    assert!(lines[1].ends_with("yes") && lines[2].ends_with("no"), "{text}");
+    assert_eq!(words(lines[6]).join(" "), "1 0.1.0 2 of 3 5 ok 12 1970-01-11T00:00:00Z, 10 d (api) 18 %");
+    assert!(lines[7].contains("aws-kms fails"), "{text}");
     assert_eq!(words(lines[11]).join(" "), "1 750.0 ms 1.2 ms 2: 45.0 ms, 3: 290.4 ms 2: 250.0 ms");
     assert_eq!(words(lines[12]).join(" "), "2 2000.0 ms - - -");
-    assert_eq!(lines[13], "warning: node 2: node 3 is far");
-    assert!(lines[14].contains("the leases differ"), "{text}");
-    assert_eq!(lines[15], "node 3: refused");
+    assert_eq!(lines[13..15], ["node 2 is not ready: 2 keys wait", "node 2: aws-kms: denied"]);
+    assert_eq!(lines[15], "warning: node 2: node 3 is far");
+    assert!(lines[16].contains("the leases differ"), "{text}");
+    assert_eq!(lines[17], "node 3: refused");
 }
 
 #[test]
