@@ -147,8 +147,10 @@ impl ApiError {
     fn body(&self) -> Value {
         match self {
             // Web3Signer's body, which tools look for, and ours.
-            Self::Host(HostProblem::NotAllowed(_)) => {
-                json!({"message": "Host not authorized.", "error": "the Host header is not on this node's allowlist"})
+            Self::Host(problem @ HostProblem::NotAllowed(_)) => {
+                let advice =
+                    "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
+                json!({"message": "Host not authorized.", "error": format!("{problem}: {advice}")})
             }
             Self::NotServing(body) => body.clone(),
             Self::Host(problem) => error(problem.to_string()),

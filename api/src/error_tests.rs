@@ -21,7 +21,11 @@ async fn every_error_has_its_status_and_says_something_in_json() {
         (ApiError::BadRequest("type: missing".to_owned()), 400, "type: missing"),
         (ApiError::Host(HostProblem::Missing), 400, "Host header"),
         (ApiError::Host(HostProblem::Several), 400, "more than one"),
-        (ApiError::Host(HostProblem::NotAllowed("evil".to_owned())), 403, "allowlist"),
+        (
+            ApiError::Host(HostProblem::NotAllowed("evil".to_owned())),
+            403,
+            "\"evil\" is not on the allowlist: add it to api.host-allowlist",
+        ),
         (ApiError::Forbidden("no".to_owned()), 403, "no"),
         (ApiError::NoSuchPath, 404, "no such path"),
         (ApiError::UnknownKey(key), 404, "0x0101"),
