@@ -38,7 +38,8 @@ groups:
         annotations:
           summary: "The audit of {{ $labels.instance }} cannot be written; changes are refused there"
       - alert: ConsignerAuditChainBroken
-        expr: increase(consigner_audit_chain_breaks_total[1h]) > 0
+        # Counted at the start, before the first scrape: increase() would not see it.
+        expr: consigner_audit_chain_breaks_total > 0
         labels: {severity: critical}
         annotations:
           summary: "The audit chain of {{ $labels.instance }} did not hold what it should"

@@ -1,6 +1,8 @@
 //! `consigner run` and `consigner config check`: what a bad configuration is answered.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
+#[path = "run/alerts.rs"]
+mod alerts;
 mod common;
 #[path = "run/log.rs"]
 mod log;

@@ -1,0 +1,90 @@
+# What one recorded outage does not show. Each check lists every alert that fires, so instances called good stay quiet.
+rule_files: [../availability.rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: one of two clusters in a job is down for hours, and so is a target that is no node
+    interval: 1m
+    input_series:
+      - {series: 'up{job="eth",instance="a1"}', values: 1x4 0x200}
+      - {series: 'consigner_ready{job="eth",instance="a1"}', values: 1x4 stale}
+      - {series: 'consigner_cluster_info{job="eth",instance="a1",cluster_id="a"}', values: 1x4 stale}
+      - {series: 'up{job="eth",instance="b1"}', values: 1x205}
+      - {series: 'consigner_ready{job="eth",instance="b1"}', values: 1x205}
+      - {series: 'consigner_cluster_info{job="eth",instance="b1",cluster_id="b"}', values: 1x205}
+      - {series: 'up{job="postgres",instance="db"}', values: 1x4 0x200}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: &firing 'count by (alertname, job, cluster_id, instance) (ALERTS{alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 3h
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerSignsNothing", job="eth", cluster_id="a"}', value: 1}
+          - {labels: '{alertname="ConsignerNodeDown", job="eth", instance="a1"}', value: 1}
+  - name: service discovery drops all targets
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pods",instance="a1"}', values: 1x4 stale}
+      - {series: 'consigner_ready{job="pods",instance="a1"}', values: 1x4 stale}
+      - {series: 'consigner_cluster_info{job="pods",instance="a1",cluster_id="a"}', values: 1x4 stale}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerSignsNothing", job="pods", cluster_id="a"}', value: 1}
+      - eval_time: 70m
+        expr: *firing
+        exp_samples: []
+  - name: no node was ever reached
+    interval: 1m
+    input_series:
+      - {series: 'up{job="consigner",instance="a1"}', values: 0x10}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerSignsNothing", job="consigner"}', value: 1}
+          - {labels: '{alertname="ConsignerNodeDown", job="consigner", instance="a1"}', value: 1}
+  - name: the first upgraded node is down while older ones sign
+    interval: 1m
+    input_series:
+      - {series: 'up{job="eth",instance="new"}', values: 1x4 0x10}
+      - {series: 'consigner_ready{job="eth",instance="new"}', values: 1x4 stale}
+      - {series: 'consigner_cluster_info{job="eth",instance="new",cluster_id="a"}', values: 1x4 stale}
+      - {series: 'up{job="eth",instance="old"}', values: 1x15}
+      - {series: 'consigner_ready{job="eth",instance="old"}', values: 1x15}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerNodeDown", job="eth", instance="new"}', value: 1}
+  - name: troubles of single nodes
+    interval: 1m
+    input_series:
+      - {series: 'consigner_clock_seconds{instance="bad"}', values: 0+60x4 295+60x20}
+      - {series: 'consigner_clock_seconds{instance="good"}', values: 0.3+60x25}
+      - {series: 'consigner_log_lines_dropped_total{instance="bad"}', values: 0x4 9x20}
+      - {series: 'consigner_log_lines_dropped_total{instance="good"}', values: 9x25}
+      - {series: 'consigner_raft_lost_log_refusals_total{instance="bad"}', values: 0x4 1x20}
+      - {series: 'consigner_raft_lost_log_refusals_total{instance="good"}', values: 0x25}
+      - {series: 'consigner_peer_boot_refusals_total{instance="good",reason="not_let_in"}', values: 0x4 5x20}
+      - {series: 'consigner_sign_requests_total{instance="bad",outcome="abandoned"}', values: 0x4 50+50x20}
+      - {series: 'consigner_sign_requests_total{instance="good",outcome="abandoned"}', values: 0+2x25}
+      - {series: 'consigner_sign_requests_total{instance="bad",outcome="signed"}', values: 0+100x25}
+      - {series: 'consigner_sign_requests_total{instance="good",outcome="signed"}', values: 0+100x25}
+      - {series: 'consigner_validators_idle{instance="bad"}', values: 0x4 2x20}
+      - {series: 'consigner_validators_idle{instance="good"}', values: 0x25}
+      - {series: 'consigner_cluster_info{instance="bad",cluster_id="a"}', values: 1x25}
+      - {series: 'consigner_cluster_info{instance="good",cluster_id="b"}', values: 1x25}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerClockWrong", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerLogLinesDropped", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerDiskRefused", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerDutiesTooSlow", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerValidatorsIdle", cluster_id="a"}', value: 1}
