@@ -1,7 +1,7 @@
 //! `consigner run`: from file, environment and flags to a running node.
 
 use super::{Exit, fail, output};
-use crate::config::{self, ConfigError, FlagValue, Loaded, Settings, flags};
+use crate::config::{self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings, flags};
 use crate::serve::{self, preflight};
 use crate::user::User;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
@@ -108,11 +108,12 @@ pub fn load(file: &Path, flags: &[FlagValue]) -> Result<Loaded, Exit> {
 /// cannot become right by itself.
 fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
     let problems = error.0.iter().map(ToString::to_string);
-    if settings.text("log.format").is_some_and(|format| format.eq_ignore_ascii_case("json")) {
-        let lines = tracing_subscriber::fmt().with_writer(std::io::stderr).log_internal_errors(false);
-        tracing::subscriber::with_default(lines.json().flatten_event(true).finish(), || {
-            problems.for_each(|error| tracing::error!(error, "the node cannot run"));
-        });
+    let is_json = settings.text("log.format").is_some_and(|format| format.eq_ignore_ascii_case("json"));
+    // Either way through the log's queue: a process that hangs in a write is never started again.
+    let format = if is_json { LogFormat::Json } else { LogFormat::Text };
+    serve::logging::start(&LogConfig { level: "error".to_owned(), format });
+    if is_json {
+        problems.for_each(|error| tracing::error!(error, "the node cannot run"));
     } else {
         problems.for_each(|problem| output::complain(&problem));
     }

@@ -97,6 +97,9 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
     for (mut second, _unread) in [run(), connect()] {
         assert_eq!(second.ended(), Some(1));
     }
+    std::fs::write(dir.path().join("bad.yaml"), "nod: {}").unwrap();
+    let (mut refused, _unread) = stalled(consigner().args(["run", "--config"]).arg(dir.path().join("bad.yaml")));
+    assert_eq!(refused.ended(), Some(2));
     for process in [&mut sidecar, &mut node] {
         signal_pid(process.0.id(), Signal::TERM);
         assert_eq!(process.ended(), Some(0));
