@@ -1,5 +1,6 @@
 //! Why a text is not a keystore that this program can open. Never holds a password, a key or decrypted bytes.
 
+use super::room::NoRoom;
 use crate::bls::BadSecret;
 use consigner_rules::PublicKey;
 
@@ -90,6 +91,9 @@ pub enum KeystoreError {
         /// Bytes of memory of the pool.
         allowed: u64,
     },
+    /// The key derivation would get the process killed.
+    #[error("{0}, or run `consigner keys import` on a machine with more memory")]
+    NoRoom(NoRoom),
     /// The checksum does not fit: another password, or an altered file; the two cannot be told apart.
     #[error("wrong password, or the keystore was altered (its checksum does not match)")]
     WrongPassword,

@@ -11,6 +11,7 @@ mod error;
 mod kdf;
 mod password;
 mod pool;
+mod room;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +26,7 @@ use kdf::DERIVED_BYTES;
 pub use kdf::{KDF_MEMORY_BYTES_MAX, Kdf, PBKDF2_ROUNDS_MAX, SCRYPT_PARALLELISM_MAX};
 pub use password::Password;
 pub use pool::DecryptPool;
+pub use room::{NoRoom, Room, SPARE_BYTES};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::fmt;

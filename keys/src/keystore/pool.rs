@@ -5,19 +5,25 @@
 //! whoever waits holds the keystore, so callers bound how many wait.
 
 use super::error::KeystoreError;
+use super::room::{NoRoom, Room, SPARE_BYTES};
 use super::{Keystore, Password};
 use crate::bls::SecretKey;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::thread::available_parallelism;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use std::time::Duration;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 use zeroize::Zeroizing;
 
 /// Bytes of memory for decryption unless configured: four keystores with EIP-2335's scrypt parameters.
 const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Memory is counted in MiB; semaphores count in 32 bits.
 const MEMORY_UNIT_BYTES: u64 = 1 << 20;
+/// The allocator gives freed memory back to the system after a tenth of a second at the earliest.
+const RELEASE_PAUSE: Duration = Duration::from_millis(150);
+/// How often that is waited for before a keystore is refused.
+const RELEASE_PAUSES_MAX: u32 = 8;
 
 /// Runs a bounded number of decryptions at once; clones share the bound.
 #[derive(Clone)]
@@ -26,10 +32,29 @@ pub struct DecryptPool {
     threads_max: usize,
     memory: Arc<Semaphore>,
     memory_units_max: u32,
+    /// Looks at the memory limit of the process.
+    room: Arc<dyn Fn() -> Option<Room> + Send + Sync>,
+    /// Bytes that the running decryptions take.
+    running: watch::Sender<u64>,
+    /// Held while looking at the limit; counts the pauses since the last decryption began.
+    pauses: Arc<Mutex<u32>>,
+}
+
+/// Counts a decryption as running until it is dropped.
+struct Running {
+    all: watch::Sender<u64>,
+    bytes: u64,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.all.send_modify(|all| *all -= self.bytes);
+    }
 }
 
 impl DecryptPool {
-    /// A pool of at most `threads` decryptions that together take at most `memory_bytes_max`.
+    /// A pool of at most `threads` decryptions that together take at most `memory_bytes_max`, and no more than the
+    /// memory limit of the process leaves.
     ///
     /// Less memory than 1 MiB counts as 1 MiB; keystores that need more than the bound are refused one by one.
     #[must_use]
@@ -41,6 +66,9 @@ impl DecryptPool {
             threads_max: threads,
             memory: Arc::new(Semaphore::new(units as usize)),
             memory_units_max: units,
+            room: Arc::new(Room::now),
+            running: watch::Sender::new(0),
+            pauses: Arc::default(),
         }
     }
 
@@ -56,7 +84,8 @@ impl DecryptPool {
     /// keeps its share of the bound until it is done.
     ///
     /// # Errors
-    /// As [`Keystore::decrypt`], and [`KeystoreError::Memory`] when the pool's bound is too small for this keystore.
+    /// As [`Keystore::decrypt`], and [`KeystoreError::Memory`] or [`KeystoreError::NoRoom`] when the pool's bound or the
+    /// limit of the process is too small for this keystore.
     pub async fn decrypt(&self, keystore: Keystore, password: Password) -> Result<SecretKey, KeystoreError> {
         self.run(keystore, move |keystore| keystore.decrypt(&password)).await
     }
@@ -76,9 +105,13 @@ impl DecryptPool {
         work: impl FnOnce(&Keystore) -> Result<T, KeystoreError> + Send + 'static,
     ) -> Result<T, KeystoreError> {
         let share = self.admit(keystore.memory_bytes()).await?;
+        let running = self.fit(keystore.memory_bytes()).await.map_err(KeystoreError::NoRoom)?;
         let done = tokio::task::spawn_blocking(move || {
             let result = work(&keystore);
-            drop(share);
+            if running.bytes > 0 {
+                tokio::spawn(release_freed_memory());
+            }
+            drop((running, share));
             result
         });
         // The runtime that should have done the work is going down.
@@ -96,6 +129,37 @@ impl DecryptPool {
         let memory = Arc::clone(&self.memory).acquire_many_owned(units).await.map_err(stopped)?;
         Ok([thread, memory])
     }
+
+    /// Waits until a decryption fits into the memory limit; refuses one that does not fit alone.
+    async fn fit(&self, bytes: u64) -> Result<Running, NoRoom> {
+        if bytes > 0 {
+            let mut pauses = self.pauses.lock().await;
+            let mut ended = self.running.subscribe();
+            loop {
+                // Those that run may not have touched their memory yet, so they count in full beside what is in use.
+                let running = *ended.borrow_and_update();
+                match (self.room)().map_or(Ok(()), |room| room.admits(bytes, running + SPARE_BYTES)) {
+                    Ok(()) => break,
+                    Err(_) if running > 0 => drop(ended.changed().await),
+                    Err(refusal) if *pauses >= RELEASE_PAUSES_MAX => return Err(refusal),
+                    Err(_) => {
+                        *pauses += 1;
+                        release_freed_memory().await;
+                    }
+                }
+            }
+            *pauses = 0;
+            self.running.send_modify(|all| *all += bytes);
+        }
+        Ok(Running { all: self.running.clone(), bytes })
+    }
+}
+
+/// What the last decryption freed counts as in use until the allocator releases it, which it does when it next frees a
+/// large block. This one is never touched, so it takes no memory.
+async fn release_freed_memory() {
+    tokio::time::sleep(RELEASE_PAUSE).await;
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(64 << 20)));
 }
 
 impl Default for DecryptPool {

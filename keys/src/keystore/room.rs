@@ -1,0 +1,190 @@
+//! How much memory this process may still take before the kernel kills it.
+
+use std::path::{Path, PathBuf};
+
+/// Kept free beside key derivations, for the requests that a node serves meanwhile.
+pub const SPARE_BYTES: u64 = 32 << 20;
+
+/// The memory limit that leaves this process the least.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Room {
+    /// The limit in bytes.
+    pub limit: u64,
+    /// Bytes that count against it, without the file cache that the kernel gives back.
+    pub in_use: u64,
+    /// The file that has the limit.
+    pub source: PathBuf,
+}
+
+/// A key derivation does not fit into the memory limit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "decrypting needs {} MiB of memory, but the limit is {} MiB ({}) and {} MiB are in use: raise the limit to at \
+     least {} MiB",
+    needed.div_ceil(1 << 20),
+    room.limit >> 20,
+    room.source.display(),
+    room.in_use.div_ceil(1 << 20),
+    (needed + room.in_use + 2 * SPARE_BYTES).div_ceil(64 << 20) * 64
+)]
+pub struct NoRoom {
+    /// Bytes that it takes.
+    pub needed: u64,
+    /// What there is.
+    pub room: Room,
+}
+
+/// What one version of cgroups calls things.
+struct Names {
+    limits: &'static [&'static str],
+    usage: &'static str,
+    /// Of the fields of `memory.stat` that count the groups below, too.
+    prefix: &'static str,
+}
+
+const V1: Names = Names { limits: &["memory.limit_in_bytes"], usage: "memory.usage_in_bytes", prefix: "total_" };
+/// Above `memory.high` a process is not killed but stalled, which costs duties all the same.
+const V2: Names = Names { limits: &["memory.max", "memory.high"], usage: "memory.current", prefix: "" };
+
+impl Room {
+    /// Looks at the cgroup of this process (v1 and v2), the groups above it, and the machine; `None` if none of them
+    /// can be read.
+    #[must_use]
+    pub fn now() -> Option<Self> {
+        Self::seen_in(Path::new("/proc"))
+    }
+
+    /// Whether `needed` bytes fit, with `spare` bytes left over.
+    ///
+    /// # Errors
+    /// [`NoRoom`], with the numbers.
+    pub fn admits(self, needed: u64, spare: u64) -> Result<(), NoRoom> {
+        if needed.saturating_add(spare) <= self.free() { Ok(()) } else { Err(NoRoom { needed, room: self }) }
+    }
+
+    const fn free(&self) -> u64 {
+        self.limit.saturating_sub(self.in_use)
+    }
+
+    fn seen_in(proc: &Path) -> Option<Self> {
+        let (groups, mounts) = (read(&proc.join("self/cgroup")), read(&proc.join("self/mountinfo")));
+        let of_groups = mounts.lines().filter_map(|mount| own_group(mount, &groups)).flat_map(|(top, own, names)| {
+            let visible = own.ancestors().take_while(|group| group.starts_with(&top));
+            visible.flat_map(|group| of_group(group, names)).collect::<Vec<_>>()
+        });
+        of_groups.chain(of_machine(&proc.join("meminfo"))).min_by_key(Self::free)
+    }
+}
+
+/// If a line of `mountinfo` is a hierarchy that may limit memory: where it is mounted, and this process's group in it.
+fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Names)> {
+    let (place, system) = mount.split_once(" - ")?;
+    let mut place = place.split(' ').skip(3);
+    let (root, top) = (place.next()?, PathBuf::from(place.next()?));
+    let has_memory = |list: &str| list.split(',').any(|word| word == "memory");
+    let is_v1 = system.starts_with("cgroup ") && has_memory(system.rsplit(' ').next()?);
+    if !is_v1 && !system.starts_with("cgroup2 ") {
+        return None;
+    }
+    let mut groups = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let (_, path) =
+        groups.find(|(controllers, _)| if is_v1 { has_memory(controllers) } else { controllers.is_empty() })?;
+    // A container may have its own group mounted as the top.
+    let own = top.join(Path::new(path).strip_prefix(root).unwrap_or(Path::new("")));
+    Some((top, own, if is_v1 { &V1 } else { &V2 }))
+}
+
+fn of_group(group: &Path, names: &Names) -> Vec<Room> {
+    let number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
+    let Some(usage) = number(names.usage) else { return Vec::new() };
+    let stat = read(&group.join("memory.stat"));
+    let cache = ["active_file", "inactive_file"].map(|name| field(&stat, &format!("{}{name}", names.prefix)));
+    let in_use = usage.saturating_sub(cache.into_iter().flatten().sum());
+    let own = names.limits.iter().filter_map(|name| Some((number(name)?, *name)));
+    // Version 1 also tells the limit of groups that a container does not see.
+    let above = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
+    own.chain(above).map(|(limit, name)| Room { limit, in_use, source: group.join(name) }).collect()
+}
+
+fn of_machine(meminfo: &Path) -> Option<Room> {
+    let text = read(meminfo);
+    let (total, available) = (field(&text, "MemTotal:")? << 10, field(&text, "MemAvailable:")? << 10);
+    Some(Room { limit: total, in_use: total.saturating_sub(available), source: meminfo.to_owned() })
+}
+
+/// The number on the line that begins with this word.
+fn field(text: &str, name: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(|mut words| if words.next()? == name { words.next()?.parse().ok() } else { None })
+}
+
+/// A file that cannot be read sets no limit.
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Limit and use in MiB, and the file, on a machine of 4 GiB with 1 GiB in use.
+    fn seen(groups: &str, (root, system): (&str, &str), files: &[(&str, String)]) -> (u64, u64, String) {
+        let dir = tempfile::tempdir().unwrap();
+        let mounts =
+            format!("1 0 8:1 / / rw - ext4 disk rw\n2 1 0:9 {root} {}/top rw - {system}\n", dir.path().display());
+        let machine = "MemTotal:  4194304 kB\nMemAvailable:  3145728 kB\n".to_owned();
+        let system = [("self/cgroup", groups.to_owned()), ("self/mountinfo", mounts), ("meminfo", machine)];
+        for (name, text) in system.iter().chain(files) {
+            let path = dir.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        let room = Room::seen_in(dir.path()).unwrap();
+        (room.limit / MIB, room.in_use / MIB, room.source.strip_prefix(dir.path()).unwrap().display().to_string())
+    }
+
+    fn mib(count: u64) -> String {
+        format!("{}\n", count * MIB)
+    }
+
+    #[test]
+    fn the_group_with_the_least_room_counts_without_its_file_cache() {
+        let v2 = ("/", "cgroup2 cgroup2 rw");
+        let mut files =
+            vec![("top/slice/unit/memory.max", "max\n".to_owned()), ("top/slice/unit/memory.current", mib(50))];
+        assert_eq!(seen("0::/slice/unit\n", v2, &files), (4096, 1024, "meminfo".to_owned()));
+        files.push(("top/slice/unit/memory.high", mib(400)));
+        assert_eq!(seen("0::/slice/unit\n", v2, &files), (400, 50, "top/slice/unit/memory.high".to_owned()));
+        files.extend([
+            ("top/slice/memory.max", mib(512)),
+            ("top/slice/memory.current", mib(500)),
+            ("top/slice/memory.stat", format!("inactive_file {}active_file {}", mib(150), mib(50))),
+        ]);
+        assert_eq!(seen("0::/slice/unit\n", v2, &files), (512, 300, "top/slice/memory.max".to_owned()));
+    }
+
+    #[test]
+    fn a_container_of_version_1_has_its_group_at_the_top() {
+        let (groups, v1) = ("5:cpu:/other\n4:memory:/docker/a\n0::/\n", ("/docker/a", "cgroup cgroup rw,memory"));
+        let mut files = vec![("top/memory.limit_in_bytes", mib(256)), ("top/memory.usage_in_bytes", mib(90))];
+        assert_eq!(seen(groups, v1, &files), (256, 90, "top/memory.limit_in_bytes".to_owned()));
+        let stat = format!("hierarchical_memory_limit {}total_inactive_file {}", mib(200), mib(30));
+        files.push(("top/memory.stat", stat));
+        assert_eq!(seen(groups, v1, &files), (200, 60, "top/memory.stat".to_owned()));
+    }
+
+    #[test]
+    fn a_refusal_has_the_numbers() {
+        let room = |limit| Room { limit: limit * MIB, in_use: 40 * MIB, source: "memory.max".into() };
+        assert_eq!(room(328).admits(256 * MIB, SPARE_BYTES), Ok(()));
+        assert_eq!(
+            room(327).admits(256 * MIB, SPARE_BYTES).unwrap_err().to_string(),
+            "decrypting needs 256 MiB of memory, but the limit is 327 MiB (memory.max) and 40 MiB are in use: raise the \
+             limit to at least 384 MiB"
+        );
+    }
+}
