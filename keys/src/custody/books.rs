@@ -15,12 +15,25 @@ use tokio::time::Instant;
 /// Pause before the second attempt to open a data key; each further pause is twice as long.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
+/// A data key whose first attempt takes longer is not expected to open in a moment.
+const FIRST_ATTEMPT_PATIENCE: Duration = Duration::from_secs(5);
+
 #[derive(Default)]
 pub(super) struct Books {
     data_keys: BTreeMap<[u8; 16], Entry>,
     failed: HashMap<PublicKey, UnsealError>,
     /// Removed keys whose signing calls have not all ended.
     pub(super) releasing: usize,
+    /// By kind; none is forgotten, so that its gauge does not stay at the last failure.
+    sealers: BTreeMap<String, Trial>,
+}
+
+/// How the last trial of a sealer went.
+#[derive(Default)]
+struct Trial {
+    /// What is wrong apart from its data keys.
+    fault: Option<String>,
+    failed: bool,
 }
 
 struct Entry {
@@ -30,6 +43,9 @@ struct Entry {
     in_state: bool,
     waiting: HashMap<PublicKey, Arc<SealedKey>>,
     attempt: Attempt,
+    arrived: Instant,
+    /// Why it did not open again at the last trial.
+    lapse: Option<String>,
 }
 
 /// Where the opening of a data key stands.
@@ -47,8 +63,13 @@ impl Books {
             in_state: false,
             waiting: HashMap::new(),
             attempt: Attempt::Due,
+            arrived: Instant::now(),
+            lapse: None,
         });
         entry.in_state |= in_state;
+        if !self.sealers.contains_key(&record.sealer) {
+            self.sealers.insert(record.sealer.clone(), Trial::default());
+        }
     }
 
     pub(super) fn remove_data_key(&mut self, id: &[u8; 16]) {
@@ -77,6 +98,33 @@ impl Books {
 
     pub(super) fn open(&self, id: &[u8; 16]) -> Option<Arc<PlainDataKey>> {
         self.data_keys.get(id)?.open.clone()
+    }
+
+    /// The open data keys of the state that a sealer wrapped.
+    pub(super) fn open_of(&self, kind: &str) -> Vec<DataKey> {
+        let open = self.data_keys.values().filter(|entry| entry.in_state && entry.open.is_some());
+        open.filter(|entry| entry.record.sealer == kind).map(|entry| entry.record.clone()).collect()
+    }
+
+    /// Notes the trial of a sealer; its outcome, if the sealer has begun or ceased to fail.
+    pub(super) fn tried(
+        &mut self,
+        kind: &str,
+        fault: Option<String>,
+        lapses: Vec<([u8; 16], Option<String>)>,
+    ) -> Option<Result<(), String>> {
+        let failure = lapses.iter().find_map(|(_, why)| why.clone()).or_else(|| fault.clone());
+        for (id, why) in lapses {
+            if let Some(entry) = self.data_keys.get_mut(&id) {
+                entry.lapse = why;
+            }
+        }
+        let before = self.sealers.insert(kind.to_owned(), Trial { fault, failed: failure.is_some() });
+        (before.unwrap_or_default().failed != failure.is_some()).then(|| failure.map_or(Ok(()), Err))
+    }
+
+    pub(super) fn fault(&self, kind: &str) -> Option<String> {
+        self.sealers.get(kind)?.fault.clone()
     }
 
     pub(super) fn wait(&mut self, sealed: Arc<SealedKey>) {
@@ -176,14 +224,24 @@ impl Books {
             open: entry.open.is_some(),
             waiting_keys: entry.waiting.len(),
             error: match &entry.attempt {
-                _ if entry.open.is_some() => None,
+                _ if entry.open.is_some() => entry.lapse.clone(),
                 Attempt::Due => None,
                 Attempt::UnderWay { last, .. } => last.clone(),
                 Attempt::Failed { why, .. } => Some(why.clone()),
             },
         };
         let data_keys: Vec<_> = self.data_keys.values().filter(|entry| entry.in_state).map(one).collect();
+        let sealer = |(kind, trial): (&String, &Trial)| {
+            let wrapped = data_keys.iter().filter(|data_key| data_key.sealer == *kind);
+            (kind.clone(), wrapped.filter_map(|data_key| data_key.error.clone()).next().or_else(|| trial.fault.clone()))
+        };
+        let opens_soon = |entry: &Entry| {
+            let is_first = matches!(entry.attempt, Attempt::Due | Attempt::UnderWay { last: None, .. });
+            entry.open.is_some() || (is_first && entry.arrived.elapsed() < FIRST_ATTEMPT_PATIENCE)
+        };
         CustodyStatus {
+            is_opening: self.data_keys.values().any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),
+            sealers: self.sealers.iter().map(sealer).collect(),
             waiting_keys: self.data_keys.values().map(|entry| entry.waiting.len()).sum(),
             data_keys,
             failed_keys: self.failed.len(),

@@ -12,6 +12,7 @@ mod books;
 mod opening;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 use crate::bls::SecretKey;
 use crate::keyring::Keyring;
@@ -20,7 +21,7 @@ use books::Books;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
@@ -62,6 +63,10 @@ pub struct CustodyStatus {
     pub failed_keys: usize,
     /// One of the failures, for people.
     pub failure: Option<String>,
+    /// Whether keys wait that should be open in a moment.
+    pub is_opening: bool,
+    /// By kind, every sealer that is set up or has wrapped a data key, and why it failed when it was last tried.
+    pub sealers: BTreeMap<String, Option<String>>,
 }
 
 /// One data key on this node.
@@ -77,11 +82,17 @@ pub struct DataKeyStatus {
     pub open: bool,
     /// Keys that wait for it.
     pub waiting_keys: usize,
-    /// Why the last attempt to open it failed, if it did and none has succeeded.
+    /// Why the last attempt to open it failed. If it is open all the same, it would not be after a restart.
     pub error: Option<String>,
 }
 
 impl CustodyStatus {
+    /// Keys of the cluster that are not open on this node.
+    #[must_use]
+    pub const fn closed_keys(&self) -> usize {
+        self.waiting_keys + self.failed_keys
+    }
+
     /// Why this node does not hold every key of the cluster, naming the data key, its sealer and the reason.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
@@ -270,7 +281,19 @@ impl Custody {
     pub fn status(&self) -> CustodyStatus {
         let current =
             |data_key: &DataKey| self.sealers.get(&data_key.sealer).is_some_and(|sealer| sealer.is_current(data_key));
-        self.books().status(current)
+        let mut status = self.books().status(current);
+        for sealer in self.sealers.iter() {
+            status.sealers.entry(sealer.kind().to_owned()).or_default();
+        }
+        status
+    }
+
+    /// Why this node should get no requests: its keys are about to open, or none of them does. Some closed keys are
+    /// no reason, as they may be closed on every node.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<String> {
+        let status = self.status();
+        status.trouble().filter(|_| status.is_opening || self.keyring.is_empty())
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn crate::sealing::Sealer>, CustodyError> {

@@ -5,7 +5,7 @@ use super::*;
 use crate::development::interop_secret;
 use crate::keyring::{KeyringOptions, SignError};
 use crate::remote::{CallError, Failure};
-use crate::sealing::{LocalSealer, Sealer};
+use crate::sealing::{KeyFileError, LocalSealer, Sealer};
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Root, SignPermit, Unslashable};
 use futures::future::BoxFuture;
@@ -32,6 +32,10 @@ impl Sealer for Switched {
 
     fn master(&self) -> String {
         self.inner.master()
+    }
+
+    fn check_files(&self, only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
+        self.inner.check_files(only_for)
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
@@ -69,7 +73,7 @@ fn unreachable_service() -> CallError {
 struct Lab {
     custody: Arc<Custody>,
     sealer: Arc<Switched>,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 fn lab() -> Lab {
@@ -81,7 +85,7 @@ fn lab() -> Lab {
         Arc::new(Switched { inner: LocalSealer::from_key_file(&path).unwrap(), down, asked: AtomicU32::new(0) });
     let keyring = Arc::new(Keyring::new(&KeyringOptions { threads: 1, ..KeyringOptions::default() }).unwrap());
     let custody = Custody::new(keyring, Sealers::new(sealer.clone(), Vec::new()), CLUSTER);
-    Lab { custody, sealer, _folder: folder }
+    Lab { custody, sealer, folder }
 }
 
 impl Lab {
@@ -125,6 +129,7 @@ async fn keys_open_with_their_data_key_and_one_call_serves_all() {
     node.replace(vec![data_key], keys.clone());
     assert_eq!(node.status().waiting_keys, 600);
     assert!(node.status().trouble().unwrap().contains("600 keys wait"), "{:?}", node.status().trouble());
+    assert!(node.not_ready().is_some());
     tokio::spawn(node.clone().run());
     settled(&node).await;
     assert_eq!((node.keyring().len(), node.status().waiting_keys), (600, 0));
@@ -153,6 +158,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     assert!(trouble.contains(&hex::encode(second.id)) && trouble.contains("local"), "{trouble}");
     assert!(trouble.contains("test:Decrypt"), "{trouble}");
     assert_eq!(node.keyring().len(), 1, "what is open stays");
+    assert_eq!((node.not_ready(), node.status().closed_keys()), (None, 1), "it serves the other key");
     node.replace(vec![first, second], vec![keys[0].clone(), more[0].clone()]);
     assert!(node.keyring().contains(&keys[0].public_key), "a snapshot while the sealer is down");
 
@@ -227,4 +233,47 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     assert!(status.failure.as_ref().unwrap().contains("altered"), "{status:?}");
     assert!(status.trouble().unwrap().contains("keys.sealer.vault-transit"), "{:?}", status.trouble());
     assert!(matches!(node.generate_data_key(Some("aws-kms")).await, Err(CustodyError::NoSealer { .. })));
+}
+
+/// Why the sealer failed, once a whole trial has begun and ended.
+async fn after_a_trial(custody: &Custody) -> Option<String> {
+    tokio::time::sleep(trial::TRIAL_INTERVAL * 2).await;
+    custody.status().sealers["local"].clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open() {
+    let lab = lab();
+    let (node, file) = (&lab.custody, lab.folder.path().join("key"));
+    tokio::spawn(node.clone().watch());
+    assert_eq!(after_a_trial(node).await, None);
+    lab.sealer.down.send_replace(true);
+    assert!(after_a_trial(node).await.unwrap().contains("test:Decrypt"), "though it wraps nothing yet");
+    lab.sealer.down.send_replace(false);
+    let (data_key, keys) = lab.data_key_with(0..1).await;
+    node.replace(vec![data_key], keys);
+    assert_eq!(after_a_trial(node).await, None);
+
+    lab.sealer.down.send_replace(true);
+    assert!(after_a_trial(node).await.unwrap().contains("test:Decrypt"));
+    let data_key = &node.status().data_keys[0];
+    assert!(data_key.open && data_key.error.is_some(), "{data_key:?}");
+    assert_eq!((node.not_ready(), node.keyring().len()), (None, 1));
+    lab.sealer.down.send_replace(false);
+
+    let aside = lab.folder.path().join("aside");
+    std::fs::rename(&file, &aside).unwrap();
+    assert!(after_a_trial(node).await.unwrap().contains("cannot read the key file"));
+    LocalSealer::create_key_file(&file).unwrap();
+    assert!(after_a_trial(node).await.unwrap().contains("holds another key"));
+    std::fs::rename(&aside, &file).unwrap();
+    assert_eq!(after_a_trial(node).await, None);
+}
+
+#[test]
+fn only_the_first_failure_and_the_recovery_are_news() {
+    let mut books = Books::default();
+    let faults = [None, Some("denied"), Some("sealed"), None, None];
+    let news = faults.map(|fault| books.tried("local", fault.map(str::to_owned), Vec::new()).is_some());
+    assert_eq!(news, [false, true, false, true, false]);
 }

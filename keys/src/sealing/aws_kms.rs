@@ -192,6 +192,13 @@ impl Sealer for AwsKmsSealer {
         }
     }
 
+    /// The id alone: the replicas of a multi-Region key share it.
+    fn master_id(&self) -> Option<String> {
+        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = current.as_ref().unwrap_or(&self.key_id);
+        name.rsplit('/').next().filter(|_| !name.contains("alias/")).map(str::to_owned)
+    }
+
     fn is_current(&self, data_key: &DataKey) -> bool {
         let Ok(wrapped) = Wrapped::parse(data_key) else { return false };
         let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,6 +2,7 @@
 //!
 //! In: a path. Out: the key, in memory that erases itself. Deliberately absent: what the key is used for.
 
+use crate::keystore::NoRoom;
 use rustix::fs::OFlags;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -66,6 +67,15 @@ pub enum KeyFileError {
         path: PathBuf,
         /// Bytes that a passphrase has at least.
         bytes_min: usize,
+    },
+    /// Stretching a passphrase would get the process killed.
+    #[error(transparent)]
+    Memory(NoRoom),
+    /// It was overwritten while the node ran.
+    #[error("{} holds another key than when this node started; keep a copy of the old one", path.display())]
+    Changed {
+        /// The file.
+        path: PathBuf,
     },
     /// No key without randomness.
     #[error("the operating system gives no random bytes")]

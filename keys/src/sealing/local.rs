@@ -21,7 +21,7 @@ use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::{Zeroize, Zeroizing};
 
 /// Name of this sealer in [`DataKey::sealer`].
@@ -42,6 +42,9 @@ pub struct LocalSealer {
 struct MasterKey {
     key: Slot,
     fingerprint: [u8; FINGERPRINT_BYTES],
+    file: PathBuf,
+    /// The digest of the passphrase, if the file holds one.
+    passphrase: Option<Slot>,
 }
 
 impl LocalSealer {
@@ -59,7 +62,7 @@ impl LocalSealer {
     /// [`KeyFileError`] when it cannot be read, is open to other users, or holds something else.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
         let key = key_file::read(path)?;
-        Ok(Self { current: MasterKey::new(&key), previous: Vec::new() })
+        Ok(Self { current: MasterKey::new(&key, path, None), previous: Vec::new() })
     }
 
     /// Reads a passphrase of at least 16 bytes (a line end does not count) and stretches it with scrypt, N 2^17, r 8,
@@ -69,7 +72,8 @@ impl LocalSealer {
     /// [`KeyFileError`] when the file cannot be read, is open to other users, or holds no passphrase.
     pub fn from_passphrase_file(path: &Path, cluster_id: &ClusterId) -> Result<Self, KeyFileError> {
         let key = passphrase::read(path, cluster_id)?;
-        Ok(Self { current: MasterKey::new(&key), previous: Vec::new() })
+        let digest = passphrase::digest(path)?;
+        Ok(Self { current: MasterKey::new(&key, path, Some(&digest)), previous: Vec::new() })
     }
 
     /// Also opens what `older` can open; new data keys are wrapped under this sealer's own key only.
@@ -130,8 +134,18 @@ impl LocalSealer {
 }
 
 impl MasterKey {
-    fn new(key: &[u8; 32]) -> Self {
-        Self { key: Arena::new().store(key), fingerprint: fingerprint(key) }
+    fn new(key: &[u8; 32], file: &Path, passphrase: Option<&[u8; 32]>) -> Self {
+        let arena = Arena::new();
+        let passphrase = passphrase.map(|digest| arena.store(digest));
+        Self { key: arena.store(key), fingerprint: fingerprint(key), file: file.to_owned(), passphrase }
+    }
+
+    fn check_file(&self) -> Result<(), KeyFileError> {
+        let is_same = match &self.passphrase {
+            Some(digest) => passphrase::digest(&self.file)? == digest.read(),
+            None => fingerprint(&*key_file::read(&self.file)?) == self.fingerprint,
+        };
+        if is_same { Ok(()) } else { Err(KeyFileError::Changed { path: self.file.clone() }) }
     }
 
     fn name(&self) -> String {
@@ -159,6 +173,14 @@ impl Sealer for LocalSealer {
 
     fn master(&self) -> String {
         self.fingerprint()
+    }
+
+    fn check_files(&self, only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
+        let needed = only_for.and_then(|data_key| Wrapped::parse(data_key).ok()).map(|wrapped| wrapped.fingerprint);
+        let masters = std::iter::once(&self.current).chain(&self.previous);
+        masters
+            .filter(|master| needed.is_none_or(|needed| needed == master.fingerprint))
+            .try_for_each(MasterKey::check_file)
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {

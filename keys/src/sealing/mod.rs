@@ -30,6 +30,7 @@ use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey};
 pub use key_file::KeyFileError;
 pub use local::{LOCAL_SEALER, LocalSealer};
+pub use passphrase::PASSPHRASE_MEMORY_BYTES;
 pub use record::UnwrapError;
 pub use sealer::{Sealer, SealerError, Sealers};
 use std::fmt;

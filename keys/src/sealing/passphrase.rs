@@ -6,6 +6,7 @@
 
 use super::key_file::{self, KeyFileError};
 use consigner_rules::primitives::ClusterId;
+use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -14,6 +15,9 @@ use zeroize::Zeroizing;
 const LOG_N: u8 = 17;
 const R: u32 = 8;
 const P: u32 = 1;
+
+/// Bytes of memory that stretching a passphrase takes.
+pub const PASSPHRASE_MEMORY_BYTES: u64 = (128 * R as u64) << LOG_N;
 
 /// Under this, scrypt alone is no protection for a backup in the wrong hands: use four words at least.
 const PASSPHRASE_BYTES_MIN: usize = 16;
@@ -34,6 +38,12 @@ pub(super) fn read(path: &Path, cluster_id: &ClusterId) -> Result<Zeroizing<[u8;
         return Err(KeyFileError::Passphrase { path: path.to_path_buf(), bytes_min: PASSPHRASE_BYTES_MIN });
     }
     Ok(stretch(passphrase, cluster_id, LOG_N))
+}
+
+/// Tells whether the passphrase has changed, without the cost of stretching it. As secret as the passphrase.
+pub(super) fn digest(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
+    let content = key_file::read_private_file(path, PASSPHRASE_BYTES_MAX)?;
+    Ok(Zeroizing::new(Sha256::digest(without_line_end(&content)).into()))
 }
 
 fn without_line_end(content: &[u8]) -> &[u8] {

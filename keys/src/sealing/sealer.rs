@@ -7,7 +7,7 @@
 //! bound by the associated data of each sealed key, and a wrapped data key is bound to its cluster and its own id.
 
 use super::SealError;
-use super::{PlainDataKey, UnwrapError};
+use super::{KeyFileError, PlainDataKey, UnwrapError};
 use crate::remote::{CallError, ConfigError};
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
@@ -22,6 +22,21 @@ pub trait Sealer: Send + Sync {
 
     /// The current master key, named for people: a fingerprint, the id of a KMS key, a path in Vault. No secret.
     fn master(&self) -> String;
+
+    /// The current master key as every node names it, however its configuration spells it; `None` while it is not
+    /// known.
+    fn master_id(&self) -> Option<String> {
+        Some(self.master())
+    }
+
+    /// Whether the files that a start reads, or only the one that opens a data key, still hold what they held at this
+    /// start. Blocks on the file system.
+    ///
+    /// # Errors
+    /// [`KeyFileError`] of the first that does not.
+    fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
+        Ok(())
+    }
 
     /// Whether a data key is wrapped under the current master key; if not, `rewrap` has something to do.
     fn is_current(&self, data_key: &DataKey) -> bool;

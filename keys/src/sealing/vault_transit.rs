@@ -220,6 +220,11 @@ impl Sealer for VaultTransitSealer {
         format!("{}{version}{}", self.path, namespace.unwrap_or_default())
     }
 
+    fn master_id(&self) -> Option<String> {
+        let namespace = self.namespace.as_deref().map(|name| format!(" in namespace {}", name.trim_matches('/')));
+        Some(format!("{}{}", self.path, namespace.unwrap_or_default()))
+    }
+
     fn is_current(&self, data_key: &DataKey) -> bool {
         let Ok(wrapped) = Wrapped::parse(data_key) else { return false };
         let version = version_of(wrapped.ciphertext).unwrap_or(0);

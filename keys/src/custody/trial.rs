@@ -1,0 +1,86 @@
+//! Tries regularly what the next start must do: a node that has its keys open would not notice otherwise that it
+//! lost access to its sealer.
+
+use super::opening::with_causes;
+use super::{Custody, CustodyError};
+use crate::sealing::Sealer;
+use consigner_rules::command::DataKey;
+use futures::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A service that hangs takes another 20 s to count as failed, so every failure shows within a minute.
+pub(super) const TRIAL_INTERVAL: Duration = Duration::from_secs(20);
+
+impl Custody {
+    /// Tries every sealer now and then for ever. Keys that are open stay open, whatever comes of it.
+    pub async fn watch(self: Arc<Self>) {
+        // Each by itself: one that hangs must not delay the news of another.
+        let watch = async |sealer| loop {
+            self.try_sealer(sealer).await;
+            tokio::time::sleep(TRIAL_INTERVAL).await;
+        };
+        join_all(self.sealers.iter().map(watch)).await;
+    }
+
+    /// Reads a sealer's files again and has it unwrap every open data key that it wrapped; [`Self::status`] tells the
+    /// result. Closed data keys are left to [`Self::run`].
+    pub async fn try_sealer(&self, sealer: &Arc<dyn Sealer>) {
+        let kind = sealer.kind();
+        let open = self.books().open_of(kind);
+        let tried = open.iter().map(|record| async move {
+            let lapse = match file_fault(sealer, Some(record.clone())).await {
+                None => self.try_data_key(record).await.err().map(|error| with_causes(&error)),
+                fault => fault,
+            };
+            (record.id, lapse)
+        });
+        let lapses = join_all(tried).await;
+        let current_fails =
+            open.iter().zip(&lapses).any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
+        let mut fault = file_fault(sealer, None).await;
+        if fault.is_none() && !current_fails && kind == self.sealers.in_use().kind() {
+            fault = self.try_master_key(sealer).await.err().map(|error| with_causes(&error));
+        }
+        let news = self.books().tried(kind, fault, lapses);
+        match news {
+            Some(Err(why)) => {
+                tracing::error!(sealer = kind, why, "a sealer fails: open keys sign on, but mend it before a restart");
+            }
+            Some(Ok(())) => tracing::info!(sealer = kind, "a sealer works again"),
+            None => {}
+        }
+    }
+
+    /// What the last trial found wrong with the sealer in use, apart from its data keys.
+    #[must_use]
+    pub fn fault_in_use(&self) -> Option<String> {
+        self.books().fault(self.sealers.in_use().kind())
+    }
+
+    /// Has the sealer unwrap a data key, even if it is open here: the right to make one is not the right to open it.
+    ///
+    /// # Errors
+    /// [`CustodyError::NoSealer`], or what the sealer said.
+    pub async fn try_data_key(&self, record: &DataKey) -> Result<(), CustodyError> {
+        self.sealer(&record.sealer)?.unwrap(record, &self.cluster_id).await?;
+        Ok(())
+    }
+
+    /// A master key that wraps nothing yet is tried on a data key that is thrown away.
+    async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), CustodyError> {
+        if self.status().data_keys.iter().any(|known| known.sealer == sealer.kind() && known.current) {
+            // Members compare their master keys, and an alias may move. A start does not depend on this call.
+            let _known_as_before = sealer.refresh(&self.cluster_id).await;
+            return Ok(());
+        }
+        let (record, _) = sealer.generate(&self.cluster_id).await?;
+        self.try_data_key(&record).await
+    }
+}
+
+async fn file_fault(sealer: &Arc<dyn Sealer>, only_for: Option<DataKey>) -> Option<String> {
+    let sealer = Arc::clone(sealer);
+    let checked = tokio::task::spawn_blocking(move || sealer.check_files(only_for.as_ref())).await;
+    checked.ok()?.err().map(|error| with_causes(&error))
+}
