@@ -110,7 +110,7 @@ impl Deletions {
 
 /// Imports secrets, each with the history that belongs to it; one result per secret, in order.
 ///
-/// Keys are sealed under the current data key of the sealer in use; if there is none, one is made. The results speak of
+/// Keys are sealed under a data key that every member can open; if need be, one is made. The results speak of
 /// the replicated state: nodes may still be opening the keys.
 ///
 /// The audit hears of each key before it is proposed, and durably; what became of it is told by the caller
@@ -153,6 +153,9 @@ pub(crate) async fn import(
     // What was acknowledged before this call must count as held, also if it was imported through another node.
     if let Err(why) = cluster.barrier(BARRIER_DEADLINE).await {
         return all_failed(why.to_string());
+    }
+    if names.is_empty() {
+        return Ok(Vec::new());
     }
     let mut held = held_of(cluster, &names);
     let mut data_key = match current_data_key(cluster, custody).await {

@@ -53,6 +53,9 @@ pub struct Description {
     /// The network that it signs for.
     #[serde(default)]
     pub network: Option<NetworkSpec>,
+    /// Its master key and data keys; earlier versions do not tell them.
+    #[serde(default)]
+    pub sealing: Option<Sealing>,
 }
 
 /// A sealer and whether it opens what it should.
@@ -60,8 +63,48 @@ pub struct Description {
 pub struct SealerHealth {
     /// Its kind.
     pub kind: String,
-    /// Why data keys that it wrapped are not open; `None`: all are.
+    /// Why data keys that it wrapped are not open, or would not open after a restart.
     pub error: Option<String>,
+}
+
+/// What a node wraps new data keys under, and which data keys it opens.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealing {
+    /// Kind of the sealer in use.
+    pub in_use: String,
+    /// Its master key, named alike by all nodes that have it; `None` while the node does not know.
+    pub master: Option<String>,
+    /// What is wrong with that sealer, apart from its data keys.
+    pub error: Option<String>,
+    /// The data keys of the cluster, by id in hexadecimal.
+    pub data_keys: BTreeMap<String, DataKeyHealth>,
+}
+
+/// A data key on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataKeyHealth {
+    /// Whether it is open.
+    pub open: bool,
+    /// Whether it is wrapped under the master key in use.
+    pub current: bool,
+    /// Why the last attempt to open it failed.
+    pub error: Option<String>,
+}
+
+impl Sealing {
+    /// Names each node with its master key, if they do not all have the same.
+    #[must_use]
+    pub fn disagreement<'a>(nodes: impl IntoIterator<Item = (u64, &'a Self)>) -> Option<String> {
+        let nodes: Vec<(u64, &Self)> = nodes.into_iter().collect();
+        let differ = |one: &Self, other: &Self| {
+            one.in_use != other.in_use || (one.master.is_some() && other.master.is_some() && one.master != other.master)
+        };
+        let disagree = nodes.iter().any(|(_, one)| nodes.iter().any(|(_, other)| differ(one, other)));
+        let each = nodes.iter().map(|(id, node)| {
+            format!("node {id} has {} {}", node.in_use, node.master.as_deref().unwrap_or("(key not known yet)"))
+        });
+        disagree.then(|| format!("the members disagree on the master key: {}", each.collect::<Vec<_>>().join(", ")))
+    }
 }
 
 /// When a certificate ends.
@@ -109,7 +152,8 @@ mod tests {
     #[test]
     fn the_first_version_reads_what_it_is_told() {
         let common = Description { keys_open: 3, ..Description::default() };
-        let now = Description { round_trips_us: [(2, 1_000)].into(), ..common.clone() };
+        let sealing = Some(Sealing::default());
+        let now = Description { round_trips_us: [(2, 1_000)].into(), sealing, ..common.clone() };
         assert_eq!(decode::<Description>(&encode_named(&now)).unwrap(), now);
         assert!(decode::<First>(&encode(&now)).is_err());
         let first: First = decode(&encode_named(&now)).unwrap();

@@ -87,7 +87,9 @@ pub use backup::{BackupError, BackupMember, BackupSummary, Maxima, ReadBackupErr
 pub use clock::iso_8601;
 pub use cluster::{Cluster, ClusterOptions, OnFatal, OnPolicy, Release, Unavailable};
 use consigner_gate::with_causes as chain;
-pub use description::{CertificateEnd, Describe, Description, DiskUse, JoinTokenHash, SealerHealth};
+pub use description::{
+    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing,
+};
 pub use disk_guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use due_floor::FloorAt;
 pub use entry_gate::{AcceptRestartError, Claim};

@@ -50,7 +50,9 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
 
 pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Response, ApiError> {
     let app = &shared.app;
-    let unknown = refresh(app).await;
+    // Whoever asks is about to decide something: a trial of 20 s ago will not do.
+    let trials = join_all(app.custody.sealers().iter().map(|sealer| app.custody.try_sealer(sealer)));
+    let (unknown, _late) = futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
     app.cluster.barrier(BARRIER_DEADLINE).await?;
     let mut keys: BTreeMap<[u8; 16], u64> = BTreeMap::new();
     app.cluster.read(|state| {

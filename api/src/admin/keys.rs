@@ -5,6 +5,7 @@
 
 use crate::admission::Admin;
 use crate::app::Shared;
+use crate::data_key;
 use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
@@ -95,6 +96,9 @@ pub(crate) async fn import(
     let (read, along, check) = compute(move || understood(&body, &root)).await??;
     if !check.is_empty() {
         admin.still(&shared).await?;
+        if let Some(why) = data_key::objection(&shared.app.cluster, &shared.app.custody).await {
+            return Err(ApiError::Conflict(why));
+        }
         let refused = along.objections(&shared, &admin.reach(&shared)?, &check);
         let refused = check.into_iter().zip(refused).filter_map(|(key, why)| Some(line(key, Err(why?))));
         return Ok(Json(json!({ "data": refused.collect::<Vec<_>>() })).into_response());

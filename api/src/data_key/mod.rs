@@ -1,16 +1,57 @@
-//! The data key under which new keys are sealed: one of the replicated state, or a new one.
-//!
-//! In: the data keys of the state, the sealer in use. Out: the id of one that is open here. Deliberately absent: moving
-//! keys from one to another, and removing what is unused (`/admin/v1/keys/rewrap`, `/admin/v1/keys/data-keys`).
+//! The data key under which new keys are sealed: one that every member can open, made if need be.
+
+mod choice;
 
 use crate::error::with_causes;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::key_import::{BATCH_DEADLINE, rejection};
-use consigner_keys::Custody;
-use consigner_raft::Cluster;
+use choice::{BEING_OPENED, Held, Survey};
+use consigner_keys::{Custody, DataKeyStatus};
+use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
 use consigner_rules::command::DataKey;
-use consigner_rules::{Command, Outcome};
+use consigner_rules::{Command, Outcome, State};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long members may take to open a data key; a sealer that is well answers in milliseconds.
+const OPENING_DEADLINE: Duration = Duration::from_secs(10);
+
+/// How long members may take to receive one.
+const ARRIVAL_DEADLINE: Duration = Duration::from_secs(3);
+
+/// Between two looks at members that are opening one.
+const POLL: Duration = Duration::from_millis(100);
+
+/// What a node tells the others about its sealers and keys.
+#[must_use]
+pub fn describe_custody(custody: &Custody) -> Description {
+    let (status, in_use) = (custody.status(), custody.sealers().in_use());
+    let sealer = |(kind, error): (&String, &Option<String>)| {
+        let is_opening = status.data_keys.iter().any(|data_key| data_key.sealer == *kind && !data_key.open);
+        SealerHealth {
+            kind: kind.clone(),
+            error: error.clone().or_else(|| is_opening.then(|| BEING_OPENED.to_owned())),
+        }
+    };
+    let data_key = |known: &DataKeyStatus| {
+        let current = known.current && known.sealer == in_use.kind();
+        (hex::encode(known.id), DataKeyHealth { open: known.open, current, error: known.error.clone() })
+    };
+    Description {
+        not_ready: custody.not_ready(),
+        sealers: status.sealers.iter().map(sealer).collect(),
+        keys_open: custody.keyring().len() as u64,
+        keys_waiting: status.closed_keys() as u64,
+        sealing: Some(Sealing {
+            in_use: in_use.kind().to_owned(),
+            master: in_use.master_id(),
+            error: custody.fault_in_use(),
+            data_keys: status.data_keys.iter().map(data_key).collect(),
+        }),
+        ..Description::default()
+    }
+}
 
 /// As [`current_data_key`], with everything seen that was agreed until now: the removal of the last one, too.
 pub(crate) async fn renewed_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
@@ -18,24 +59,80 @@ pub(crate) async fn renewed_data_key(cluster: &Cluster, custody: &Arc<Custody>) 
     current_data_key(cluster, custody).await
 }
 
-/// A data key of the state that is wrapped by the sealer in use under its current master key, open here; a new one if
-/// there is none.
-pub(crate) async fn current_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
-    let sealer = custody.sealers().in_use();
-    let candidates: Vec<DataKey> = cluster.read(|state| {
-        let current = |data_key: &&DataKey| data_key.sealer == sealer.kind() && sealer.is_current(data_key);
-        state.data_keys().filter(current).cloned().collect()
-    });
-    if let Some(open) = candidates.iter().find(|data_key| custody.is_open(&data_key.id)) {
-        return Ok(open.id);
-    }
-    for data_key in &candidates {
-        match custody.open_data_key(data_key).await {
-            Ok(()) => return Ok(data_key.id),
-            Err(error) => tracing::warn!(error = with_causes(&error), "a data key cannot be opened for an import"),
+/// The data key to seal new keys under. While the members are on their way to another master key, that is the old one.
+///
+/// # Errors
+/// Which members cannot open what, and what to do.
+pub async fn current_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
+    let mut seen = survey(cluster, custody).await;
+    let mut failure = None;
+    if seen.wants_new() {
+        match add_data_key(cluster, custody, None).await {
+            Ok(id) => {
+                // This node, too, must have applied it.
+                cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
+                seen = survey(cluster, custody).await;
+                if seen.held.iter().any(|held| held.id == id && !seen.is_usable(held)) {
+                    let _left_to_rewrap = cluster.propose(vec![Command::RemoveDataKey(id)], BATCH_DEADLINE).await;
+                }
+            }
+            Err(why) => failure = Some(format!("node {} cannot make a data key: {why}", cluster.node_id())),
         }
     }
-    add_data_key(cluster, custody, None).await
+    let Some(best) = seen.best() else { return Err(seen.refusal(failure)) };
+    if !seen.is_current(best) {
+        tracing::warn!(
+            data_key = hex::encode(best.id),
+            sealer = best.sealer,
+            failure,
+            "new keys are sealed under the old master key until every member can open the new one; see `cluster status`"
+        );
+    }
+    Ok(best.id)
+}
+
+/// Why [`current_data_key`] would fail, as far as can be told without changing anything.
+pub(crate) async fn objection(cluster: &Cluster, custody: &Custody) -> Option<String> {
+    let seen = survey(cluster, custody).await;
+    (seen.best().is_none() && !seen.wants_new()).then(|| seen.refusal(None))
+}
+
+/// Asks all members, again while it is worth waiting for one of them.
+async fn survey(cluster: &Cluster, custody: &Custody) -> Survey {
+    let until = Instant::now() + OPENING_DEADLINE;
+    loop {
+        let held = cluster.read(held);
+        // An unused data key may be new: members must have received it before their word about it counts.
+        let mut settled = None;
+        if held.iter().any(|held| held.keys == 0) {
+            settled = Some(cluster.settle(ARRIVAL_DEADLINE).await.map(|done| done.settled).unwrap_or_default());
+        }
+        let told = |(id, status): (u64, Result<NodeStatus, String>)| {
+            let is_behind = settled.as_ref().is_some_and(|settled| !settled.contains(&id));
+            let told = match status {
+                _ if id == cluster.node_id() => Ok(describe_custody(custody)),
+                Ok(status) if is_behind && status.description.sealing.is_none() => Err("it is behind".to_owned()),
+                other => other.map(|status| status.description),
+            };
+            (id, told)
+        };
+        let seen = Survey { members: cluster.cluster_status().await.into_iter().map(told).collect(), held };
+        if !seen.is_pending() || Instant::now() >= until {
+            return seen;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn held(state: &State) -> Vec<Held> {
+    let mut counts: BTreeMap<[u8; 16], usize> = BTreeMap::new();
+    state.keys().for_each(|sealed| *counts.entry(sealed.data_key).or_default() += 1);
+    let held = |DataKey { id, sealer, .. }: &DataKey| Held {
+        id: *id,
+        sealer: sealer.clone(),
+        keys: counts.get(id).copied().unwrap_or_default(),
+    };
+    state.data_keys().map(held).collect()
 }
 
 /// Makes a data key by the sealer of a kind (or the one in use) and adds it to the state; its id.
@@ -49,6 +146,10 @@ pub(crate) async fn add_data_key(
 ) -> Result<[u8; 16], String> {
     let data_key = custody.generate_data_key(kind).await.map_err(|why| with_causes(&why))?;
     let id = data_key.id;
+    if let Err(why) = custody.try_data_key(&data_key).await {
+        custody.discard_data_key(&id);
+        return Err(with_causes(&why));
+    }
     let outcomes = cluster.propose(vec![Command::AddDataKey(data_key)], BATCH_DEADLINE).await;
     let refused = match outcomes {
         Err(why) => with_causes(&why),

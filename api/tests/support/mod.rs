@@ -247,7 +247,7 @@ impl Site {
         let custody = Custody::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
         let stop = CancellationToken::new();
         tokio::spawn(stop.clone().run_until_cancelled_owned(custody.clone().run()));
-        let settling = custody.clone();
+        let (settling, described) = (custody.clone(), custody.clone());
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER_ID,
@@ -265,7 +265,7 @@ impl Site {
                 Box::pin(async move { custody.settled().await })
             }),
             on_policy: Arc::new(|_| {}),
-            describe: Arc::new(consigner_raft::Description::default),
+            describe: Arc::new(move || consigner_api::describe_custody(&described)),
             join_token: Arc::new(|| None),
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,

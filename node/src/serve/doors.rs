@@ -99,7 +99,7 @@ pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Do
     let Opening { counters, .. } = opening;
 
     let custody = app.custody.clone();
-    let ready = readiness.for_api(move || custody.status().trouble());
+    let ready = readiness.for_api(move || custody.not_ready());
     let metrics = serve_metrics(config, app, counters, perimeter, audit, ready.clone(), on_fatal).await?;
     let (cluster, node_ready) = (app.cluster.clone(), ready.clone());
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
@@ -234,6 +234,7 @@ async fn serve_metrics(
         consigner_api::record_gauges(&app);
         consigner_api::record_ready(&app, &ready);
         telemetry::record_keyring(&app.keyring);
+        telemetry::record_custody(&app.custody.status());
         audit.iter().for_each(|audit| audit.record());
         doors.iter().for_each(|(door, counters)| telemetry::record_door(door, counters));
         idle.record(&app)

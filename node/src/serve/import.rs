@@ -6,12 +6,12 @@
 
 use crate::config::ImportConfig;
 use crate::files::{PrivateFileError, open_secret};
-use consigner_api::KeyFloor;
+use consigner_api::{KeyFloor, current_data_key};
 use consigner_keys::development::interop_secret;
 use consigner_keys::source::LooseFiles;
-use consigner_keys::{Custody, CustodyError, DataKeyStatus, SecretKey};
+use consigner_keys::{Custody, CustodyError, SecretKey};
 use consigner_raft::{Cluster, Leadership, ProposeError};
-use consigner_rules::command::{DataKey, Rejection};
+use consigner_rules::command::Rejection;
 use consigner_rules::primitives::PublicKey;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, Outcome};
@@ -136,8 +136,7 @@ impl Importer {
                         tokio::time::sleep(POLL).await;
                     }
                     Err(Interruption::Sealer(error)) => {
-                        let error = crate::report::one_line(&error);
-                        tracing::warn!(error, "key import goes on when the sealer is back");
+                        tracing::warn!(error, "key import goes on when every member's sealer works");
                         tokio::time::sleep(SEALER_PAUSE).await;
                     }
                 }
@@ -159,7 +158,7 @@ impl Importer {
     }
 
     async fn import(&self, missing: &[&(PublicKey, SecretKey)]) -> Result<(), Interruption> {
-        let data_key = self.data_key().await?;
+        let data_key = current_data_key(&self.cluster, &self.custody).await.map_err(Interruption::Sealer)?;
         for batch in missing.chunks(BATCH) {
             let names: Vec<PublicKey> = batch.iter().map(|(public_key, _)| *public_key).collect();
             let mut beginnings = self.floor.of(&self.cluster, &names).await;
@@ -174,19 +173,6 @@ impl Importer {
             self.propose(commands).await?;
         }
         Ok(())
-    }
-
-    /// A data key of the state under the sealer in use and open here, or a new one.
-    async fn data_key(&self) -> Result<[u8; 16], Interruption> {
-        let in_use = self.custody.sealers().in_use().kind();
-        let usable = |entry: &DataKeyStatus| entry.open && entry.current && entry.sealer == in_use;
-        if let Some(known) = self.custody.status().data_keys.iter().find(|entry| usable(entry)) {
-            return Ok(known.id);
-        }
-        let made: DataKey = self.custody.generate_data_key(None).await.map_err(Interruption::sealing)?;
-        let id = made.id;
-        self.propose(vec![Command::AddDataKey(made)]).await?;
-        Ok(id)
     }
 
     async fn propose(&self, commands: Vec<Command>) -> Result<(), Interruption> {
@@ -224,16 +210,9 @@ impl Importer {
 /// Why a try ended.
 enum Interruption {
     Unavailable(ProposeError),
-    /// The sealer, which may be back later.
-    Sealer(CustodyError),
+    /// The sealer of some member, which may be back later.
+    Sealer(String),
     Fatal(ImportError),
-}
-
-impl Interruption {
-    fn sealing(error: CustodyError) -> Self {
-        let may_pass = matches!(&error, CustodyError::Sealer(inner) if inner.may_pass());
-        if may_pass { Self::Sealer(error) } else { Self::Fatal(error.into()) }
-    }
 }
 
 impl From<ImportError> for Interruption {

@@ -146,6 +146,7 @@ impl Node {
             }
         };
         spawn_needed("opens keys", parts.custody.clone().run(), &background, &on_fatal);
+        spawn_needed("tries the sealers", parts.custody.clone().watch(), &background, &on_fatal);
         start_import(&config, &parts, &app, &readiness, &background);
         spawn_needed("reads key sources", sources.run(), &background, &on_fatal);
         let Doors { asked, peer, metrics, mut tls } = doors;

@@ -35,7 +35,7 @@ impl Readiness {
         self.0.stopping.load(Ordering::Acquire)
     }
 
-    /// In the form that `api` asks for; `trouble` says which keys of the cluster are not open here.
+    /// In the form that `api` asks for; `trouble` says why the keys keep this node from serving.
     #[must_use]
     pub fn for_api(&self, trouble: impl Fn() -> Option<String> + Send + Sync + 'static) -> NodeReadiness {
         let readiness = self.clone();

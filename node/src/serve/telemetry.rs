@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use consigner_gate::{DoorCounters, HostAllowlist};
-use consigner_keys::Keyring;
+use consigner_keys::{CustodyStatus, Keyring};
 use consigner_rules::primitives::ClusterId;
 use http::header::{CONTENT_TYPE, HOST};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -46,6 +46,8 @@ const LOG_DROPPED: &str = "consigner_log_lines_dropped_total";
 const CLOCK: &str = "consigner_clock_seconds";
 const SIGNING_QUEUE: &str = "consigner_signing_queue";
 const MEMORY_LOCKED: &str = "consigner_key_memory_locked";
+const SEALER_UP: &str = "consigner_sealer_up";
+const KEYS_CLOSED: &str = "consigner_keys_closed";
 
 /// Registers the help texts of what this crate counts.
 pub fn describe() {
@@ -56,6 +58,8 @@ pub fn describe() {
     describe_counter!(CUT, "Connections cut because they were slow or stuck, by door");
     describe_gauge!(SIGNING_QUEUE, "Permits that wait for a signing thread");
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
+    describe_gauge!(SEALER_UP, "0 while a sealer does not open its data keys, or would not after a restart");
+    describe_gauge!(KEYS_CLOSED, "Keys of the cluster that are not open on this node");
     describe_counter!("consigner_keys_not_opened_total", "Sealed keys of the cluster that this node cannot open");
     describe_counter!("consigner_source_keys_total", "Keys of this node's sources, by what became of them");
 }
@@ -89,6 +93,15 @@ pub fn record_door(door: &'static str, counters: &DoorCounters) {
 pub fn record_keyring(keyring: &Keyring) {
     gauge!(SIGNING_QUEUE).set(keyring.queued() as f64);
     gauge!(MEMORY_LOCKED).set(f64::from(u8::from(keyring.is_memory_locked())));
+}
+
+/// Whether the sealers work, and how many keys are closed.
+#[expect(clippy::cast_precision_loss, reason = "keys are far fewer than 2^52")]
+pub fn record_custody(status: &CustodyStatus) {
+    for (kind, error) in &status.sealers {
+        gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(u8::from(error.is_none())));
+    }
+    gauge!(KEYS_CLOSED).set(status.closed_keys() as f64);
 }
 
 /// Sets gauges before a scrape, and returns the series that the recorder does not hold.

@@ -1,0 +1,228 @@
+//! Chooses the data key for new keys from what the members say about theirs.
+//!
+//! Every member must have it open. A member that cannot be asked gets no new obstacle: it needs a data key that already
+//! holds keys in any case, and in a cluster without keys it has nothing to lose.
+
+use consigner_raft::{DataKeyHealth, Description, Sealing};
+use std::collections::BTreeMap;
+
+/// How a member says that a first attempt is under way, in [`consigner_raft::SealerHealth::error`].
+pub(super) const BEING_OPENED: &str = "being opened";
+
+/// A data key of the cluster.
+#[derive(Debug, Clone)]
+pub(super) struct Held {
+    pub(super) id: [u8; 16],
+    pub(super) sealer: String,
+    /// Keys sealed under it.
+    pub(super) keys: usize,
+}
+
+/// The data keys, and what each member says or why it does not.
+#[derive(Debug, Clone)]
+pub(super) struct Survey {
+    pub(super) held: Vec<Held>,
+    pub(super) members: BTreeMap<u64, Result<Description, String>>,
+}
+
+/// What stands between a member and a data key.
+enum Obstacle {
+    Opening,
+    Closed(String),
+    /// It is open, but would not be after a restart.
+    Lapsed(String),
+    Unknown(String),
+}
+
+impl Survey {
+    /// The best data key that every member can open: one that nobody has trouble with, under the master key in use,
+    /// with the most keys.
+    pub(super) fn best(&self) -> Option<&Held> {
+        let has_lapsed = |held| self.obstacles(held).any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)));
+        let usable = self.held.iter().filter(|held| self.is_usable(held));
+        usable.max_by_key(|held| (!has_lapsed(held), self.is_current(held), held.keys))
+    }
+
+    pub(super) fn is_usable(&self, held: &Held) -> bool {
+        self.blockers(held).next().is_none()
+    }
+
+    /// Whether it is wrapped under the master key in use, by the word of all members that tell.
+    pub(super) fn is_current(&self, held: &Held) -> bool {
+        self.healths(held).all(|health| health.current)
+    }
+
+    /// Whether a better data key than [`Self::best`] only waits for members that are opening it.
+    pub(super) fn is_pending(&self) -> bool {
+        let best = self.best();
+        let is_better = |held| best.is_none_or(|best| self.is_current(held) && !self.is_current(best));
+        let is_opening = |held| self.blockers(held).all(|(_, obstacle)| matches!(obstacle, Obstacle::Opening));
+        self.held.iter().any(|held| is_better(held) && !self.is_usable(held) && is_opening(held))
+    }
+
+    /// Whether a new data key is wanted, and every member can be expected to open it.
+    pub(super) fn wants_new(&self) -> bool {
+        let serves = |held| self.healths(held).any(|health| health.open && health.error.is_none());
+        let exists = self.held.iter().any(|held| self.is_current(held) && (self.is_usable(held) || serves(held)));
+        let may_open = |member: &Result<Description, String>| match member {
+            Ok(Description { sealing: Some(sealing), .. }) => sealing.error.is_none(),
+            // An earlier version does not name its master key; trying is the last resort.
+            Ok(_) => self.best().is_none(),
+            Err(_) => !self.has_keys(),
+        };
+        !exists && self.disagreement().is_none() && self.members.values().all(may_open)
+    }
+
+    /// Why there is no [`Self::best`], and what to do; `failure` is why no data key could be made.
+    pub(super) fn refusal(&self, failure: Option<String>) -> String {
+        let mut reasons: Vec<String> = self.disagreement().into_iter().chain(failure).collect();
+        for held in &self.held {
+            let id = hex::encode(held.id);
+            reasons.extend(self.blockers(held).map(|(node, obstacle)| match obstacle {
+                Obstacle::Opening => format!("node {node} is still opening data key {id}"),
+                Obstacle::Closed(why) | Obstacle::Lapsed(why) => {
+                    format!("node {node} cannot open data key {id}: {why}")
+                }
+                Obstacle::Unknown(why) => format!("node {node} does not say whether it opens data key {id}: {why}"),
+            }));
+        }
+        for (node, member) in &self.members {
+            let reason = match member {
+                Ok(told) => told
+                    .sealing
+                    .as_ref()
+                    .and_then(|sealing| sealing.error.as_ref())
+                    .map(|why| ("has a failing sealer", why)),
+                Err(why) => self.has_keys().then_some(("does not answer", why)),
+            };
+            if let Some((what, why)) = reason.filter(|(_, why)| !reasons.iter().any(|said| said.contains(*why))) {
+                reasons.push(format!("node {node} {what}: {why}"));
+            }
+        }
+        format!(
+            "there is no data key that every member can open: {}; give all members the same keys.sealer, with the old \
+             master key beside the new one, and access to it, then import again",
+            reasons.join("; ")
+        )
+    }
+
+    fn disagreement(&self) -> Option<String> {
+        Sealing::disagreement(self.sealings())
+    }
+
+    fn sealings(&self) -> impl Iterator<Item = (u64, &Sealing)> {
+        self.members.iter().filter_map(|(node, member)| Some((*node, member.as_ref().ok()?.sealing.as_ref()?)))
+    }
+
+    fn healths(&self, held: &Held) -> impl Iterator<Item = &DataKeyHealth> {
+        let id = hex::encode(held.id);
+        self.sealings().filter_map(move |(_, sealing)| sealing.data_keys.get(&id))
+    }
+
+    fn has_keys(&self) -> bool {
+        self.held.iter().any(|held| held.keys > 0)
+    }
+
+    fn blockers(&self, held: &Held) -> impl Iterator<Item = (u64, Obstacle)> {
+        self.obstacles(held).filter(|(_, obstacle)| match obstacle {
+            Obstacle::Opening | Obstacle::Closed(_) => true,
+            Obstacle::Lapsed(_) => held.keys == 0,
+            Obstacle::Unknown(_) => held.keys == 0 && self.has_keys(),
+        })
+    }
+
+    fn obstacles(&self, held: &Held) -> impl Iterator<Item = (u64, Obstacle)> {
+        self.members.iter().filter_map(|(node, member)| Some((*node, obstacle(member, held)?)))
+    }
+}
+
+fn obstacle(member: &Result<Description, String>, held: &Held) -> Option<Obstacle> {
+    let told = match member {
+        Ok(told) => told,
+        Err(why) => return Some(Obstacle::Unknown(why.clone())),
+    };
+    let not_arrived = || Some(Obstacle::Unknown("it has not arrived there".to_owned()));
+    let Some(sealing) = &told.sealing else {
+        // An earlier version tells only whether all data keys of a sealer are open, and how many keys are not.
+        let Some(sealer) = told.sealers.iter().find(|sealer| sealer.kind == held.sealer) else { return not_arrived() };
+        let why = sealer.error.clone().filter(|_| held.keys == 0 || told.keys_waiting > 0)?;
+        return Some(if why == BEING_OPENED { Obstacle::Opening } else { Obstacle::Closed(why) });
+    };
+    let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(held.id)) else {
+        return not_arrived();
+    };
+    if *open {
+        error.clone().map(Obstacle::Lapsed)
+    } else {
+        Some(error.clone().map_or(Obstacle::Opening, Obstacle::Closed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_raft::SealerHealth;
+
+    type Member = Result<Description, String>;
+
+    /// Data key `n` is wrapped under master key `n`. A letter for each: open, closed, lapsed, being opened.
+    fn member(master: u8, states: &str) -> Member {
+        let health = |(id, state): (u8, char)| {
+            let error = "cl".contains(state).then(|| "denied".to_owned());
+            (hex::encode([id; 16]), DataKeyHealth { open: "ol".contains(state), current: id == master, error })
+        };
+        let data_keys = (0..).zip(states.chars()).map(health).collect();
+        let sealing = Sealing { in_use: "local".to_owned(), master: Some(master.to_string()), error: None, data_keys };
+        Ok(Description { sealing: Some(sealing), ..Description::default() })
+    }
+
+    fn earlier(error: Option<&str>, keys_waiting: u64) -> Member {
+        let sealers = vec![SealerHealth { kind: "local".to_owned(), error: error.map(str::to_owned) }];
+        Ok(Description { sealers, keys_waiting, ..Description::default() })
+    }
+
+    fn survey(keys: &[usize], members: [Member; 2]) -> Survey {
+        let held = (0..).zip(keys).map(|(id, keys)| Held { id: [id; 16], sealer: "local".to_owned(), keys: *keys });
+        Survey { held: held.collect(), members: (1..).zip(members).collect() }
+    }
+
+    #[test]
+    fn only_what_every_member_can_open_is_chosen() {
+        let down = || Err("no answer".to_owned());
+        let cases: [(_, &[usize], _, _, _); 17] = [
+            ("all alike", &[9], [member(0, "o"), member(0, "o")], Some(0), false),
+            ("one has the new master key", &[9], [member(1, "o"), member(0, "o")], Some(0), false),
+            ("all have it", &[9], [member(1, "o"), member(1, "o")], Some(0), true),
+            ("and its data key", &[9, 0], [member(1, "oo"), member(1, "oo")], Some(1), false),
+            ("which one cannot open", &[9, 0], [member(1, "oo"), member(1, "oc")], Some(0), false),
+            ("or not again", &[9, 1], [member(1, "oo"), member(1, "ol")], Some(0), false),
+            ("one forgot the old master key", &[9], [member(1, "c"), member(0, "o")], None, false),
+            ("the sealer is away", &[9], [member(0, "l"), member(0, "l")], Some(0), false),
+            ("one is down", &[9], [member(1, "o"), down()], Some(0), false),
+            ("and may not open an unused one", &[9, 0], [member(1, "oo"), down()], Some(0), false),
+            ("the first key while one is down", &[], [member(0, ""), down()], None, true),
+            ("its data key", &[0], [member(0, "o"), down()], Some(0), false),
+            ("the first key, with two master keys", &[], [member(0, ""), member(1, "")], None, false),
+            ("an earlier version", &[9], [member(1, "o"), earlier(None, 0)], Some(0), false),
+            ("that opens the new one", &[9, 0], [member(1, "oo"), earlier(None, 0)], Some(1), false),
+            ("that does not", &[9, 0], [member(1, "oo"), earlier(Some("denied"), 0)], Some(0), false),
+            ("that opens nothing", &[9], [member(0, "o"), earlier(Some("denied"), 9)], None, false),
+        ];
+        for (case, keys, members, best, wants_new) in cases {
+            let survey = survey(keys, members);
+            let seen = (survey.best().map(|held| held.id[0]), survey.wants_new(), survey.is_pending());
+            assert_eq!(seen, (best, wants_new, false), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_opening_is_waited_for_and_one_that_cannot_is_named() {
+        assert!(survey(&[9, 0], [member(1, "oo"), member(1, "ob")]).is_pending());
+        assert!(survey(&[0], [member(0, "o"), earlier(Some(BEING_OPENED), 0)]).is_pending());
+        let refusal = survey(&[9], [member(1, "c"), member(0, "o")]).refusal(None);
+        assert!(
+            refusal.contains("node 1 has local 1, node 2 has local 0; node 1 cannot open data key 00"),
+            "{refusal}"
+        );
+    }
+}
