@@ -4,11 +4,11 @@
 //! is one command of the cluster, so the command may be stopped and repeated anywhere. Deliberately absent: secrets; the
 //! nodes reseal.
 
-use super::patiently;
+use super::{PATIENCE, patiently};
 use crate::cli::access::AccessArgs;
 use crate::cli::progress::Progress;
 use crate::cli::{Exit, fail, output};
-use crate::client::keys::{self, DataKeys, RemovedDataKey};
+use crate::client::keys::{self, DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use crate::client::{CallError, ClusterClient, members};
 use crate::config::keys::SEALERS;
 use crate::report::one_line;
@@ -39,14 +39,18 @@ const EXAMPLES: &str = "Examples:
   consigner keys rewrap --dir ./consigner-dev --to vault-transit
   consigner keys rewrap --dir ./consigner-dev --force-new-data-key  also when nothing else changed
 
-Signing goes on meanwhile. No key moves before every member has opened the new data key. The command may be stopped and
-repeated. Exit codes: 0 all keys lie under the new data key, 1 nothing was moved, 2 usage, 3 some keys are left.";
+Signing goes on meanwhile. No key moves before all members have the same master key and have opened the new data key.
+The command may be stopped and repeated. Exit codes: 0 all keys lie under the new data key, 1 nothing was moved, 2 usage,
+3 some keys are left.";
 
 /// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may hold.
 const STEP: u64 = 500;
 
 /// Data keys that one call of the API removes at most.
 const REMOVED_MAX: usize = 16;
+
+/// How often keys that were imported under an old data key meanwhile are moved after the others.
+const ROUNDS_MAX: u32 = 10;
 
 /// Between two looks at members that are not ready yet.
 const POLL: Duration = Duration::from_millis(250);
@@ -78,8 +82,11 @@ enum RewrapError {
 struct Report {
     data_key: String,
     sealer: String,
+    /// The master key that wraps the data key, for people.
+    master: String,
     moved: u64,
-    remaining: u64,
+    /// Keys under other data keys; `None`: no member told.
+    remaining: Option<u64>,
     removed: Vec<RemovedDataKey>,
 }
 
@@ -105,56 +112,93 @@ pub(super) async fn main(args: &RewrapArgs) -> Exit {
 
 async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut Report) -> Result<(), RewrapError> {
     let patience = Duration::from_secs(args.patience);
-    let views = views_of_all(client, patience).await?;
-    report.sealer = wanted_sealer(args.to.as_deref(), &views)?;
+    // A member that is down might not open the new data key, and nobody would notice before its next start.
+    let views = until(client, patience, |views| {
+        report.remaining = Some(left(&views[0].1, ""));
+        report.sealer = wanted_sealer(args.to.as_deref(), views)?;
+        let failing = failing(&report.sealer, views);
+        if failing.is_empty() {
+            agree(&report.sealer, views)?;
+        }
+        Ok(failing)
+    })
+    .await?;
     let before: Vec<String> = views[0].1.data.iter().map(|data_key| data_key.id.clone()).collect();
     let reusable = (!args.force_new_data_key).then(|| reusable(&report.sealer, &views)).flatten();
-    report.data_key = match reusable {
+    let id = match reusable {
         Some(id) => id,
-        None => patiently(patience, CallError::may_pass, || keys::new_data_key(client, &report.sealer)).await?,
+        None => until_made(client, &report.sealer, patience).await?,
     };
-    until_open(client, &report.data_key, patience).await?;
-    move_all(client, report, patience).await?;
-    let unused: Vec<String> = before.into_iter().filter(|id| *id != report.data_key).collect();
-    for unused in unused.chunks(REMOVED_MAX) {
-        report
-            .removed
-            .extend(patiently(patience, CallError::may_pass, || keys::remove_data_keys(client, unused)).await?);
+    report.remaining = Some(left(&views[0].1, &id));
+    let opened = until(client, patience, |views| agree(&report.sealer, views).map(|()| not_open(&id, views))).await;
+    if opened.is_err() && !before.contains(&id) {
+        // It would stay closed on some member for ever. If this fails, the next rewrap removes it.
+        let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
     }
-    Ok(())
+    let mut view = opened?.swap_remove(0).1;
+    report.data_key = id;
+    report.master = sealer_of(&view, &report.sealer).map(|sealer| sealer.master.clone()).unwrap_or_default();
+    for _ in 0..ROUNDS_MAX {
+        move_all(client, report, patience).await?;
+        remove_others(client, &view, report, patience).await?;
+        // An import may have used an old data key meanwhile, or made another one.
+        view = patiently(patience, CallError::may_pass, || keys::data_keys(client)).await?;
+        report.remaining = Some(left(&view, &report.data_key));
+        if report.remaining == Some(0) {
+            return Ok(());
+        }
+    }
+    Err(RewrapError::Setup("imports keep using another data key; repeat the command when they are done".to_owned()))
 }
 
 type View = (u64, DataKeys);
 
-/// What every member says, once every member answers: a member that is down could not open the new data key later, and
-/// nobody would notice before its next start.
-async fn views_of_all(client: &ClusterClient, patience: Duration) -> Result<Vec<View>, RewrapError> {
-    let mut seen = Vec::new();
-    until(patience, async || {
-        let (views, missing) = look(client).await;
-        seen = views;
-        missing
-    })
-    .await?;
-    Ok(seen)
+/// Keys that do not lie under this data key.
+fn left(view: &DataKeys, id: &str) -> u64 {
+    view.data.iter().filter(|data_key| data_key.id != id).map(|data_key| data_key.keys).sum()
 }
 
-/// Returns when every member has the data key open.
-async fn until_open(client: &ClusterClient, id: &str, patience: Duration) -> Result<(), RewrapError> {
-    until(patience, async || {
-        let (views, mut missing) = look(client).await;
-        missing.extend(views.iter().filter_map(|(node, view)| {
-            let entry = view.data.iter().find(|data_key| data_key.id == id);
-            let why = match entry {
-                Some(entry) if entry.open => return None,
-                Some(entry) => entry.error.as_deref().unwrap_or("it is being opened"),
-                None => "it has not arrived",
-            };
-            Some(format!("node {node} has not opened data key {id}: {why}"))
-        }));
-        missing
-    })
-    .await
+async fn remove_others(
+    client: &ClusterClient,
+    view: &DataKeys,
+    report: &mut Report,
+    patience: Duration,
+) -> Result<(), CallError> {
+    let others: Vec<String> =
+        view.data.iter().map(|data_key| data_key.id.clone()).filter(|id| *id != report.data_key).collect();
+    report.removed.retain(|removed| !others.contains(&removed.id));
+    for others in others.chunks(REMOVED_MAX) {
+        report
+            .removed
+            .extend(patiently(patience, CallError::may_pass, || keys::remove_data_keys(client, others)).await?);
+    }
+    Ok(())
+}
+
+/// Has a data key made, and says once why that takes long.
+async fn until_made(client: &ClusterClient, sealer: &str, patience: Duration) -> Result<String, CallError> {
+    let explained = std::sync::Once::new();
+    let may_pass = |error: &CallError| {
+        if error.may_pass() {
+            explained.call_once(|| output::complain(&format!("waiting: {}", one_line(error))));
+        }
+        error.may_pass()
+    };
+    patiently(patience, may_pass, || keys::new_data_key(client, sealer)).await
+}
+
+/// A line for each member that could not open the data key if it started now.
+fn not_open(id: &str, views: &[View]) -> Vec<String> {
+    let line = |(node, view): &View| {
+        let why = match view.data.iter().find(|data_key| data_key.id == id) {
+            Some(DataKeyEntry { error: Some(why), .. }) => why,
+            Some(entry) if entry.open => return None,
+            Some(_) => "it is being opened",
+            None => "it has not arrived",
+        };
+        Some(format!("node {node} has not opened data key {id}: {why}"))
+    };
+    views.iter().filter_map(line).collect()
 }
 
 /// The views of the members that answer, and a line for each that does not.
@@ -181,14 +225,21 @@ async fn look(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
     (views, missing)
 }
 
-/// Looks until nothing is missing.
-async fn until(patience: Duration, mut look: impl AsyncFnMut() -> Vec<String>) -> Result<(), RewrapError> {
+/// Looks until every member answers and `judge` misses nothing in their views, of which there is at least one.
+async fn until(
+    client: &ClusterClient,
+    patience: Duration,
+    mut judge: impl FnMut(&[View]) -> Result<Vec<String>, RewrapError>,
+) -> Result<Vec<View>, RewrapError> {
     let begun = Instant::now();
     let mut explained = begun;
     loop {
-        let missing = look().await;
-        if missing.is_empty() {
-            return Ok(());
+        let (views, mut missing) = look(client).await;
+        if !views.is_empty() {
+            missing.extend(judge(&views)?);
+            if missing.is_empty() {
+                return Ok(views);
+            }
         }
         if begun.elapsed() > patience {
             return Err(RewrapError::Late { seconds: patience.as_secs(), missing });
@@ -206,7 +257,6 @@ fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String, RewrapEr
     let (first_node, first) = &views[0];
     let wanted = asked.unwrap_or(&first.in_use);
     for (node, view) in views {
-        let entry = view.sealers.iter().find(|sealer| sealer.kind == wanted);
         if asked.is_none() && view.in_use != first.in_use {
             let (one, other) = (&first.in_use, &view.in_use);
             let what = format!(
@@ -214,18 +264,41 @@ fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String, RewrapEr
             );
             return Err(RewrapError::Setup(what));
         }
-        let Some(entry) = entry else {
+        if sealer_of(view, wanted).is_none() {
             let what =
                 format!("node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it");
-            return Err(RewrapError::Setup(what));
-        };
-        // What the node calls current may then be wrapped under a key that was replaced.
-        if let Some(error) = &entry.error {
-            let what = format!("node {node} cannot ask sealer {wanted} for its current master key: {error}");
             return Err(RewrapError::Setup(what));
         }
     }
     Ok(wanted.to_owned())
+}
+
+fn sealer_of<'a>(view: &'a DataKeys, kind: &str) -> Option<&'a SealerEntry> {
+    view.sealers.iter().find(|sealer| sealer.kind == kind)
+}
+
+/// A line for each member whose sealer fails: what it calls current may be wrapped under a key that was replaced.
+fn failing(kind: &str, views: &[View]) -> Vec<String> {
+    let line = |(node, view): &View| {
+        Some(format!("node {node} cannot use sealer {kind}: {}", sealer_of(view, kind)?.error.as_ref()?))
+    };
+    views.iter().filter_map(line).collect()
+}
+
+/// Refuses if a data key is under the current master key for one member and not for another. The names of master keys
+/// would not tell: one key has several, and earlier versions give no other.
+fn agree(kind: &str, views: &[View]) -> Result<(), RewrapError> {
+    let entries = || views.iter().flat_map(|(_, view)| &view.data).filter(|entry| entry.sealer == kind);
+    if !entries().any(|one| entries().any(|other| one.id == other.id && one.current != other.current)) {
+        return Ok(());
+    }
+    let each =
+        views.iter().filter_map(|(node, view)| Some(format!("node {node} has {}", sealer_of(view, kind)?.master)));
+    Err(RewrapError::Setup(format!(
+        "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
+         keys.sealer.{kind}, restart those that change, and repeat the command",
+        each.collect::<Vec<_>>().join(", ")
+    )))
 }
 
 /// The data key under the current master key, on every node's word, that most keys lie under already.
@@ -237,28 +310,51 @@ fn reusable(sealer: &str, views: &[View]) -> Option<String> {
     everywhere.max_by_key(|entry| entry.keys).map(|entry| entry.id.clone())
 }
 
+/// Moves what can be moved: each member in turn takes the keys whose data key it has open.
 async fn move_all(client: &ClusterClient, report: &mut Report, patience: Duration) -> Result<(), RewrapError> {
     let mut progress: Option<Progress> = None;
+    let mut reasons = Vec::new();
+    let members = patiently(patience, CallError::may_pass, || members::find(client)).await?;
+    for (node, url) in members {
+        let why = match url {
+            Ok(url) => match move_through(&client.only(&url), report, &mut progress, patience).await {
+                // What may remain then was imported meanwhile, and is left to the next round.
+                Ok(skipped) if skipped.is_empty() => return Ok(()),
+                Ok(skipped) => skipped.join("; "),
+                Err(error) => one_line(&error),
+            },
+            Err(why) => why,
+        };
+        reasons.push(format!("node {node}: {why}"));
+    }
+    Err(RewrapError::Setup(format!("no member can move the remaining keys: {}", reasons.join("; "))))
+}
+
+/// Until one member moves no more; why it skips the rest.
+async fn move_through(
+    member: &ClusterClient,
+    report: &mut Report,
+    progress: &mut Option<Progress>,
+    patience: Duration,
+) -> Result<Vec<String>, CallError> {
+    let id = report.data_key.clone();
     loop {
-        let id = report.data_key.clone();
-        let step = patiently(patience, CallError::may_pass, || keys::rewrap(client, &id, STEP)).await?;
+        let step = patiently(patience.min(PATIENCE), CallError::may_pass, || keys::rewrap(member, &id, STEP)).await?;
         report.moved += step.moved;
-        report.remaining = step.remaining;
+        report.remaining = Some(step.remaining);
         let total = report.moved + step.remaining;
         progress.get_or_insert_with(|| Progress::new("moved", "keys", total)).reached(report.moved);
-        if step.remaining == 0 {
-            return Ok(());
-        }
-        if step.moved == 0 {
-            let what = format!("{} keys cannot be moved: {}", step.remaining, step.why.join("; "));
-            return Err(RewrapError::Setup(what));
+        if step.remaining == 0 || step.moved == 0 {
+            return Ok(step.why);
         }
     }
 }
 
 fn print(report: &Report) {
-    let Report { data_key, sealer, moved, remaining, removed } = report;
-    output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}, {remaining} left"));
+    let Report { data_key, sealer, master, moved, remaining, removed } = report;
+    let left = remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
+    output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}{left}"));
+    output::line(&format!("master key: {master}"));
     for RemovedDataKey { id, status } in removed {
         output::line(&format!("data key {id}: {status}"));
     }
@@ -269,7 +365,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
-    use crate::client::keys::{DataKeyEntry, SealerEntry};
 
     fn view(node: u64, in_use: &str, data_keys: &[(&str, &str, bool, u64)]) -> View {
         let sealer = |kind: &&str| SealerEntry { kind: (*kind).into(), master: "m".into(), error: None };
@@ -297,9 +392,20 @@ mod tests {
         assert!(missing.contains("node 2 has no sealer of kind aws-kms"), "{missing}");
         let mut silent = alike;
         silent[1].1.sealers[1].error = Some("throttled".into());
-        let unknown = wanted_sealer(None, &silent).unwrap_err().to_string();
-        assert!(unknown.contains("node 2 cannot ask sealer aws-kms") && unknown.contains("throttled"), "{unknown}");
-        assert_eq!(wanted_sealer(Some("local"), &silent).unwrap(), "local", "the others do not matter");
+        assert_eq!(failing("aws-kms", &silent), ["node 2 cannot use sealer aws-kms: throttled"]);
+        assert!(failing("local", &silent).is_empty(), "the others do not matter");
+    }
+
+    #[test]
+    fn members_with_another_master_key_are_named() {
+        let mut views =
+            [view(1, "aws-kms", &[("a", "aws-kms", false, 9)]), view(2, "aws-kms", &[("a", "aws-kms", true, 9)])];
+        views[0].1.sealers[1].master = "new".into();
+        let refusal = agree("aws-kms", &views).unwrap_err().to_string();
+        assert!(refusal.contains("node 1 has new, node 2 has m"), "{refusal}");
+        assert!(agree("local", &views).is_ok(), "the sealer that is left does not matter");
+        views[1].1.data[0].current = false;
+        assert!(agree("aws-kms", &views).is_ok(), "one key may have two names");
     }
 
     #[test]
