@@ -256,3 +256,119 @@ fn overlay(home: &Path, kms_key: &str, kms: &Server, vault: &Server) -> PathBuf 
     std::fs::write(&overlay, text).unwrap();
     overlay
 }
+
+/// Three nodes, each of which gets its master key by itself.
+struct Rotation {
+    work: tempfile::TempDir,
+    _dev: Dev,
+}
+
+impl Rotation {
+    fn start() -> Self {
+        let work = tempfile::tempdir().unwrap();
+        let mut dev = Dev::start(work.path(), &["--base-port", &free_base_port(3).to_string(), "--validators", "2"]);
+        dev.until_ready();
+        std::fs::copy(work.path().join("sealing.key"), work.path().join("old.key")).unwrap();
+        consigner_keys::LocalSealer::create_key_file(&work.path().join("new.key")).unwrap();
+        Self { work, _dev: dev }
+    }
+
+    /// Exit code and everything printed.
+    fn run(&self, arguments: &[&str]) -> (i32, String) {
+        let (code, stdout, stderr) = output(&[arguments, &["--dir", self.work.path().to_str().unwrap()]].concat());
+        (code, stdout + &stderr)
+    }
+
+    /// Restarts a node with these keys of `keys.sealer.local`, and waits until `/ready` says what it should.
+    async fn restart(&self, id: usize, local: &str, is_ready: bool) {
+        let dir = self.work.path();
+        let file = dir.join(format!("node{id}/config.yaml"));
+        let mut config: serde_json::Value = serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        config["keys"]["sealer"]["local"] = serde_saphyr::from_str(local).unwrap();
+        std::fs::write(&file, config.to_string()).unwrap();
+        let before = deployment(dir).nodes[id - 1].clone();
+        signal_pid(before.pid, Signal::TERM);
+        eventually("the restart", START, || (deployment(dir).nodes[id - 1].pid != before.pid).then_some(()));
+        let node = deployment(dir).signer(1).unwrap().only(&before.api_url);
+        let is_closed = |why: &String| why.contains("fingerprint");
+        until_ready_is(&node, |now| if is_ready { now.is_ok() } else { now.as_ref().is_err_and(is_closed) }).await;
+    }
+
+    /// Imports one new key through node 1.
+    fn import(&self, number: u64) -> (i32, String) {
+        let dir = self.work.path().join(format!("import{number}"));
+        let secret = consigner_keys::development::interop_secret(1_000 + number);
+        std::fs::create_dir_all(&dir).unwrap();
+        std::fs::write(dir.join("key.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret.expose_hex()))
+            .unwrap();
+        self.run(&["keys", "import", "--web3signer-config", dir.to_str().unwrap()])
+    }
+
+    fn until_open_everywhere(&self, keys: u64) {
+        eventually("every key open on every node", START, || {
+            let status: serde_json::Value = serde_json::from_str(&self.run(&["cluster", "status", "--json"]).1).ok()?;
+            let has_all = |node: &serde_json::Value| node["status"]["description"]["keys_open"] == keys;
+            status["nodes"].as_array()?.iter().all(has_all).then_some(())
+        });
+    }
+
+    fn metrics(&self, id: usize) -> String {
+        let url = deployment(self.work.path()).nodes[id - 1].metrics_url.clone();
+        let address = url.trim_start_matches("http://").trim_end_matches("/metrics");
+        let mut stream = TcpStream::connect(address).unwrap();
+        write!(stream, "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
+        std::io::read_to_string(stream).unwrap()
+    }
+}
+
+const BOTH: &str = "{key-file: ../new.key, previous-key-files: [../old.key]}";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
+    let cluster = Rotation::start();
+    let metrics = cluster.metrics(2);
+    assert!(metrics.contains("consigner_sealer_up{sealer=\"local\"} 1") && metrics.contains("consigner_keys_closed 0"));
+
+    // Node 1 has the new master key, and the line for the old one was forgotten.
+    cluster.restart(1, "{key-file: ../new.key}", false).await;
+    let metrics = cluster.metrics(1);
+    assert!(metrics.contains("consigner_sealer_up{sealer=\"local\"} 0") && metrics.contains("consigner_keys_closed 2"));
+    let (code, said) = cluster.import(0);
+    assert!(code == 1 && said.contains("node 1 cannot open data key"), "{code}: {said}");
+    assert_eq!(cluster.run(&["cluster", "status"]).0, 3);
+
+    // With that line, imports go under the old master key, and nothing moves.
+    cluster.restart(1, BOTH, true).await;
+    let (code, said) = cluster.import(0);
+    assert!(code == 0 && said.contains("1 imported"), "{code}: {said}");
+    cluster.until_open_everywhere(3);
+    let (code, said) = cluster.run(&["keys", "rewrap"]);
+    assert!(code == 1 && said.contains("disagree on the master key") && !said.contains("0 left"), "{code}: {said}");
+    for command in [&["cluster", "status"][..], &["doctor"]] {
+        let said = cluster.run(command).1;
+        assert!(said.contains("disagree on the master key: node 1 has local "), "{said}");
+    }
+
+    // Once all have it, a new key goes under it. A node that lacks the old one serves that key.
+    cluster.restart(2, BOTH, true).await;
+    cluster.restart(3, BOTH, true).await;
+    assert_eq!(cluster.import(1).0, 0);
+    cluster.until_open_everywhere(4);
+    cluster.restart(1, "{key-file: ../new.key}", true).await;
+    let said = cluster.run(&["cluster", "status"]).1;
+    assert!(said.contains("node 1: 3 of 4 keys are closed") && !said.contains("disagree"), "{said}");
+    let first = deployment(cluster.work.path()).nodes[0].api_url.clone();
+    let first = deployment(cluster.work.path()).signer(1).unwrap().only(&first);
+    assert_eq!(public_keys(&first).await.unwrap().len(), 4);
+
+    // The old master key is lost. The others have its data key open, so the keys are saved through them.
+    std::fs::remove_file(cluster.work.path().join("old.key")).unwrap();
+    let (code, said) = cluster.run(&["keys", "rewrap"]);
+    assert!(code == 0 && said.contains("3 keys moved") && said.contains("0 left"), "{code}: {said}");
+    cluster.until_open_everywhere(4);
+    assert!(cluster.metrics(2).contains("consigner_sealer_up{sealer=\"local\"} 0"), "it would not start");
+    let said = cluster.run(&["doctor"]).1;
+    assert!(said.contains("node 2, sealer local: cannot read the key file"), "{said}");
+    let log = std::fs::read_to_string(cluster.work.path().join("node2/log")).unwrap();
+    assert_eq!(log.matches("a sealer fails").count(), 1, "{log}");
+}

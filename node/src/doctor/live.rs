@@ -10,7 +10,7 @@ use super::finding::{Finding, Verdict};
 use super::points;
 use super::probe::{self, Answer, judge};
 use crate::client::admin::{self, ClusterStatus};
-use crate::client::keys::DataKeys;
+use crate::client::keys::{DataKeys, SealerEntry};
 use crate::client::{CallError, ClusterClient, LOOK};
 use crate::report::one_line;
 use http::header::DATE;
@@ -84,6 +84,8 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
         Verdict::pass(reached).on(&points::REACHED, CLUSTER),
         cluster::size(voters, known.len()).on(&points::SIZE, CLUSTER),
         cluster::ready(&status.nodes).on(&points::READY, CLUSTER),
+        keys::opening(&known).on(&points::OPENING, CLUSTER),
+        keys::master_key(&known).on(&points::MASTER_KEY, CLUSTER),
         cluster::equal("version", &versions, fix).on(&points::VERSIONS, CLUSTER),
         cluster::state(&status.nodes).on(&points::STATE, CLUSTER),
     ]
@@ -125,7 +127,12 @@ async fn tokens(client: &ClusterClient) -> Verdict {
 async fn data_keys(client: &ClusterClient) -> Verdict {
     let asked = async { client.get_json(DATA_KEYS, LOOK).await?.json::<DataKeys>() };
     match asked.await {
-        Ok(DataKeys { in_use, data, .. }) => keys::data_keys(&in_use, &data),
+        Ok(DataKeys { in_use, sealers, data }) => match sealers.iter().find(|sealer| sealer.kind == in_use) {
+            Some(SealerEntry { error: Some(why), .. }) => {
+                Verdict::fail(format!("sealer {in_use} fails: {why}"), "mend it before a node restarts")
+            }
+            Some(_) | None => keys::data_keys(&in_use, &data),
+        },
         Err(error) => Verdict::skip(refusal("data keys", &error)),
     }
 }

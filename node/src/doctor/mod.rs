@@ -68,6 +68,8 @@ pub async fn configuration(
         &points::ONE_CLUSTER,
         &points::SIZE,
         &points::READY,
+        &points::OPENING,
+        &points::MASTER_KEY,
         &points::VERSIONS,
         &points::STATE,
         &points::CLOCKS,

@@ -92,6 +92,8 @@ pub const POINTS: &[Point] = &[
     ONE_CLUSTER,
     SIZE,
     READY,
+    OPENING,
+    MASTER_KEY,
     VERSIONS,
     STATE,
     LEASE,
@@ -190,6 +192,10 @@ pub const ONE_CLUSTER: Point = point("cluster.one", Group::Cluster, "One cluster
 pub const SIZE: Point = point("cluster.size", Group::Cluster, "Cluster size and quorum");
 /// Whether they serve.
 pub const READY: Point = point("cluster.ready", Group::Cluster, "Every node is ready");
+/// What the regular trials of the sealers found.
+pub const OPENING: Point = point("cluster.sealers", Group::Cluster, "Every node would open its keys after a restart");
+/// One master key.
+pub const MASTER_KEY: Point = point("cluster.master-key", Group::Cluster, "Equal master key");
 /// One program.
 pub const VERSIONS: Point = point("cluster.versions", Group::Cluster, "Equal versions");
 /// One state.

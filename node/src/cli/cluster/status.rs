@@ -6,7 +6,7 @@ use crate::client::admin::{self, ClusterStatus, Endpoint, MemberStatus};
 use crate::client::{CallError, ClusterClient};
 use crate::report::date_of_seconds;
 use clap::Args;
-use consigner_raft::{Description, NodeStatus};
+use consigner_raft::{Description, NodeStatus, Sealing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -27,7 +27,7 @@ const EXAMPLES: &str = "Examples:
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 LAG is the number of entries that a node has not applied yet; BOOT counts the starts of its data directory; ARCHIVE is what
-waits for the archive; SEALERS says whether every data key is open; CERTIFICATE is the one that ends first; WRITE is how long
+waits for the archive; SEALERS says whether every data key opens; CERTIFICATE is the one that ends first; WRITE is how long
 the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
 LEASE is raft.lease. Why a node is not ready, and warnings about links and disks, follow the tables.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, or
@@ -54,7 +54,8 @@ pub(super) async fn main(args: &StatusArgs) -> Exit {
     if !args.access.printed_json(&status) {
         output::line(&rendered(&status, now_unix()));
     }
-    let all_ready = status.nodes.iter().all(|node| node.status.as_ref().is_some_and(|status| status.ready));
+    let is_ready = |status: &NodeStatus| status.ready && status.description.not_ready.is_none();
+    let all_ready = status.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
     if all_ready && admin::are_one(&status.endpoints) { Exit::Done } else { Exit::Partly }
 }
 
@@ -206,6 +207,12 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
     for node in nodes {
         lines.extend(node.description.warnings.iter().map(|warning| format!("warning: node {}: {warning}", node.id)));
     }
+    for node in nodes.iter().filter(|node| node.description.keys_waiting > 0) {
+        let (id, closed, all) = (node.id, node.description.keys_waiting, node.keys);
+        lines.push(format!("warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"));
+    }
+    let sealings = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
+    lines.extend(Sealing::disagreement(sealings).map(|what| format!("warning: {what}; give all the same keys.sealer")));
     let leases: BTreeSet<u64> = nodes.iter().filter_map(|node| node.description.lease_us).collect();
     if leases.len() > 1 {
         lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());

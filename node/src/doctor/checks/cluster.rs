@@ -57,9 +57,10 @@ pub fn size(voters: usize, answering: usize) -> Verdict {
 #[must_use]
 pub fn ready(nodes: &[MemberStatus]) -> Verdict {
     let look = |node: &MemberStatus| match &node.status {
-        Some(status) if status.ready => Verdict::pass(""),
+        Some(status) if status.ready && status.description.not_ready.is_none() => Verdict::pass(""),
         Some(status) => {
-            let why = status.not_ready.as_deref().unwrap_or("no reason given");
+            let why = status.not_ready.as_deref().or(status.description.not_ready.as_deref());
+            let why = why.unwrap_or("no reason given");
             Verdict::fail(format!("node {} is not ready: {why}", node.id), "see its log")
         }
         None => {

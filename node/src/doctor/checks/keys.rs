@@ -2,6 +2,7 @@
 
 use super::super::finding::Verdict;
 use crate::client::keys::DataKeyEntry;
+use consigner_raft::{NodeStatus, Sealing};
 use std::path::{Path, PathBuf};
 
 /// A master key that is older should be exchanged. Cryptographic periods of key-wrapping keys are one to two years
@@ -95,6 +96,10 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
             let why = key.error.as_deref().unwrap_or("no reason given");
             return Verdict::fail(format!("data key {id} is not open: {why}"), "mend the sealer that it names");
         }
+        if let Some(why) = &key.error {
+            let reason = format!("data key {id} would not open after a restart: {why}");
+            return Verdict::fail(reason, "mend the sealer that it names");
+        }
         if key.sealer != in_use {
             let reason = format!("data key {id} is wrapped by {}, but {in_use} is in use", key.sealer);
             return Verdict::warn(reason, fix);
@@ -107,6 +112,43 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
     let count = keys.len();
     let good = format!("{count} data key(s), all under the current master key of {in_use}; their age is not recorded");
     Verdict::worst(keys.iter().map(look), good)
+}
+
+/// Whether each node has all keys open, and its sealers worked when it last tried them.
+#[must_use]
+pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
+    let mut verdicts = Vec::new();
+    for NodeStatus { id, keys, description, .. } in nodes {
+        for sealer in &description.sealers {
+            let reason = sealer.error.as_ref().map(|why| format!("node {id}, sealer {}: {why}", sealer.kind));
+            verdicts.extend(reason.map(|reason| Verdict::fail(reason, "mend the sealer before a node restarts")));
+        }
+        if description.keys_waiting > 0 {
+            let reason = format!("node {id}: {} of {keys} keys are closed", description.keys_waiting);
+            verdicts.push(Verdict::fail(reason, "see the log of that node"));
+        }
+        if description.sealing.is_none() {
+            verdicts.push(Verdict::skip(format!("node {id} has an earlier version, which does not try its sealers")));
+        }
+    }
+    Verdict::worst(verdicts, "all keys are open, and the sealers worked when each node last tried them")
+}
+
+/// Whether all nodes wrap under the same master key.
+#[must_use]
+pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
+    let told: Vec<_> = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?))).collect();
+    if let Some(what) = Sealing::disagreement(told.iter().copied()) {
+        return Verdict::fail(
+            what,
+            "give all the same keys.sealer and restart those that change; then `consigner keys rewrap`",
+        );
+    }
+    let named = told.iter().filter_map(|(_, sealing)| Some(format!("{} {}", sealing.in_use, sealing.master.as_ref()?)));
+    match named.collect::<Vec<_>>().as_slice() {
+        all @ [master, ..] if all.len() == nodes.len() => Verdict::pass(format!("{master} on all")),
+        _ => Verdict::skip("not every node names its master key"),
+    }
 }
 
 #[cfg(test)]
