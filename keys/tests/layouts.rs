@@ -181,7 +181,8 @@ fn one_bad_file_does_not_stop_the_others() {
             "d-no-password.json",
             Some(format!(
                 "no password; looked for {root_shown}/d-no-password.txt, {root_shown}/d-no-password, \
-                 {root_shown}/{public_key}, {root_shown}/{public_key}.txt"
+                 {root_shown}/{public_key}, {root_shown}/{public_key}.txt; name one file for all keystores with \
+                 --password-file (keys.source.keystores-password-file)"
             )),
         ),
         ("e-object.json", Some("version is missing".to_owned())),

@@ -259,7 +259,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
     let gone = files.path("gone").display().to_string();
     let arguments = ["keys", "import", "--dir", text, "--from", &from, "--passwords", &gone];
     let (code, stdout, _) = output(&arguments);
-    assert_eq!(code, 3, "{stdout}");
+    assert_eq!(code, 1, "nothing was done: {stdout}");
     assert!(stdout.contains("gone") && stdout.contains("error"), "{stdout}");
     let (code, _, stderr) = output(&["keys", "import", "--dir", text]);
     assert!(code == 2 && stderr.contains("say where the keys are"), "{stderr}");

@@ -67,7 +67,11 @@ pub enum SourceError {
         files_max: usize,
     },
     /// A keystore without a password beside it.
-    #[error("no password; looked for {}", list(looked_for))]
+    #[error(
+        "no password; looked for {}; name one file for all keystores with --password-file \
+         (keys.source.keystores-password-file)",
+        list(looked_for)
+    )]
     NoPassword {
         /// The files that would have been taken, in this order.
         looked_for: Vec<PathBuf>,

@@ -189,7 +189,7 @@ pub async fn import(
 pub async fn objections(
     client: &ClusterClient,
     keys: &[PublicKey],
-    history: &str,
+    history: Option<&str>,
     accept: &[PublicKey],
 ) -> Result<Vec<KeyStatus>, CallError> {
     let body = serde_json::json!({"keys": [], "check": keys, "slashing_protection": history, "accept": accept});

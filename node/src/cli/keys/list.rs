@@ -112,8 +112,12 @@ fn print(listing: &Listing) {
         vec![key.pubkey.to_string(), key.data_key.clone(), key.sealer.clone().unwrap_or_default(), open_on]
     };
     let rows: Vec<Vec<String>> = listing.data.iter().map(row).collect();
-    output::line(&output::table(&["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"], &rows));
-    output::line(&format!("{} keys", listing.data.len()));
+    if listing.endpoints.iter().any(|endpoint| endpoint.error.is_none()) {
+        output::line(&output::table(&["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"], &rows));
+        output::line(&format!("{} keys", listing.data.len()));
+    } else {
+        output::complain("no endpoint answered, so the keys are not known");
+    }
     for Endpoint { url, error, .. } in &listing.endpoints {
         if let Some(error) = error {
             output::line(&format!("{url}: {error}"));

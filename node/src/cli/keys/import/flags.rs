@@ -19,14 +19,14 @@ use std::time::Duration;
 pub(in crate::cli::keys) struct ImportArgs {
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    #[command(flatten)]
-    pub(super) source: SourceArgs,
     /// What the keys have signed elsewhere (EIP-3076); merged before a key is enabled
     #[arg(long, value_name = "FILE")]
     pub(super) slashing_protection: Option<PathBuf>,
     /// Keys that come in although they were deleted here, or two signers had them, with commas: no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
+    #[command(flatten)]
+    pub(super) source: SourceArgs,
 }
 
 /// Where keys are, and how they are opened.
@@ -45,16 +45,17 @@ pub(in crate::cli::keys) struct SourceArgs {
     /// Directory of Web3Signer key configuration files (*.yaml)
     #[arg(long, value_name = "DIR")]
     web3signer_config: Option<PathBuf>,
-    #[command(flatten)]
-    aws: AwsArgs,
-    #[command(flatten)]
-    vault: VaultArgs,
     /// Keystores decrypted at one time [default: one per core]
     #[arg(long, value_name = "N")]
     threads: Option<NonZeroUsize>,
     /// Memory for decryption in MiB; one scrypt keystore takes 256
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(256..=1 << 20))]
     memory_max: u64,
+    // Last: their headings stand over all flags that follow.
+    #[command(flatten)]
+    aws: AwsArgs,
+    #[command(flatten)]
+    vault: VaultArgs,
 }
 
 /// AWS Secrets Manager.

@@ -27,6 +27,7 @@ pub(super) use flags::ImportArgs;
 #[cfg(feature = "postgres")]
 pub(super) use flags::SourceArgs;
 use history::History;
+use http::StatusCode;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,6 +54,9 @@ pub(super) struct Report {
     error: usize,
     /// Why the import was broken off, if it was.
     stopped: Option<String>,
+    /// Errors that are about a whole source, not about a key.
+    #[serde(skip)]
+    sources_failed: usize,
 }
 
 /// Runs the command.
@@ -99,7 +103,7 @@ pub(super) async fn main(mut args: ImportArgs) -> Exit {
 /// Imports everything that the sources offer; says each key as it is done, unless a report follows as JSON.
 ///
 /// # Errors
-/// The cluster does not answer, or refuses the history file, before anything was imported.
+/// The cluster does not answer, or refuses the history file or every new key, before anything was imported.
 pub(super) async fn import(
     config: &SourceConfig,
     pool: DecryptPool,
@@ -111,7 +115,14 @@ pub(super) async fn import(
         keys::list(client).await?.into_iter().map(|KeyEntry { pubkey, .. }| pubkey).collect();
     let known = Arc::new(known);
     let Gathered { candidates, failures, .. } = source::gather(config).await;
-    let mut report = Report::default();
+    // Before minutes of decryption. Earlier versions do not know the question, and every key gets its own answer later.
+    if let Some(new) = candidates.iter().filter_map(|candidate| candidate.public_key).find(|key| !known.contains(key))
+        && let Err(refusal @ CallError::Status { status: StatusCode::CONFLICT, .. }) =
+            keys::objections(client, &[new], None, &[]).await
+    {
+        return Err(refusal);
+    }
+    let mut report = Report { sources_failed: failures.len(), ..Report::default() };
     for failure in failures {
         report.add(Line::failed(failure.source, None, one_line(&failure.error)), quiet);
     }
@@ -270,6 +281,7 @@ impl Report {
         match (&self.stopped, self.imported + self.duplicate, self.error) {
             (None, _, 0) => Exit::Done,
             (Some(_), 0, _) => Exit::Failed,
+            (None, 0, errors) if errors == self.sources_failed => Exit::Failed,
             _ => Exit::Partly,
         }
     }

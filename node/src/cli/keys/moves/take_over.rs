@@ -48,11 +48,11 @@ signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with
 pub(in crate::cli::keys) struct TakeOverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    #[command(flatten)]
-    source: SourceArgs,
     /// Keys that the cluster takes although they were deleted there and it does not know what they signed since, with commas
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
+    #[command(flatten)]
+    source: SourceArgs,
 }
 
 /// Runs the command.
@@ -141,7 +141,7 @@ async fn refused(
         let ours = *signed_here(client, batch, found.genesis_validators_root).await?.genesis_validators_root();
         let theirs = found.validators.iter().filter(|validator| batch.contains(&validator.public_key));
         let history = Interchange::minimal(*root.get_or_insert(ours), theirs.filter_map(|one| one.history.clone()));
-        let objections = keys::objections(client, batch, &history.to_json(), accept).await;
+        let objections = keys::objections(client, batch, Some(&history.to_json()), accept).await;
         for KeyStatus { pubkey, message, .. } in objections.map_err(|error| one_line(&error))? {
             let key = pubkey.and_then(|key| key.parse().ok()).ok_or("the cluster refuses a key without naming it")?;
             refused.insert(key, message.unwrap_or_default());
