@@ -128,7 +128,7 @@ impl KeyFloor {
                 beginnings.entry(*key).or_insert_with(|| unknown.clone());
             }
         } else if let Some(first) = beginnings.values().next() {
-            tracing::info!(keys = keys.len(), first = first.note, "keys came without a history");
+            tracing::warn!(keys = keys.len(), first = first.note, "keys came without a history");
         }
         beginnings
     }

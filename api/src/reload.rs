@@ -28,6 +28,11 @@ pub trait Reloader: Send + Sync {
 
     /// The last one. Must not wait.
     fn status(&self) -> ReloadStatus;
+
+    /// How many sources and keys the last finished one could not import. Must not wait.
+    fn failures(&self) -> usize {
+        0
+    }
 }
 
 /// A reload is running already.

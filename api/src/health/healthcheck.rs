@@ -15,7 +15,8 @@ pub(crate) async fn get(State(shared): State<Arc<Shared>>, RawQuery(query): RawQ
     let protection = shared.app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
     let node = asked_for(&shared.app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
-    let body = report(&node, &protection, ready.is_ok(), held, custody.waiting_keys + custody.failed_keys);
+    let refused = shared.app.reload.as_ref().map_or(0, |sources| sources.failures());
+    let body = report(&node, &protection, ready.is_ok(), held, custody.closed_keys() + refused);
     if ready.is_ok() { Ok(Json(body)) } else { Err(ApiError::NotServing(body)) }
 }
 

@@ -53,7 +53,7 @@ impl KeyConfigSource {
     pub fn read_with(&self, loose: LooseFiles) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for path in files::list(&self.directory)? {
-            if matches!(path.extension().and_then(OsStr::to_str), Some("yaml" | "yml")) && !path.is_dir() {
+            if is_configuration(&path) {
                 candidates.extend(self.read_file(&path, loose));
             }
             if candidates.len() > KEYSTORES_MAX {
@@ -64,6 +64,20 @@ impl KeyConfigSource {
             return Err(SourceError::NoKeystores { path: self.directory.clone(), looked_for: LOOKED_FOR });
         }
         Ok(candidates)
+    }
+
+    /// The keystores and password files that the configurations name, wherever they lie. Blocks on files.
+    #[must_use]
+    pub fn named_files(&self) -> Vec<PathBuf> {
+        let documents =
+            |path: &PathBuf| key_document::read::<KeyDocument>(files::read(path, FILE_BYTES_MAX)?.text(path)?);
+        let paths = files::list(&self.directory).unwrap_or_default();
+        let mut named = Vec::new();
+        for document in paths.iter().filter(|path| is_configuration(path)).flat_map(documents).flatten() {
+            let names = ["keystoreFile", "keystorePasswordFile"].into_iter().filter_map(|name| document.optional(name));
+            named.extend(names.map(|name| self.directory.join(name)));
+        }
+        named
     }
 
     fn read_file(&self, path: &Path, loose: LooseFiles) -> Vec<Candidate> {
@@ -150,6 +164,10 @@ impl KeyConfigSource {
             auth,
         })
     }
+}
+
+fn is_configuration(path: &Path) -> bool {
+    matches!(path.extension().and_then(OsStr::to_str), Some("yaml" | "yml")) && !path.is_dir()
 }
 
 fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {

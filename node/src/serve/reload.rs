@@ -107,6 +107,10 @@ impl Reloader for OnRequest {
         status.last_error = own.last_error.or(status.last_error);
         status
     }
+
+    fn failures(&self) -> usize {
+        self.0.sources.as_ref().map_or(0, |sources| sources.failures())
+    }
 }
 
 impl Files {

@@ -11,13 +11,14 @@ pub use certificates::usage_flaws;
 
 use super::sealers::{self, SealersError};
 use super::token::TokenFile;
-use super::{import, join_token, network};
+use super::{import, join_token, network, sources};
 use crate::config::{self, Config, ConfigError, Findings, Settings};
 use crate::report::one_line;
 use crate::user::{self, User};
 use certificates::Certificates;
 use consigner_gate::oauth::{KeySet, OAuthError, TokenVerifier};
 use consigner_keys::Sealers;
+use consigner_keys::sealing::KeyFileError;
 use consigner_rules::Network;
 use consigner_rules::primitives::Root;
 use std::sync::Arc;
@@ -57,6 +58,10 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
         return Err(ConfigError(findings.problems));
     }
     let chain = network::check(&config, &mut findings);
+    // Before a passphrase is stretched, whose memory would count as in use.
+    for (key, what) in sources::memory::shortages(&config) {
+        findings.warn(key, what);
+    }
     let secrets = secrets(&config, user, &mut findings).await;
     places::check(&config, user, &mut findings);
     warn(&config, user, &mut findings);
@@ -115,6 +120,9 @@ async fn secrets(config: &Config, user: &User, findings: &mut Findings<'_>) -> O
     let oauth = oauth(config, findings);
     let sealers = sealers::build(&config.keys.sealer, config.cluster_id).await;
     let sealers = sealers.inspect_err(|error| match error {
+        SealersError::Local { key, source: source @ KeyFileError::Memory(_) } => {
+            findings.refuse_for_now(&format!("keys.sealer.local.{key}"), one_line(source));
+        }
         SealersError::Local { key, source } => findings.failed(&format!("keys.sealer.local.{key}"), source),
         // Region and credentials may come from the machine's surroundings, which may not be up yet.
         SealersError::Remote { kind, source } => {

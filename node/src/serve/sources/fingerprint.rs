@@ -1,6 +1,7 @@
-//! Whether a directory changed: names, sizes and times of the files below it, in one number.
+//! Whether a directory changed: names, sizes, times and permissions of the files below it, in one number.
 //!
-//! In: directories. Out: a hash that differs when a file came, went or was written. Deliberately absent: contents, and
+//! In: directories. Out: a hash that differs when a file came, went, was written or got another mode or owner.
+//! Deliberately absent: contents, and
 //! notifications of the system, which network file systems and mounted volumes do not send.
 
 use sha2::{Digest as _, Sha256};
@@ -36,6 +37,9 @@ fn add(path: &Path, depth: usize, left: &mut usize, hash: &mut Sha256) {
     hash.update([0]);
     // Follows links: Kubernetes swaps a link when it changes a mounted volume.
     let Ok(metadata) = std::fs::metadata(path) else { return };
+    for number in [metadata.mode(), metadata.uid(), metadata.gid()] {
+        hash.update(number.to_le_bytes());
+    }
     if metadata.is_dir() {
         let mut entries: Vec<PathBuf> =
             std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
@@ -79,6 +83,8 @@ mod tests {
         std::fs::write(&file, "12").unwrap();
         let changed = of(&paths);
         assert_ne!(changed, came);
+        std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o400)).unwrap();
+        assert_ne!(of(&paths), changed);
         std::fs::remove_file(&file).unwrap();
         assert_ne!(of(&paths), changed);
     }

@@ -11,16 +11,19 @@
 
 mod access;
 mod fingerprint;
+pub mod memory;
 mod run;
 
 use super::assembly::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus, Reloader};
+use consigner_keys::source::KeyConfigSource;
 use consigner_keys::{Custody, DecryptPool};
 use consigner_raft::Cluster;
 use run::Summary;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
@@ -37,6 +40,8 @@ pub struct Sources {
     decrypt: DecryptPool,
     audit: Auditor,
     status: Mutex<ReloadStatus>,
+    /// Sources and keys that the last run could not import.
+    failures: AtomicUsize,
     asked: Notify,
 }
 
@@ -46,7 +51,8 @@ impl Sources {
         access::of_start(&parts.audit, config);
         let (custody, decrypt) = (parts.custody.clone(), DecryptPool::clone(&parts.decrypt));
         let (config, status, asked) = (config.keys.source.clone(), Mutex::default(), Notify::new());
-        Arc::new(Self { config, cluster, custody, key_floor, decrypt, audit: parts.audit.clone(), status, asked })
+        let (audit, failures) = (parts.audit.clone(), AtomicUsize::new(0));
+        Arc::new(Self { config, cluster, custody, key_floor, decrypt, audit, status, failures, asked })
     }
 
     /// Whether there is anything to read.
@@ -66,35 +72,41 @@ impl Sources {
         self.set_running();
         loop {
             // Before the sources are read: what changes meanwhile counts as changed afterwards.
-            let before = self.fingerprint().await;
+            let watched = self.watched().await;
+            let before = fingerprint_of(&watched).await;
             let summary = self.import_new().await;
             let again = summary.may_pass;
             self.finish(&summary);
-            self.wait(before, again).await;
+            self.wait(&watched, before, again).await;
             self.set_running();
         }
     }
 
     /// Returns when the sources should be read again.
-    async fn wait(&self, before: [u8; 32], again: bool) {
+    async fn wait(&self, watched: &Arc<[PathBuf]>, before: [u8; 32], again: bool) {
         let mut poll = tokio::time::interval(self.config.poll_interval);
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         poll.tick().await;
         loop {
             tokio::select! {
                 () = self.asked.notified() => return,
-                _ = poll.tick() => if again || self.fingerprint().await != before { return },
+                _ = poll.tick() => if again || fingerprint_of(watched).await != before { return },
             }
         }
     }
 
-    async fn fingerprint(&self) -> [u8; 32] {
+    /// Every file and directory that a run reads.
+    async fn watched(&self) -> Arc<[PathBuf]> {
         let mut paths: Vec<PathBuf> = self.config.key_config.iter().cloned().collect();
         if let Some(keystores) = &self.config.keystores {
             paths.push(keystores.path.clone());
             paths.extend(keystores.password_paths());
         }
-        tokio::task::spawn_blocking(move || fingerprint::of(&paths)).await.unwrap_or_default()
+        if let Some(directory) = self.config.key_config.clone() {
+            let named = tokio::task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
+            paths.extend(named.await.unwrap_or_default());
+        }
+        paths.into()
     }
 
     fn set_running(&self) {
@@ -105,6 +117,7 @@ impl Sources {
 
     fn finish(&self, summary: &Summary) {
         summary.tell();
+        self.failures.store(summary.failures(), Ordering::Relaxed);
         *self.reload_status() = ReloadStatus {
             state: summary.state(),
             last_operation: Some(SystemTime::now()),
@@ -115,6 +128,11 @@ impl Sources {
     fn reload_status(&self) -> MutexGuard<'_, ReloadStatus> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn fingerprint_of(paths: &Arc<[PathBuf]>) -> [u8; 32] {
+    let paths = Arc::clone(paths);
+    tokio::task::spawn_blocking(move || fingerprint::of(&paths)).await.unwrap_or_default()
 }
 
 impl Reloader for Sources {
@@ -131,5 +149,9 @@ impl Reloader for Sources {
 
     fn status(&self) -> ReloadStatus {
         self.reload_status().clone()
+    }
+
+    fn failures(&self) -> usize {
+        self.failures.load(Ordering::Relaxed)
     }
 }

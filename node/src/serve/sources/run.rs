@@ -8,8 +8,8 @@ use crate::report::one_line;
 use crate::source::{self, Gathered};
 use consigner_api::audit::{self, AuditError};
 use consigner_api::{ImportResult, ImportStatus, Origin, ReloadState, Wish, import_secrets};
-use consigner_keys::SecretKey;
 use consigner_keys::source::{Loaded, Loading, LooseFiles, Outcome, Progress, SourceError, fetcher};
+use consigner_keys::{KeystoreError, SecretKey};
 use consigner_rules::PublicKey;
 use std::sync::Arc;
 
@@ -88,8 +88,12 @@ impl Sources {
             (Outcome::Secret(secret), None) => return Some((origin, secret.public_key(), secret)),
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
-                summary.may_pass |=
-                    matches!(error, SourceError::Remote { may_pass: true, .. } | SourceError::InUse { .. });
+                summary.may_pass |= matches!(
+                    error,
+                    SourceError::Remote { may_pass: true, .. }
+                        | SourceError::InUse { .. }
+                        | SourceError::Keystore(KeystoreError::NoRoom(_))
+                );
                 summary.keys_failed += 1;
                 summary.failed(&origin, &one_line(&error));
             }
@@ -177,8 +181,12 @@ impl Summary {
         }
     }
 
+    pub(super) const fn failures(&self) -> usize {
+        self.sources_failed + self.keys_failed
+    }
+
     pub(super) const fn state(&self) -> ReloadState {
-        match (self.sources_failed + self.keys_failed, self.imported + self.held + self.left_alone) {
+        match (self.failures(), self.imported + self.held + self.left_alone) {
             (0, _) => ReloadState::Completed,
             (_, 0) => ReloadState::Failed,
             _ => ReloadState::CompletedWithErrors,

@@ -1,0 +1,92 @@
+//! Says beforehand which keystores a node would refuse because of its memory limit.
+
+use crate::config::{Config, SourceConfig};
+use consigner_keys::keystore::{KDF_MEMORY_BYTES_MAX, Kdf, Room, SPARE_BYTES};
+use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, Material};
+
+/// What a node takes when it has just started and reads its sources.
+const FRESH_NODE_BYTES: u64 = 48 << 20;
+
+/// What it takes once its caches have filled (`docs/DISK.md`).
+const BUSY_NODE_BYTES: u64 = 128 << 20;
+
+/// Each key of the configuration whose keystores do not fit into the limit of this process, with the numbers.
+/// Decrypts nothing, but blocks on files.
+#[must_use]
+pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
+    let Some(room) = Room::now() else { return Vec::new() };
+    let mut found = of_sources(&config.keys.source, &room);
+    if config.keymanager.is_some()
+        && let Err(why) = beside(&room, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
+    {
+        found.push(("keymanager.enabled", format!("a busy node would refuse scrypt keystores: {why}")));
+    }
+    found
+}
+
+fn of_sources(sources: &SourceConfig, room: &Room) -> Vec<(&'static str, String)> {
+    let room = beside(room, FRESH_NODE_BYTES);
+    if room.clone().admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES).is_ok() {
+        return Vec::new();
+    }
+    let keystores = sources.keystores.clone();
+    let keystores = keystores.map(|found| DirectorySource { keystores: found.path, passwords: found.passwords }.read());
+    let configured = sources.key_config.clone().map(|directory| KeyConfigSource { directory }.read());
+    let shortage = |candidates: Vec<Candidate>| {
+        let refused = || candidates.iter().filter_map(|one| room.clone().admits(needed(one), SPARE_BYTES).err());
+        let refused = || refused().filter(|why| why.needed > 0);
+        let largest = refused().max_by_key(|why| why.needed)?;
+        Some(format!("{} keystore(s) would not be imported: {largest}", refused().count()))
+    };
+    [("keys.source.keystores-path", keystores), ("keys.source.key-config-path", configured)]
+        .into_iter()
+        .filter_map(|(key, read)| Some((key, shortage(read?.ok()?)?)))
+        .collect()
+}
+
+/// The room beside a node of this size, unless one that runs takes more.
+fn beside(room: &Room, node_bytes: u64) -> Room {
+    Room { in_use: room.in_use.max(node_bytes), ..room.clone() }
+}
+
+fn needed(candidate: &Candidate) -> u64 {
+    match &candidate.material {
+        Material::Keystore { keystore, .. } | Material::Wallet { keystore, .. } => keystore.memory_bytes(),
+        Material::Raw(_) | Material::Remote(_) | Material::Failed(_) => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+    use crate::config::source::KeystoresConfig;
+    use consigner_keys::development::interop_secret;
+    use consigner_keys::source::Passwords;
+    use consigner_keys::{Keystore, Password};
+
+    #[test]
+    fn keystores_that_do_not_fit_are_counted_with_the_numbers() {
+        let dir = tempfile::tempdir().unwrap();
+        let two_mib = Kdf::Scrypt { log_n: 11, r: 8, p: 1 };
+        for (number, kdf) in (0..).zip([two_mib, two_mib, Kdf::Pbkdf2 { c: 1 }]) {
+            let keystore = Keystore::encrypt(&interop_secret(number), &Password::new("p"), "", kdf).unwrap();
+            std::fs::write(dir.path().join(format!("{number}.json")), keystore.to_json()).unwrap();
+            std::fs::write(dir.path().join(format!("{number}.txt")), "p").unwrap();
+        }
+        let sources = SourceConfig {
+            key_config: None,
+            keystores: Some(KeystoresConfig { path: dir.path().to_owned(), passwords: Passwords::Beside }),
+            aws_secrets: None,
+            vault_kv: None,
+            poll_interval: std::time::Duration::MAX,
+            allow_loose_permissions: false,
+        };
+        let said = |limit: u64| of_sources(&sources, &Room { limit: limit << 20, in_use: 0, source: "max".into() });
+        assert_eq!(said(82), []);
+        let why = "2 keystore(s) would not be imported: decrypting needs 2 MiB of memory, but the limit is 81 MiB (max) \
+                   and 48 MiB are in use: raise the limit to at least 128 MiB";
+        assert_eq!(said(81), [("keys.source.keystores-path", why.to_owned())]);
+    }
+}
