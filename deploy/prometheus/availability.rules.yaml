@@ -82,6 +82,20 @@ groups:
         annotations:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
           description: consigner_validator_idle names them. Look at their validator client and its way to the nodes.
+      - alert: ConsignerSealerDown
+        expr: consigner_sealer_up == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot open keys with {{ $labels.sealer }}: after a restart it would sign nothing"
+          description: Open keys go on signing. Restart no node until it is mended; `consigner cluster status` has the error.
+      - alert: ConsignerKeysClosed
+        expr: consigner_keys_closed > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot open {{ $value }} keys and does not sign with them"
+          description: "`consigner cluster status` names the master key that it lacks."
       - alert: ConsignerDiskRefused
         expr: |
           increase(consigner_peer_boot_refusals_total{reason=~"wiped|older|copied|put_back|rolled_back"}[15m]) > 0

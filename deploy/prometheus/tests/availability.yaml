@@ -61,6 +61,10 @@ tests:
   - name: troubles of single nodes
     interval: 1m
     input_series:
+      - {series: 'consigner_sealer_up{instance="bad",sealer="vault-transit"}', values: 1x4 0x20}
+      - {series: 'consigner_sealer_up{instance="good",sealer="vault-transit"}', values: 1x4 0x1 1x20}
+      - {series: 'consigner_keys_closed{instance="bad"}', values: 0x4 3x20}
+      - {series: 'consigner_keys_closed{instance="good"}', values: 0x4 3 0x20}
       - {series: 'consigner_clock_seconds{instance="bad"}', values: 0+60x4 295+60x20}
       - {series: 'consigner_clock_seconds{instance="good"}', values: 0.3+60x25}
       - {series: 'consigner_log_lines_dropped_total{instance="bad"}', values: 0x4 9x20}
@@ -83,6 +87,8 @@ tests:
       - eval_time: 15m
         expr: *firing
         exp_samples:
+          - {labels: '{alertname="ConsignerSealerDown", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerKeysClosed", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerClockWrong", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerLogLinesDropped", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerDiskRefused", instance="bad"}', value: 1}
