@@ -3,6 +3,7 @@
 //! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw the result away, so what
 //! they pass, starts. What a node can work with is a warning; so is every line that a loader logs at WARN.
 
+mod allowlists;
 mod certificates;
 mod logged;
 mod places;
@@ -64,6 +65,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     }
     let secrets = secrets(&config, user, &mut findings).await;
     places::check(&config, user, &mut findings);
+    allowlists::check(&config, &mut findings);
     warn(&config, user, &mut findings);
     for problem in &mut findings.problems {
         problem.may_pass |= config.has_empty_file(&problem.key);
@@ -90,12 +92,6 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
 
 /// What does not keep a node from starting, but from doing all of its work.
 fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
-    if let Some(host) = config.api.advertise_url.as_deref().and_then(|url| url.strip_prefix("https://"))
-        && !config.api.host_allowlist.allows(host)
-    {
-        let what = format!("does not allow {host} of api.advertise-url, so redirected clients get 403: add its host");
-        findings.warn("api.host-allowlist", what);
-    }
     // It need not be there: it comes before the node joins, and goes afterwards.
     if let Some(file) = config.node.join_token_file.as_deref().filter(|file| file.try_exists().unwrap_or(true)) {
         let unreadable = user.obstacle(file, user::READ).map(|why| format!("{} cannot be read {why}", file.display()));
