@@ -14,7 +14,7 @@ use balancer::{Balancer, HAPROXY, HAPROXY_LEADER, NGINX, Shipped};
 use consigner_chaos::oracle::courier::Address;
 use consigner_chaos::oracle::history::Clock;
 use consigner_chaos::oracle::{Courier, Exchange, History};
-use consigner_chaos::perimeter::Call;
+use consigner_chaos::perimeter::{Call, Subject};
 use consigner_chaos::storm::Steady;
 use consigner_chaos::weather::Weather;
 use consigner_rules::PublicKey;
@@ -89,10 +89,12 @@ struct Line {
 impl Line {
     /// All that are installed, each with clients of its own.
     async fn all(world: &World, shipped: &[Shipped]) -> Vec<Self> {
+        // A certificate that may not sign.
+        let health = world.identity("health", &Subject::client("health"));
         let mut lines = Vec::new();
         for (place, one) in (0_u64..).zip(shipped) {
             let Some(program) = one.find() else { continue };
-            let balancer = Balancer::start(world, *one, &program).await;
+            let balancer = Balancer::start(NODES.map(|node| world.api(node)), &health.files, *one, &program);
             let manifest = world.cluster.manifest();
             let nodes = manifest.nodes.iter().map(|node| Address { node: node.id, url: node.api_url.clone() });
             let before = Address { node: BALANCER, url: format!("https://{}", balancer.address()) };

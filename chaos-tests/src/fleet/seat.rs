@@ -16,6 +16,12 @@ pub struct Seat {
     pub cluster_id: String,
     /// Port of the API; peers and metrics have the next two.
     pub port: u16,
+    /// Name of its network.
+    pub network: String,
+    /// The section `keys.sealer`, in one line.
+    pub sealer: String,
+    /// Addresses of the balancers before its API.
+    pub balancers: Vec<String>,
     /// Interop validators that it brings in if the cluster lacks them.
     pub validators: u64,
     /// File with the token by which it may join a running cluster.
@@ -30,7 +36,18 @@ impl Seat {
     #[must_use]
     pub fn new(node: u64, port: u16, cluster_id: &str) -> Self {
         let (name, cluster_id) = (format!("node{node}"), cluster_id.to_owned());
-        Self { name, node, cluster_id, port, validators: 0, join_token_file: None, more: String::new() }
+        Self {
+            name,
+            node,
+            cluster_id,
+            port,
+            network: "mainnet".to_owned(),
+            sealer: "{local: {key-file: ../sealing.key}}".to_owned(),
+            balancers: Vec::new(),
+            validators: 0,
+            join_token_file: None,
+            more: String::new(),
+        }
     }
 
     /// Brings these interop validators in.
@@ -93,7 +110,7 @@ impl Seat {
     /// The text of its configuration. Paths start at its directory.
     #[must_use]
     pub fn config(&self) -> String {
-        let Self { node, cluster_id, port, validators, more, .. } = self;
+        let Self { node, cluster_id, port, network, sealer, balancers, validators, more, .. } = self;
         let token = self.join_token_file.as_ref();
         let token =
             token.map_or_else(String::new, |file| format!(", join-token-file: {:?}", file.display().to_string()));
@@ -101,13 +118,14 @@ impl Seat {
         format!(
             r#"node: {{id: {node}, name: node{node}, data-dir: data, pid-file: pid}}
 cluster: {{id: "{cluster_id}"{token}}}
-network: mainnet
+network: {network}
 api:
   listen: 127.0.0.1:{port}
   advertise-url: "{url}"
   tls: {{cert: ../node{node}/api.pem, key: ../node{node}/api-key.pem, client-ca: ../certs/clients-ca.pem}}
   clients: [dev-client]
   admins: [dev-admin]
+  balancers: {balancers:?}
 peer:
   listen: {peer}
   advertise: {peer}
@@ -115,7 +133,7 @@ peer:
 metrics: {{listen: "127.0.0.1:{metrics}"}}
 keymanager: {{enabled: true, rate: {{per-second: 0}}}}
 limits: {{admin: {{per-second: 0}}, keymanager: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
-keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, import: {{interop-count: {validators}}}}}
+keys: {{sealer: {sealer}, import: {{interop-count: {validators}}}}}
 {more}"#,
             more = patient(more)
         )

@@ -1,11 +1,13 @@
 //! A balancer of the machine with a configuration of `deploy/`, in which only addresses and paths are replaced.
+#![allow(dead_code, reason = "each test uses a part")]
 
-use crate::world::{POLL, World, until};
+use consigner_chaos::fleet::DEADLINE;
 use consigner_chaos::oracle::Courier;
-use consigner_chaos::perimeter::Subject;
+use consigner_gate::ClientTls;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -66,8 +68,8 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Starts it before the nodes of a world.
-    pub async fn start(world: &World, shipped: Shipped, program: &Path) -> Self {
+    /// Starts it before the API addresses of nodes 1 to 3. Its checks show the certificate `health`.
+    pub fn start(nodes: [SocketAddr; 3], health: &ClientTls, shipped: Shipped, program: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
@@ -77,8 +79,8 @@ impl Balancer {
             assert!(config.contains(old), "{} has no {old}", shipped.file);
             config = config.replace(old, new);
         };
-        for node in crate::world::NODES {
-            put(&format!("10.0.0.{node}:9000"), &world.api(node).to_string());
+        for (node, api) in (1..).zip(nodes) {
+            put(&format!("10.0.0.{node}:9000"), &api.to_string());
         }
         let file = dir.path().join("config");
         let mut command = Command::new(program);
@@ -87,10 +89,10 @@ impl Balancer {
             put("source 10.0.0.5", &format!("source {HAPROXY_SOURCE}"));
             put("/etc/haproxy/consigner", dir.path().to_str().unwrap());
             put("signer.example", "localhost");
-            for node in crate::world::NODES {
+            for node in 1..=nodes.len() {
                 put(&format!("node{node}.example"), "localhost");
             }
-            lay_health_certificate(world, dir.path());
+            lay_health_certificate(health, dir.path());
             command.arg("-db").arg("-f").arg(&file);
         } else {
             put("listen 9000", &format!("listen {address}"));
@@ -112,19 +114,16 @@ impl Balancer {
     /// Waits until a request comes through.
     pub async fn until_it_carries(&self, courier: &Courier, node: u64) {
         let url = courier.nodes().iter().find(|address| address.node == node).unwrap().url.clone();
-        until("the balancer carries", async || {
-            let answered = courier.look(&url, "/upcheck").await;
-            tokio::time::sleep(POLL).await;
-            answered.is_ok_and(|answer| answer.status == 200)
-        })
-        .await;
+        let begun = Instant::now();
+        while !courier.look(&url, "/upcheck").await.is_ok_and(|answer| answer.status == 200) {
+            assert!(begun.elapsed() < DEADLINE, "the balancer carries nothing");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
 }
 
-/// What its checks show: a certificate that may not sign.
-fn lay_health_certificate(world: &World, dir: &Path) {
-    let health = world.identity("health", &Subject::client("health"));
+fn lay_health_certificate(health: &ClientTls, dir: &Path) {
     let read = |file: &Path| std::fs::read_to_string(file).unwrap();
-    std::fs::write(dir.join("health.pem"), read(&health.files.cert) + &read(&health.files.key)).unwrap();
-    std::fs::write(dir.join("ca.pem"), read(&health.files.ca)).unwrap();
+    std::fs::write(dir.join("health.pem"), read(&health.cert) + &read(&health.key)).unwrap();
+    std::fs::write(dir.join("ca.pem"), read(&health.ca)).unwrap();
 }
