@@ -134,7 +134,7 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(site: &mu
     assert_said(&site.command(&NODES, &["keys", "rewrap"], &[]).await, 0, &["0 left"]);
     // Every node starts without the old master key.
     for id in NODES {
-        site.seat(id).sealer = format!("{{{transit}}}");
+        site.seat(id).sealer = format!("{{use: vault-transit, {transit}}}");
         site.start(id).await;
         site.until_all_sign(IMPORTED).await;
     }
