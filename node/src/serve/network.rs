@@ -130,6 +130,14 @@ fn is_borrowed(config: &NetworkConfig, network: &Network) -> bool {
 
 /// A chain that borrows the schedule of a public one has another begin, which only `genesis-time` tells.
 fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
+    // A public network that has no time built in did not begin with another one: floors by that clock lie years off.
+    let is_public = public().any(|public| public.genesis_validators_root() == network.genesis_validators_root());
+    let is_left_over = is_public
+        && public_genesis_time(network).is_none()
+        && public().any(|public| public.genesis_time().is_some() && public.genesis_time() == config.genesis_time);
+    if is_left_over {
+        return false;
+    }
     config.genesis_time.is_some() || (network.genesis_time().is_some() && !is_borrowed(config, network))
 }
 
@@ -200,6 +208,7 @@ mod tests {
         };
         let other = Some(Root([7; 32]));
         assert!(has_clock("mainnet", None, None));
+        assert!(has_clock("lukso", None, Some(5)) && !has_clock("lukso", None, Some(1_606_824_023)));
         assert!(has_clock("mainnet", other, Some(5)) && has_clock("minimal", other, Some(5)));
         assert!(!has_clock("mainnet", other, None) && !has_clock("minimal", other, None));
     }

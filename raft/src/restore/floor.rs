@@ -14,6 +14,9 @@ pub const RESUME_MARGIN: u64 = 2;
 /// would silence keys for years.
 pub const AHEAD_MAX: u64 = 225;
 
+/// Sixty years of mainnet: no clock and no genesis time is further off than 1970.
+const CLOCK_ERROR_MAX: u64 = 5_000_000;
+
 /// When to sign again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResumeAt {
@@ -56,8 +59,9 @@ pub enum FloorError {
     /// Most validators have signed for it already, which is what a slow clock looks like.
     #[error(
         "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of {validators} validators have \
-         records for that epoch or a later one. Set the clock and repeat; if it is right, resume at epoch {least}, or give \
-         --allow-future (\"allow_future\": true), with which only these validators wait"
+         records for that epoch or a later one. Check the clock and genesis-time, and repeat; if both are right, {}give \
+         --allow-future (\"allow_future\": true), with which only these validators wait",
+        least.map(|least| format!("resume at epoch {least}, or ")).unwrap_or_default()
     )]
     SlowClock {
         /// What was asked for.
@@ -68,8 +72,8 @@ pub enum FloorError {
         ahead: usize,
         /// All validators.
         validators: usize,
-        /// The earliest that is allowed.
-        least: Epoch,
+        /// The earliest that is allowed, if it is near enough to wait for.
+        least: Option<Epoch>,
     },
     /// Probably a slip.
     #[error(
@@ -265,20 +269,32 @@ pub fn resume_floor(
         return Err(FloorError::TooLate { asked, begins: date(begins_ms), least });
     }
     let ahead: Vec<Ahead> = state.histories().filter_map(|history| ahead(network, &history, asked)).collect();
-    // An interchange file carries no date, and the old cluster's clocks may have been as slow as this one. Then the
-    // records of every active validator lie a little ahead; a mistake hits a few, or lies much further away.
-    let near: Vec<Epoch> = ahead.iter().map(|one| one.epoch).filter(|epoch| *epoch - least < AHEAD_MAX).collect();
-    let validators = state.validators().len();
-    if let Some(newest) = near.iter().max().filter(|_| near.len() * 2 > validators && !allow_future) {
-        return Err(FloorError::SlowClock {
-            asked,
-            now: date(now_ms),
-            ahead: near.len(),
-            validators,
-            least: newest + 1,
-        });
+    if !allow_future {
+        check_clock_by_records(state, &ahead, asked, least, now_ms)?;
     }
     let seconds = begins_ms.saturating_sub(now_ms) / 1000;
     let wait = Wait { current_epoch: current, epochs: asked - current, seconds, until: date(begins_ms) };
     Ok(Resumption { epoch: asked, floor: floor_before(network, asked), wait, ahead })
+}
+
+/// An interchange file carries no date, the old cluster's clocks may have been as slow as this one, and `genesis-time` may
+/// be wrong. Then the records of most validators lie ahead, and close together; a mistake hits a few, or lies further
+/// away than any clock errs.
+fn check_clock_by_records(
+    state: &State,
+    ahead: &[Ahead],
+    asked: Epoch,
+    least: Epoch,
+    now_ms: u64,
+) -> Result<(), FloorError> {
+    // Deleted validators signed nothing lately. Where only histories are restored, all count.
+    let held = state.keys().count();
+    let validators = if held > 0 { held } else { state.validators().len() };
+    let counted = ahead.iter().filter(|one| held == 0 || state.holds(&one.pubkey));
+    let mut epochs: Vec<Epoch> = counted.map(|one| one.epoch).filter(|epoch| epoch - least < CLOCK_ERROR_MAX).collect();
+    epochs.sort_unstable();
+    let mut majorities = epochs.windows(validators / 2 + 1).filter_map(|most| most.first().zip(most.last()));
+    let Some((_, newest)) = majorities.rfind(|(oldest, newest)| *newest - *oldest < AHEAD_MAX) else { return Ok(()) };
+    let least = Some(newest + 1).filter(|above| above - least <= AHEAD_MAX);
+    Err(FloorError::SlowClock { asked, now: date(now_ms), ahead: epochs.len(), validators, least })
 }

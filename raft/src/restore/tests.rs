@@ -300,10 +300,18 @@ fn a_clock_that_most_validators_contradict_gives_no_floor() {
         resume_floor(Some(&clock()), at, NOW_MS, &voted(&[509, 510, 510]), allow_future).map(|resumed| resumed.epoch)
     };
     for at in [ResumeAt::Now, ResumeAt::Epoch(509)] {
-        assert!(matches!(floor(at, false), Err(FloorError::SlowClock { ahead: 3, validators: 4, least: 511, .. })));
+        assert!(matches!(
+            floor(at, false),
+            Err(FloorError::SlowClock { ahead: 3, validators: 4, least: Some(511), .. })
+        ));
     }
     assert_eq!((floor(ResumeAt::Epoch(511), false), floor(ResumeAt::Now, true)), (Ok(511), Ok(502)));
     assert_eq!(floor(ResumeAt::Epoch(510), false), Ok(510), "half are not most");
+    let far = |targets| resume_floor(Some(&clock()), ResumeAt::Now, NOW_MS, &voted(targets), false);
+    let years_behind = far(&[250_000, 250_001, 250_001]);
+    assert!(matches!(years_behind, Err(FloorError::SlowClock { least: None, .. })), "{years_behind:?}");
+    assert_eq!(far(&[1_000, 20_000, 300_000]).unwrap().epoch, 502, "three mistakes do not agree");
+    assert_eq!(far(&[42_000_000; 3]).unwrap().epoch, 502, "no clock is five centuries behind");
 }
 
 #[test]

@@ -143,7 +143,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
     let ahead = floor.clone().or_else(|| floor_at(ResumeAt::Now, true).ok()).map(|floor| floor.ahead);
     let earliest = match floor_at(ResumeAt::Now, false) {
         Ok(floor) => Some(floor.epoch),
-        Err(FloorError::SlowClock { least, .. }) => Some(least),
+        Err(FloorError::SlowClock { least, .. }) => least,
         Err(FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. }) => None,
     };
     if floor.is_some() {

@@ -34,7 +34,7 @@ pub(super) struct Report {
     pub(super) wait: Option<Wait>,
     /// Validators whose records lie in the future.
     pub(super) ahead: Vec<Ahead>,
-    /// The earliest that a resume would take now; `None` without a genesis time.
+    /// The earliest that a resume would take now; `None` without a clock that can be believed.
     pub(super) earliest_epoch: Option<Epoch>,
     /// `None`: the restored cluster has no policy.
     pub(super) administrators: Option<Administrators>,
@@ -125,7 +125,7 @@ impl Report {
         steps.push(match (self.signs_from_epoch.zip(self.wait.as_ref()), self.earliest_epoch) {
             (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
             (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
-            (None, None) => format!("{resume} now, which needs genesis-time in the configuration"),
+            (None, None) => format!("{resume} now, which needs the right clock and genesis-time"),
         });
         steps.push("grow it: consigner cluster join-token and consigner cluster add, once per node".to_owned());
         steps
