@@ -349,23 +349,27 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
         assert!(said.contains("disagree on the master key: node 1 has local "), "{said}");
     }
 
-    // Once all have it, a new key goes under it. A node that lacks the old one serves that key.
+    // Once all have it, a new key goes under it. A node that lacks the old one is out while most keys are closed.
     cluster.restart(2, BOTH, true).await;
     cluster.restart(3, BOTH, true).await;
     assert_eq!(cluster.import(1).0, 0);
     cluster.until_open_everywhere(4);
+    cluster.restart(1, "{key-file: ../new.key}", false).await;
+    cluster.restart(1, BOTH, true).await;
+    assert_eq!((cluster.import(2).0, cluster.import(3).0), (0, 0));
+    cluster.until_open_everywhere(6);
     cluster.restart(1, "{key-file: ../new.key}", true).await;
     let said = cluster.run(&["cluster", "status"]).1;
-    assert!(said.contains("node 1: 3 of 4 keys are closed") && !said.contains("disagree"), "{said}");
+    assert!(said.contains("node 1: 3 of 6 keys are closed") && !said.contains("disagree"), "{said}");
     let first = deployment(cluster.work.path()).nodes[0].api_url.clone();
     let first = deployment(cluster.work.path()).signer(1).unwrap().only(&first);
-    assert_eq!(public_keys(&first).await.unwrap().len(), 4);
+    assert_eq!(public_keys(&first).await.unwrap().len(), 6);
 
     // The old master key is lost. The others have its data key open, so the keys are saved through them.
     std::fs::remove_file(cluster.work.path().join("old.key")).unwrap();
     let (code, said) = cluster.run(&["keys", "rewrap"]);
     assert!(code == 0 && said.contains("3 keys moved") && said.contains("0 left"), "{code}: {said}");
-    cluster.until_open_everywhere(4);
+    cluster.until_open_everywhere(6);
     assert!(cluster.metrics(2).contains("consigner_sealer_up{sealer=\"local\"} 0"), "it would not start");
     let said = cluster.run(&["doctor"]).1;
     assert!(said.contains("node 2, sealer local: cannot read the key file"), "{said}");

@@ -288,12 +288,14 @@ impl Custody {
         status
     }
 
-    /// Why this node should get no requests: its keys are about to open, or none of them does. Some closed keys are
+    /// Why this node should get no requests: its keys are about to open, or most of them do not. Fewer closed keys are
     /// no reason, as they may be closed on every node.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
-        status.trouble().filter(|_| status.is_opening || self.keyring.is_empty())
+        status
+            .trouble()
+            .filter(|_| status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty())
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn crate::sealing::Sealer>, CustodyError> {
