@@ -12,6 +12,7 @@
 //! ciphertext as Vault gave it (`vault:v1:..`). The path says which key opens the record although the configuration
 //! names another by now.
 
+use super::key_file::KeyFileError;
 use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, cipher};
@@ -24,6 +25,7 @@ use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use vaultrs::api::transit::requests::{DecryptDataRequest, EncryptDataRequest};
@@ -58,6 +60,8 @@ pub struct VaultTransitSealer {
     session: Arc<Session>,
     path: KeyPath,
     namespace: Option<String>,
+    /// What the next login needs; the present one may be renewed for ever without them.
+    login_files: Vec<PathBuf>,
     /// The newest version of the key that the server used; 0 while it is not known.
     version: AtomicU32,
 }
@@ -75,8 +79,9 @@ impl VaultTransitSealer {
             problem: format!("{path:?} is not a path of mount and name"),
         })?;
         let namespace = config.vault.namespace.clone();
+        let login_files = config.vault.auth.files();
         let session = Session::open(config.vault, VAULT_TRANSIT_SEALER, ATTEMPT_DEADLINE, Workload::Single)?;
-        Ok(Self { session, path, namespace, version: AtomicU32::new(0) })
+        Ok(Self { session, path, namespace, login_files, version: AtomicU32::new(0) })
     }
 
     async fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealerError> {
@@ -209,6 +214,16 @@ impl VaultTransitSealer {
 impl Sealer for VaultTransitSealer {
     fn kind(&self) -> &'static str {
         VAULT_TRANSIT_SEALER
+    }
+
+    fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
+        self.login_files.iter().try_for_each(|path| {
+            let has_content = std::fs::File::open(path).and_then(|file| match file.metadata()?.len() {
+                0 => Err(std::io::Error::other("it is empty")),
+                _ => Ok(()),
+            });
+            has_content.map_err(|source| KeyFileError::Read { path: path.clone(), source })
+        })
     }
 
     fn master(&self) -> String {

@@ -75,6 +75,19 @@ pub enum VaultAuth {
     },
 }
 
+impl VaultAuth {
+    /// The files that a login reads.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        match self {
+            Self::Token { file } => file.iter().cloned().collect(),
+            Self::TokenText(_) => Vec::new(),
+            Self::AppRole { role_id_file, secret_id_file, .. } => vec![role_id_file.clone(), secret_id_file.clone()],
+            Self::Kubernetes { jwt_file, .. } => vec![jwt_file.clone()],
+            Self::Certificate { cert, key, .. } => vec![cert.clone(), key.clone()],
+        }
+    }
+}
+
 impl fmt::Debug for VaultAuth {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
