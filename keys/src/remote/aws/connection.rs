@@ -9,6 +9,7 @@ use super::super::failure::{CallError, Failure};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, Guard, Workload};
 use super::{AwsConfig, errors};
 use aws_config::retry::RetryConfig;
+use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_kms::config::{Credentials, ProvideCredentials as _, SharedCredentialsProvider};
 use futures::future::{BoxFuture, FutureExt as _, Shared};
@@ -172,8 +173,11 @@ impl AwsConfig {
 
     /// Reads the environment and the shared configuration files.
     async fn load(&self) -> SdkConfig {
-        // These retries are for STS and SSO.
-        let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12()).retry_config(RetryConfig::standard());
+        // Retries and timeout are for STS and SSO: one answer that never comes must not hold up every call.
+        let timeouts = TimeoutConfig::builder().operation_attempt_timeout(ATTEMPT_DEADLINE).build();
+        let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
+            .retry_config(RetryConfig::standard())
+            .timeout_config(timeouts);
         if let Some(region) = &self.region {
             loader = loader.region(Region::new(region.clone()));
         }
@@ -194,7 +198,8 @@ async fn with_credentials(config: &AwsConfig, given: Option<Credentials>) -> Res
     let provider = provider.ok_or("no provider of credentials")?;
     let credentials = provider.provide_credentials().await.map_err(|error| errors::with_causes(&error))?;
     let until = credentials.expiry().map_or_else(|| SystemTime::now() + LIFE_DEFAULT, |end| end - EXPIRY_MARGIN);
-    // The guard repeats calls to the service itself.
-    let loaded = loaded.into_builder().retry_config(RetryConfig::disabled());
+    // The guard times and repeats calls to the service itself.
+    let loaded =
+        loaded.into_builder().retry_config(RetryConfig::disabled()).timeout_config(TimeoutConfig::builder().build());
     Ok((loaded.credentials_provider(SharedCredentialsProvider::new(credentials)).build(), until))
 }
