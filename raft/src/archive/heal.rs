@@ -151,7 +151,7 @@ impl Cluster {
 }
 
 /// The parts of holes that lie above an index.
-fn above(floor: u64, holes: &[Range]) -> Vec<Range> {
+pub(super) fn above(floor: u64, holes: &[Range]) -> Vec<Range> {
     let parts = holes.iter().map(|(after, upto)| (floor.max(*after), *upto));
     parts.filter(|(after, upto)| after < upto).collect()
 }

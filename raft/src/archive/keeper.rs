@@ -6,6 +6,7 @@
 //!
 //! Everything that touches the disk runs on a thread that may block, one turn at a time: applying never waits for it.
 
+use super::heal::above;
 use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus};
 use crate::cluster::Cluster;
 use consigner_rules::archive::ArchiveMark;
@@ -182,7 +183,7 @@ impl Orders {
             oldest_index: oldest.map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
             oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
             since: first.of(outbox.since()).unwrap_or(before.since),
-            holes: first.of(outbox.holes()).unwrap_or(before.holes),
+            holes: first.of(outbox.holes()).map_or(before.holes, |holes| above(mark, &holes)),
             faults: outbox.faults().iter().take(FAULTS_TOLD).map(ToString::to_string).collect(),
             ..OutboxStatus::default()
         };
@@ -191,9 +192,12 @@ impl Orders {
 
     /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
     fn release(&self, outbox: &Outbox, mark: &ArchiveMark) -> Result<(), OutboxError> {
-        // Nobody fills a hole below the mark, so keeping begins anew behind it.
-        let is_unbroken = outbox.holes().is_ok_and(|holes| holes.iter().all(|(after, _)| *after >= mark.index));
-        let Some(keep) = self.keep.filter(|_| is_unbroken) else { return outbox.purge(mark).map(drop) };
+        let Some(keep) = self.keep else { return outbox.purge(mark).map(drop) };
+        // Nobody fills a hole below the mark, so keeping begins anew behind it. Not at once: a member that was away may
+        // have the only copy of what the database lost.
+        if outbox.holes()?.iter().any(|(_, upto)| *upto <= keep.settled.min(mark.index)) {
+            return outbox.purge(mark).map(drop);
+        }
         let waiting = outbox.size_after(mark.index)?.bytes;
         let by_size = Retention { age: None, bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)) };
         outbox.retain_upto(mark.index, by_size, self.now_ms)?;
@@ -352,7 +356,10 @@ mod tests {
         turn(&outbox, 32, None);
         let (outbox, keep) = (reopen(), Some(Keep { age: HOUR, bytes: None, settled: 0 }));
         assert_eq!(outbox.holes().unwrap(), [(30, 32)]);
-        assert_eq!(turn(&outbox, 33, keep).holes, []);
+        let seen = turn(&outbox, 33, keep);
+        assert_eq!((seen.holes, outbox.holes().unwrap()), (Vec::new(), vec![(30, 32)]), "nothing is purged yet");
+        turn(&outbox, 33, keep.map(|keep| Keep { settled: 32, ..keep }));
+        assert_eq!(outbox.holes().unwrap(), []);
         assert_eq!(turn(&outbox, 36, keep).kept_rows, 3);
         let seen = turn(&reopen(), 40, keep);
         assert_eq!((seen.since, seen.kept_rows, seen.rows, seen.holes), (33, 7, 0, Vec::new()));
