@@ -39,21 +39,25 @@ impl Exporter {
         judge(facts, &survey, &gaps, accept_gap)?;
 
         let before = facts.head.as_ref().map(MarkView::from);
-        let mut done = Backfilled { before, unheard: survey.unheard, ..Backfilled::nothing() };
-        let mut pieces = Vec::new();
+        let mut done = Backfilled { before, unheard: survey.unheard.clone(), ..Backfilled::nothing() };
+        let mut at = head;
         if head.index < mark.index {
             tracing::warn!(
                 head = head.index,
                 mark = mark.index,
                 "the archive's database lost records that it had confirmed; they are written again"
             );
-            pieces = survey.pieces;
+            for piece in &survey.pieces {
+                at = self.fill(&mark, at, *piece, &mut done).await?;
+            }
+            // The rows were read a second time: the mark must not follow others than those that were judged.
+            if at != survey.reached {
+                return Err(forked(&at, &survey, false));
+            }
         }
         // What the database has beyond the mark is no gap, whatever the members lack.
-        pieces.extend(facts.lost_behind_mark().filter(|_| head.index <= mark.index).map(Piece::Gap));
-        let mut at = head;
-        for piece in pieces {
-            at = self.fill(&mark, at, piece, &mut done).await?;
+        if let Some(upto) = facts.lost_behind_mark().filter(|_| head.index <= mark.index) {
+            at = self.fill(&mark, at, Piece::Gap(upto), &mut done).await?;
         }
         if at != mark {
             at = self.move_mark(facts, at, &mut done).await?;
