@@ -39,8 +39,13 @@ impl ArchiveDb {
     /// # Errors
     /// Of the classes `address`, `tls`, `auth`, `deadline`.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
-        match self.open(postgres::has_several_hosts(&self.url, &self.server)).await {
+        let has_several = postgres::has_several_hosts(&self.url, &self.server);
+        match self.open(has_several).await {
             Err(ArchiveError::ReadOnly(_)) => self.open(false).await,
+            // The error of a primary that starts or stops hides a standby that would answer.
+            Err(error) if has_several && !matches!(error, ArchiveError::Deadline { .. }) => {
+                self.open(false).await.map_err(|_| error)
+            }
             opened => opened,
         }
     }
