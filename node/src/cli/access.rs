@@ -81,6 +81,12 @@ impl AccessArgs {
         self.dir.is_some() || !self.completed(true).is_ok_and(|profile| profile.endpoints.is_empty())
     }
 
+    /// Whether the command line names a cluster. A check that can do without one must not find another by accident.
+    #[must_use]
+    pub fn flags_name_cluster(&self) -> bool {
+        self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()
+    }
+
     /// The development cluster of `--dir`.
     pub(super) fn deployment(&self) -> Result<Option<Deployment>, AccessError> {
         match &self.dir {

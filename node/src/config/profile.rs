@@ -40,15 +40,18 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Fills what the flags left out from the environment, then from the profile: `named`, else the environment's, else
-    /// the user's default if `use_default`.
+    /// Fills what the flags left out from the profile `named`. Without one: from the environment, then from its profile,
+    /// else from the user's default if `use_default`.
     ///
     /// # Errors
     /// The first value that cannot be used, with where it stands.
     pub fn complete(mut self, named: Option<&Path>, use_default: bool, env: Environment<'_>) -> Result<Self, Problem> {
         let flag = |name: &str| Origin::Flag(format!("--{name}"));
         self.endpoints = endpoints(&self.endpoints.join(",")).map_err(|what| problem(flag("endpoint"), "", what))?;
-        self.fill_from_environment(env)?;
+        // The environment may be another cluster's.
+        if named.is_none() {
+            self.fill_from_environment(env)?;
+        }
         // A command that names everything works whatever state the user's profile is in.
         if named.is_none() && self.missing().is_empty() {
             return Ok(self);

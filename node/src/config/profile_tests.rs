@@ -53,6 +53,7 @@ fn a_named_profile_takes_the_place_of_the_default() {
     let hoodi = found(None, &[(PROFILE, "hoodi")]).unwrap();
     assert_eq!((hoodi.endpoints[0].as_str(), hoodi.missing()), ("https://h:1", vec!["ca", "cert", "key"]));
     assert_eq!(found(Some("~/.config/consigner/main.yaml"), &[(PROFILE, "hoodi")]).unwrap().endpoints, ["https://m:1"]);
+    assert_eq!(found(Some("hoodi"), &[(ENDPOINT, "m:1")]).unwrap().endpoints, ["https://h:1"], "the flag wins");
     assert!(found(Some("gone"), &[]).unwrap_err().contains("gone.yaml: the profile cannot be read"));
     let env = |name: &str| (name == "HOME").then(|| home.path().display().to_string());
     assert_eq!(Profile::default().complete(None, false, &env), Ok(Profile::default()));

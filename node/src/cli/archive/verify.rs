@@ -86,8 +86,8 @@ pub(super) async fn main(args: &VerifyArgs) -> Exit {
     }
 }
 
-async fn live(VerifyArgs { access, offline, .. }: &VerifyArgs) -> Result<Option<Live>, Exit> {
-    if *offline || !access.names_cluster() {
+async fn live(VerifyArgs { access, .. }: &VerifyArgs) -> Result<Option<Live>, Exit> {
+    if !access.flags_name_cluster() {
         return Ok(None);
     }
     let client = access.admin().map_err(|error| error.report())?;

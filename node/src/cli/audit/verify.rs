@@ -18,7 +18,7 @@ pub(super) struct VerifyArgs {
     place: PlaceArgs,
     #[command(flatten)]
     access: AccessArgs,
-    /// Do not ask the cluster of --dir, the environment or a profile what it remembers
+    /// Do not ask the cluster of --dir or --profile what it remembers
     #[arg(long)]
     offline: bool,
     /// The key that must have signed the checkpoints: the 64 digits of `key.pub`, kept elsewhere
@@ -99,7 +99,7 @@ fn exit(logs: &[Verified]) -> Exit {
 
 /// What the cluster remembers, if it is to be asked.
 async fn anchors(args: &VerifyArgs) -> Result<(Option<Vec<consigner_storage::audit::Anchor>>, Vec<String>), Exit> {
-    let wanted = !args.access.endpoint.is_empty() || (!args.offline && args.access.names_cluster());
+    let wanted = !args.access.endpoint.is_empty() || (!args.offline && args.access.flags_name_cluster());
     if !wanted {
         return Ok((None, Vec::new()));
     }

@@ -119,9 +119,10 @@ stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was d
 is reported with file and reason).";
 
 impl SourceArgs {
-    /// Beside `--aws-secrets`, `--profile` names the AWS profile unless `--aws-profile` does.
+    /// Beside `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and `--aws-profile` is absent.
     pub(in crate::cli::keys) fn take_aws_profile(&mut self, access: &mut AccessArgs) {
-        if self.aws.aws_secrets && self.aws.aws_profile.is_none() {
+        let is_cluster_named = access.dir.is_some() || !access.endpoint.is_empty();
+        if self.aws.aws_secrets && self.aws.aws_profile.is_none() && is_cluster_named {
             self.aws.aws_profile = access.profile.take().map(|name| name.display().to_string());
         }
     }
