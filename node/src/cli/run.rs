@@ -131,6 +131,8 @@ pub fn main(args: &RunArgs) -> Exit {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error),
     };
+    // Loaders set their gauges.
+    serve::telemetry::recorder();
     let loading = async {
         // A reload that is asked for meanwhile must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());

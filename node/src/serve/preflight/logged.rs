@@ -4,6 +4,7 @@ use crate::config::Findings;
 use std::fmt::{Debug, Write as _};
 use std::sync::mpsc::{Sender, channel};
 use tracing::field::Field;
+use tracing::instrument::WithSubscriber as _;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
@@ -11,6 +12,14 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 pub(super) fn as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl FnOnce() -> T) -> T {
     let (sender, lines) = channel();
     let loaded = tracing::subscriber::with_default(tracing_subscriber::registry().with(Lines(sender)), load);
+    lines.try_iter().for_each(|line| findings.warn(key, line));
+    loaded
+}
+
+/// [`as_warnings`] for a loader that waits.
+pub(super) async fn awaited_as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl Future<Output = T>) -> T {
+    let (sender, lines) = channel();
+    let loaded = load.with_subscriber(tracing_subscriber::registry().with(Lines(sender))).await;
     lines.try_iter().for_each(|line| findings.warn(key, line));
     loaded
 }

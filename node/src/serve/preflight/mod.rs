@@ -114,7 +114,8 @@ async fn secrets(config: &Config, user: &User, findings: &mut Findings<'_>) -> O
     let token = token.map(|file| TokenFile::open(file, &user.reader)).transpose();
     let token = token.inspect_err(|error| findings.failed("keymanager.token-file", error));
     let oauth = oauth(config, findings);
-    let sealers = sealers::build(&config.keys.sealer, config.cluster_id).await;
+    let sealers = sealers::build(&config.keys.sealer, config.cluster_id);
+    let sealers = logged::awaited_as_warnings(findings, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
         SealersError::Local { key, source: source @ KeyFileError::Memory(_) } => {
             findings.refuse_for_now(&format!("keys.sealer.local.{key}"), one_line(source));

@@ -20,7 +20,10 @@ pub(super) fn check(config: &Config, user: &User, findings: &mut Findings<'_>) {
     let inside = || WRITTEN.iter().map(|name| data_dir.join(name)).find_map(|path| unwritable(&path, user));
     let foreign = || DataDir::inspect(&RealDisk, data_dir, identity).err().map(|error| one_line(&error));
     if let Some(why) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
-        return refuse("node.data-dir", data_dir, why, findings);
+        refuse("node.data-dir", data_dir, why, findings);
+        if !findings.problems.is_empty() {
+            return;
+        }
     }
     if let Some(dir) = config.audit.as_ref().map(|audit| &audit.dir) {
         let options = AuditOptions::new(dir.clone(), identity.node_id, identity.cluster_id);
