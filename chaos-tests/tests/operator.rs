@@ -38,7 +38,7 @@ const HEALTHY: u64 = 0;
 const POISONED: u64 = 1;
 const IMPORTED: u64 = 2;
 
-/// An epoch of the year 2532.
+/// An epoch of the year 2531.
 const FAR: Epoch = 42_000_000;
 
 const KEY_FILE: &str = "local: {key-file: ../sealing.key}";
@@ -144,7 +144,13 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
     let poisoned = key(POISONED).to_string();
     let (slot, source, target) = ((FAR * 32).to_string(), (FAR - 1).to_string(), FAR.to_string());
     let raise = ["--keys", &poisoned, "--slot", &slot, "--source", &source, "--target", &target, "--yes"];
-    assert_said(&site.command(&NODES, &["history", "watermark", "raise"], &raise).await, 0, &["future"]);
+    assert_said(
+        &site.command(&NODES, &["history", "watermark", "raise"], &raise).await,
+        1,
+        &["2531-12-30", "--allow-future"],
+    );
+    let insisted = [&raise[..], &["--allow-future"]].concat();
+    assert_said(&site.command(&NODES, &["history", "watermark", "raise"], &insisted).await, 0, &["future"]);
     let passphrase = site.write("backup.pass", "six words that nobody would guess");
     let backup = site.fleet.dir().join("cluster.backup").display().to_string();
     let made = site.command(&NODES, &["cluster", "backup"], &["--to", &backup, "--passphrase-file", &passphrase]).await;
