@@ -131,7 +131,11 @@ async fn misuse_is_answered_in_a_fixed_order() {
         // Who asks comes before what is asked.
         (sign(&unknown, &json!({})).by("stranger"), 403, "client certificate"),
         (sign(&unknown, &json!({})).without_certificate(), 403, "client certificate"),
-        (sign(&unknown, &json!({})).by("stranger").header(HOST, "evil.example"), 403, "Host"),
+        (
+            sign(&unknown, &json!({})).by("stranger").header(HOST, "evil.example"),
+            403,
+            "\"evil.example\" is not on the allowlist",
+        ),
         (support::get(&sign_path(&key)), 405, "Allow"),
     ];
     for (ask, status, named) in cases {
