@@ -37,7 +37,8 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     site.lab.stop(3).await;
     site.lose();
     site.attest(2, 1).await;
-    assert!(site.troubled(1, "behind").await.reason.contains("node 3 may have some"));
+    let reason = site.troubled(1, "behind").await.reason;
+    assert!(reason.contains("node 3 may have some"), "{reason}");
     let refused = site.backfill(1, false).await.unwrap_err();
     assert!(refused.contains(&format!("(0, {}]", mark.index)) && refused.contains("--accept-gap"), "{refused}");
     assert_eq!(site.sql("SELECT count(*) FROM consigner.batches"), "0");

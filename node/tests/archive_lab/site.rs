@@ -127,16 +127,25 @@ impl<'p> Site<'p> {
         self.postgres.end_sessions();
     }
 
-    /// Everything that was recorded is in the database, and these nodes know.
+    /// Everything that was recorded is in the database. These nodes know, and those that keep nothing have let go of it.
     pub async fn archived(&self, leader: u64, nodes: &[u64]) {
+        let newest =
+            format!("SELECT max(log_index) FROM consigner.signed_attestations WHERE target_epoch = {}", self.target);
+        self.later("the newest row", || !self.sql(&newest).is_empty()).await;
+        let index = self.sql(&newest).parse().unwrap();
         let exports = || self.exporters[&leader].archive.status().state == ExporterState::Exporting;
-        let purged = |id: &u64| self.cluster(*id).outbox_status().rows == 0;
-        let newest = format!(
-            "SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations WHERE target_epoch = {}",
-            self.target
-        );
-        self.later("the newest row", || self.sql(&newest) == "1").await;
-        self.later("the purge", || exports() && nodes.iter().all(purged)).await;
+        self.later("the mark", || exports() && nodes.iter().all(|id| self.is_through_with(*id, index))).await;
+    }
+
+    /// Asks the outbox itself: its status is up to a second old, and may be from before these rows.
+    fn is_through_with(&self, id: u64, index: u64) -> bool {
+        let cluster = self.cluster(id);
+        let Some(mark) = cluster.archive_mark().filter(|mark| mark.index >= index) else { return false };
+        let keeps = !self.lab.outboxes[&id].keep_confirmed.is_zero();
+        let is_purged = cluster.recorded_since().unwrap() >= mark.index;
+        // A segment can go while it is read.
+        let nothing_waits = cluster.recorded_after(mark.index, 1).is_ok_and(|rows| rows.is_empty());
+        nothing_waits && (keeps || is_purged)
     }
 
     /// What keeps the exporter of this node, or kept it last, when it is of this class.
