@@ -3,7 +3,7 @@
 use crate::admission::now_ms;
 use crate::app::App;
 use crate::error::{ApiError, with_causes};
-use consigner_raft::restore::{FarAhead, RESUME_MARGIN, ahead, check_ahead, current_epoch};
+use consigner_raft::restore::{FarAhead, RESUME_MARGIN, ahead, check_ahead};
 use consigner_raft::{Cluster, ProposeError};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Command, HistoryImport, Outcome, PublicKey, Root, State};
@@ -38,7 +38,7 @@ pub(crate) fn check_future<'h>(
 /// What is said of a history that is taken although it ends in the future.
 pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<String> {
     let clock = app.key_floor.clock.as_deref()?;
-    let current = current_epoch(clock, now_ms())?;
+    let current = clock.epoch_at_time(now_ms())?;
     // Whoever moves a validator raises it a little ahead on purpose.
     let ahead = ahead(clock, history, current.saturating_add(RESUME_MARGIN + 1))?;
     Some(format!(

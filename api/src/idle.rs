@@ -3,7 +3,6 @@
 use crate::admission::now_ms;
 use crate::app::App;
 use consigner_raft::iso_8601;
-use consigner_raft::restore::current_epoch;
 use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use metrics::{describe_gauge, gauge};
@@ -15,7 +14,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 pub(crate) const IDLE_EPOCHS: u64 = 3;
 
 /// Floors and clients with a fast clock leave records up to this many epochs ahead.
-const AHEAD_MAX: u64 = 2;
+const EPOCHS_EARLY_MAX: u64 = 2;
 
 const IDLE_COUNT: &str = "consigner_validators_idle";
 const IDLE_NAMED: &str = "consigner_validator_idle";
@@ -80,7 +79,7 @@ struct Window {
 impl Window {
     fn new(state: &State, clock: Option<&Network>, epochs: u64) -> Self {
         let signed_here = || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
-        let by_clock = clock.and_then(|clock| current_epoch(clock, now_ms()));
+        let by_clock = clock.and_then(|clock| clock.epoch_at_time(now_ms()));
         let present = by_clock.or_else(|| signed_here().map(|mark| mark.max_target).max());
         // Where nothing was signed here either, no imported record counts as lying in the future.
         let present = present.or_else(|| marks(state).filter_map(|(_, mark)| Some(mark?.max_target)).max());
@@ -90,7 +89,7 @@ impl Window {
     /// `None`: it is not idle.
     fn judge(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
         let Some(mark) = mark else { return Some(IdleReason::Never) };
-        if mark.max_target > self.present.saturating_add(AHEAD_MAX) {
+        if mark.max_target > self.present.saturating_add(EPOCHS_EARLY_MAX) {
             return Some(IdleReason::Ahead);
         }
         let reason = if mark.newest.is_some() { IdleReason::Stopped } else { IdleReason::Imported };
@@ -104,13 +103,9 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
     held.map(|(pubkey, validator)| (*pubkey, validator.history.attestation))
 }
 
-/// Milliseconds of an epoch.
-pub(crate) fn epoch_ms(network: &Network) -> u64 {
-    network.slot_duration_ms().saturating_mul(network.slots_per_epoch()).max(1)
-}
-
-fn begin_of(clock: &Network, epoch: Epoch) -> Option<String> {
-    let ms = epoch.checked_mul(epoch_ms(clock))?.checked_add(clock.genesis_time()?.checked_mul(1000)?)?;
+/// `None` for an epoch that is too far away to have one.
+fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
+    let ms = clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX)?;
     Some(iso_8601(UNIX_EPOCH + Duration::from_millis(ms)))
 }
 
@@ -126,7 +121,7 @@ pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>
         let mark = marks[found].1;
         let entry = |reason| {
             let last_epoch = mark.map(|mark| mark.max_target);
-            let last_time = clock.zip(last_epoch).and_then(|(clock, epoch)| begin_of(clock, epoch));
+            let last_time = clock.zip(last_epoch).and_then(|(clock, epoch)| start_date(clock, epoch));
             IdleValidator { pubkey: *pubkey, reason, last_epoch, last_time }
         };
         match window.judge(mark) {
@@ -233,7 +228,7 @@ mod tests {
     #[test]
     fn an_epoch_has_a_date_unless_it_is_absurd() {
         let mainnet = Network::by_name("mainnet").unwrap();
-        assert_eq!(begin_of(&mainnet, 1).as_deref(), Some("2020-12-01T12:06:47Z"));
-        assert_eq!(begin_of(&mainnet, u64::MAX), None);
+        assert_eq!(start_date(&mainnet, 1).as_deref(), Some("2020-12-01T12:06:47Z"));
+        assert_eq!(start_date(&mainnet, u64::MAX), None);
     }
 }

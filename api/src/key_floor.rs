@@ -5,7 +5,7 @@ use crate::archive::ArchiveAccess;
 use crate::error::with_causes;
 use crate::key_import::{Candidate, held_of};
 use consigner_raft::Cluster;
-use consigner_raft::restore::{current_epoch, floor_of_running_epoch, newest_epoch};
+use consigner_raft::restore::{floor_of_running_epoch, newest_epoch};
 use consigner_rules::command::Floor;
 use consigner_rules::interchange::{Interchange, add_history};
 use consigner_rules::{HistoryImport, Network, PublicKey, Root};
@@ -94,7 +94,7 @@ impl KeyFloor {
     /// How many epochs ago a history ended, if that is so long that it may not be whole.
     pub(crate) fn too_old(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
         let clock = self.clock.as_deref().filter(|_| !self.is_development)?;
-        let age = current_epoch(clock, now_ms)?.saturating_sub(newest_epoch(clock, history)?);
+        let age = clock.epoch_at_time(now_ms)?.saturating_sub(newest_epoch(clock, history)?);
         Some(age).filter(|age| *age > AGE_MAX)
     }
 

@@ -329,7 +329,7 @@ fn refusals_of_restores(drill: &Drill) {
     // A file has no date: its records alone tell of a clock that is behind.
     let network = mainnet().network().clone();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    let soon = consigner_raft::restore::current_epoch(&network, now * 1000).unwrap() + 10;
+    let soon = network.epoch_at_time(now * 1000).unwrap() + 10;
     for (target, reason) in [(soon, "or the clock is behind"), (soon + 1_000, "only with --allow-future")] {
         let history = consigner_rules::command::Floor { slot: 1, source: 1, target }.as_import(PublicKey([9; 48]));
         let file = Interchange::minimal(network.genesis_validators_root().unwrap(), vec![history]);

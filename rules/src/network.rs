@@ -117,6 +117,26 @@ impl Network {
         slot / self.preset.slots_per_epoch
     }
 
+    /// The epoch at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a genesis time.
+    #[must_use]
+    pub fn epoch_at_time(&self, unix_ms: u64) -> Option<Epoch> {
+        let since_ms = unix_ms.saturating_sub(self.genesis_time()?.saturating_mul(1000));
+        Some(self.epoch_at_slot(since_ms.checked_div(self.slot_duration_ms())?))
+    }
+
+    /// When an epoch begins, in milliseconds since the Unix epoch; at most `u64::MAX`, `None` without a genesis time.
+    #[must_use]
+    pub fn epoch_start_ms(&self, epoch: Epoch) -> Option<u64> {
+        let since_ms = epoch.saturating_mul(self.epoch_duration_ms());
+        Some(self.genesis_time()?.saturating_mul(1000).saturating_add(since_ms))
+    }
+
+    /// Length of an epoch in milliseconds.
+    #[must_use]
+    pub const fn epoch_duration_ms(&self) -> u64 {
+        self.slot_duration_ms().saturating_mul(self.slots_per_epoch())
+    }
+
     /// The fork version of genesis.
     #[must_use]
     pub fn genesis_fork_version(&self) -> Version {

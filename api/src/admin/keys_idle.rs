@@ -18,7 +18,7 @@ pub(crate) async fn get(
     RawQuery(query): RawQuery,
 ) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
-    let epochs = epochs(&query, idle::epoch_ms(&shared.app.network)).ok_or_else(|| {
+    let epochs = epochs(&query, shared.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
         ApiError::BadRequest("the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned())
     })?;
     shared.app.cluster.barrier(BARRIER_DEADLINE).await?;

@@ -194,20 +194,12 @@ pub fn check_ahead<'h>(
             return Err(FarAhead {
                 public_key: history.public_key,
                 epoch,
-                date: begin_ms(network, epoch).map(date),
+                date: network.epoch_start_ms(epoch).map(date),
                 latest,
             });
         }
     }
     Ok(())
-}
-
-/// The epoch at a time, milliseconds since the Unix epoch; 0 before genesis.
-#[must_use]
-pub fn current_epoch(network: &Network, now_ms: u64) -> Option<Epoch> {
-    let genesis_ms = network.genesis_time()?.saturating_mul(1000);
-    let slot = now_ms.saturating_sub(genesis_ms).checked_div(network.slot_duration_ms())?;
-    Some(network.epoch_at_slot(slot))
 }
 
 /// The floor under which nothing is signed before the first slot of an epoch.
@@ -221,14 +213,8 @@ pub const fn floor_before(network: &Network, epoch: Epoch) -> Floor {
 /// the next epoch has that one if the chain is late to justify, and it surrounds nothing.
 #[must_use]
 pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
-    let epoch = current_epoch(network, now_ms)?;
+    let epoch = network.epoch_at_time(now_ms)?;
     Some(Floor { source: epoch.saturating_sub(1), ..floor_before(network, epoch.saturating_add(1)) })
-}
-
-/// When an epoch begins, milliseconds since the Unix epoch.
-fn begin_ms(network: &Network, epoch: Epoch) -> Option<u64> {
-    let since = epoch.saturating_mul(network.slots_per_epoch()).saturating_mul(network.slot_duration_ms());
-    Some(network.genesis_time()?.saturating_mul(1000).saturating_add(since))
 }
 
 fn date(ms: u64) -> String {
@@ -239,7 +225,7 @@ fn date(ms: u64) -> String {
 #[must_use]
 pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<Ahead> {
     let epoch = newest_epoch(network, history).filter(|epoch| *epoch >= from)?;
-    Some(Ahead { pubkey: history.public_key, epoch, date: date(begin_ms(network, epoch)?) })
+    Some(Ahead { pubkey: history.public_key, epoch, date: date(network.epoch_start_ms(epoch)?) })
 }
 
 /// The epoch from which on keys may sign, and the floor below it. `clock` is the network, if its genesis time is known.
@@ -255,13 +241,13 @@ pub fn resume_floor(
     allow_future: bool,
 ) -> Result<Resumption, FloorError> {
     let network = clock.ok_or(FloorError::NoGenesisTime)?;
-    let current = current_epoch(network, now_ms).ok_or(FloorError::NoGenesisTime)?;
+    let current = network.epoch_at_time(now_ms).ok_or(FloorError::NoGenesisTime)?;
     let least = current.saturating_add(RESUME_MARGIN);
     let asked = match at {
         ResumeAt::Now => least,
         ResumeAt::Epoch(epoch) => epoch,
     };
-    let begins_ms = begin_ms(network, asked).ok_or(FloorError::NoGenesisTime)?;
+    let begins_ms = network.epoch_start_ms(asked).ok_or(FloorError::NoGenesisTime)?;
     if asked < least {
         return Err(FloorError::TooEarly { asked, current, least });
     }

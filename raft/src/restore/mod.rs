@@ -21,7 +21,7 @@ mod write;
 pub use clock::{ClockBehind, check_clock};
 pub use floor::{
     AHEAD_MAX, Ahead, FarAhead, FloorError, RESUME_MARGIN, ResumeAt, Resumption, Wait, ahead, check_ahead,
-    current_epoch, floor_before, floor_of_running_epoch, newest_epoch, resume_floor,
+    floor_before, floor_of_running_epoch, newest_epoch, resume_floor,
 };
 pub use merge::{Combined, MergeError, Records, RecordsKind, Removal, SourceReport, combine, delete_keys};
 pub use source::{Divergence, Source, SourceError, SourceKind};

@@ -316,8 +316,8 @@ fn a_clock_that_most_validators_contradict_gives_no_floor() {
 
 #[test]
 fn a_floor_lies_a_little_above_the_clock() {
-    assert_eq!(current_epoch(&clock(), NOW_MS), Some(500));
-    assert_eq!(current_epoch(&clock(), 5), Some(0), "before genesis");
+    assert_eq!(clock().epoch_at_time(NOW_MS), Some(500));
+    assert_eq!(clock().epoch_at_time(5), Some(0), "before genesis");
     let floor = |at| resume_floor(Some(&clock()), at, NOW_MS, &born(), false);
     let Resumption { epoch, floor: least, wait, .. } = floor(ResumeAt::Now).unwrap();
     assert_eq!((epoch, least.slot, least.source, least.target), (502, 502 * 32 - 1, 501, 501));
