@@ -3,7 +3,6 @@
 use super::error::{Origin, Problem};
 use super::keys::nearest;
 use super::tree::{Tree, Value};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 /// Variables of the command line. A node passes over them.
@@ -20,8 +19,6 @@ const KEYS: [&str; 4] = ["endpoint", "ca", "cert", "key"];
 
 /// The profile that is read when none is named, in the user's configuration directory.
 const DEFAULT_FILE: &str = "profile.yaml";
-
-const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Looks up an environment variable.
 pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -88,7 +85,8 @@ impl Profile {
 
     fn read(file: &Path, env: Environment<'_>) -> Result<Self, Problem> {
         let at = |line| Origin::File { file: file.to_owned(), line };
-        let text = text_of(file).map_err(|why| problem(at(0), "", format!("the profile cannot be read: {why}")))?;
+        let text = super::read_bounded(file)
+            .map_err(|why| problem(at(0), "", format!("the profile cannot be read: {why}")))?;
         let tree = Tree::parse(text.trim_start_matches('\u{feff}'));
         let tree = tree.map_err(|error| problem(at(error.line), "", error.what))?;
         let Value::Map(entries) = tree.value else {
@@ -164,15 +162,6 @@ fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
         return Err("holds PEM text; put that into a file and give its path".to_owned());
     }
     Ok(from_home(Path::new(text), env))
-}
-
-fn text_of(file: &Path) -> std::io::Result<String> {
-    let mut text = String::new();
-    std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(std::io::Error::other(format!("it is larger than {} KiB", FILE_BYTES_MAX >> 10)));
-    }
-    Ok(text)
 }
 
 fn joined(value: &Value) -> Option<String> {
