@@ -104,8 +104,11 @@ clients:
 
     let applied = site.command(&NODES, &["policy", "apply"], &[&site.write("policy.yaml", policy)]).await;
     assert_said(&applied, 0, &[&format!("addresses.sign leaves out the balancer {HAPROXY_SOURCE}")]);
-    // Several rounds of checks: two that fail take a node out.
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    // Two refused checks would take a node out; only those that are let in are counted.
+    for id in NODES {
+        let before = site.health_checks(id, &tight).await;
+        until("more health checks", async || site.health_checks(id, &tight).await > before + 2).await;
+    }
     site.courier.reconnect(&site.balancer_url());
     site.until_all_sign(HEALTHY).await;
 }
@@ -247,6 +250,15 @@ impl Site {
     async fn command(&self, through: &[u64], command: &[&str], flags: &[&str]) -> Ended {
         println!("$ consigner {}", command.join(" "));
         self.fleet.cli(through).run(command, flags).await.unwrap()
+    }
+
+    /// How many checks of the balancer a node has let in, as the dry run of a policy that shuts it out tells.
+    async fn health_checks(&self, id: u64, policy: &str) -> u64 {
+        let ended = self.fleet.cli(&[id]).run(&["policy", "apply"], &[policy, "--dry-run"]).await.unwrap();
+        let said = format!("{}{}", ended.stdout, ended.stderr);
+        let before_count = format!("{HAPROXY_SOURCE}, from which this node had ");
+        let (_, rest) = said.split_once(&before_count).unwrap_or_else(|| panic!("no count in:\n{said}"));
+        rest.split(' ').next().unwrap().parse().unwrap()
     }
 
     /// Writes a private file beside the nodes; its path.
