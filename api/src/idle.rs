@@ -115,7 +115,8 @@ pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>
     let (window, marks) =
         app.cluster.read(|state| (Window::new(state, clock, epochs), marks(state).collect::<Vec<_>>()));
     let reached = reached(marks.iter().map(|(pubkey, _)| *pubkey).collect());
-    let (mut data, mut waiting) = (Vec::new(), Vec::new());
+    let mut data = Vec::new();
+    let mut waiting = Vec::new();
     for pubkey in &reached {
         let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else { continue };
         let mark = marks[found].1;
@@ -167,7 +168,9 @@ impl IdleGauges {
 
 /// How many are idle, and which are named: keys that wait for activation must not crowd out those that stopped.
 fn census(window: Window, marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>) -> (u32, Vec<PublicKey>) {
-    let (mut count, mut stopped, mut others) = (0, Vec::new(), Vec::new());
+    let mut count = 0;
+    let mut stopped = Vec::new();
+    let mut others = Vec::new();
     for (pubkey, mark) in marks {
         let named = match window.judge(mark) {
             None => continue,

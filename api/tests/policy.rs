@@ -146,7 +146,8 @@ async fn what_is_probably_not_meant_is_said() {
     let node = node().await;
     node.applied(&duties()).await;
     node.token("old", &["validator"]).await;
-    let (held, unheld) = (interop_secret(0).public_key(), interop_secret(1).public_key());
+    let held = interop_secret(0).public_key();
+    let unheld = interop_secret(1).public_key();
     let next = duties().replace("validator", "duty").replace("common-name: client", "common-name: unnamed");
     let next = next.replacen("roles:\n", &format!("tags: {{pool: [\"{held}\", \"{unheld}\"]}}\nroles:\n"), 1)
         + "  - {name: load, certificate: {uri: \"spiffe://a/vc\"}, roles: [duty]}\n";
@@ -167,7 +168,8 @@ async fn what_is_probably_not_meant_is_said() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
     let node = node().await;
-    let (held, unheld) = (interop_secret(0).public_key(), interop_secret(1).public_key());
+    let held = interop_secret(0).public_key();
+    let unheld = interop_secret(1).public_key();
     for _ in 0..3 {
         assert_eq!(post(&sign_path(&held), randao(EPOCH).to_string()).from("10.0.0.7").of(&node).await.status, 200);
         assert_eq!(get("/ready").by("health").from("10.0.0.5").of(&node).await.status, 200);

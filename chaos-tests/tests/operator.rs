@@ -145,7 +145,9 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(site: &mu
 
 async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
     let poisoned = key(POISONED).to_string();
-    let (slot, source, target) = ((FAR * 32).to_string(), (FAR - 1).to_string(), FAR.to_string());
+    let slot = (FAR * 32).to_string();
+    let source = (FAR - 1).to_string();
+    let target = FAR.to_string();
     let raise = ["--keys", &poisoned, "--slot", &slot, "--source", &source, "--target", &target, "--yes"];
     assert_said(
         &site.command(&NODES, &["history", "watermark", "raise"], &raise).await,

@@ -233,7 +233,8 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
 
 #[tokio::test]
 async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
-    let (old, new) = (Signer::ed("old"), Signer::ec("new"));
+    let old = Signer::ed("old");
+    let new = Signer::ec("new");
     let server = Server::open("idp-rotating", None, Says::Set(set(&[&old]))).await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
     verifier.is_ready().await;

@@ -365,7 +365,8 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
 #[tokio::test]
 async fn credentials_come_from_a_process_and_again_before_they_expire() {
     let Some(home) = with_home("credentials_come_from_a_process_and_again_before_they_expire", &[]) else { return };
-    let (answer, runs) = (home.join("answer.json"), home.join("runs"));
+    let answer = home.join("answer.json");
+    let runs = home.join("runs");
     let process = format!("echo >> {} && cat {}", runs.display(), answer.display());
     fs::write(home.join(".aws/config"), format!("[profile anywhere]\ncredential_process = {process}\n")).unwrap();
     let (kms, _) = choosy_kms("process");

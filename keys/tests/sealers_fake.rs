@@ -353,7 +353,8 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
 fn regional_kms() -> Fake {
     Fake::start(|_, request| {
         let key_id = serde_json::from_str::<serde_json::Value>(&request.body).unwrap()["KeyId"].take();
-        let (region, key_id) = (region_of(request), key_id.as_str().unwrap());
+        let region = region_of(request);
+        let key_id = key_id.as_str().unwrap();
         let own = format!("arn:aws:kms:{region}:111122223333:");
         let arn = if key_id == "alias/signer" { format!("{own}key/mrk-1") } else { key_id.to_owned() };
         if region == "sa-east-1" || !arn.starts_with(&own) {
@@ -386,7 +387,8 @@ async fn replicas_of_a_multi_region_key_are_one_key() {
     };
     let arn = "arn:aws:kms:eu-west-1:111122223333:key/mrk-1";
     for key_id in [arn, "alias/signer"] {
-        let (europe, america) = (node(key_id, Some("eu-west-1")).await, node(key_id, Some("us-east-1")).await);
+        let europe = node(key_id, Some("eu-west-1")).await;
+        let america = node(key_id, Some("us-east-1")).await;
         let (data_key, _) = europe.generate(&CLUSTER).await.unwrap();
         america.refresh(&CLUSTER).await.unwrap();
         assert!(america.is_current(&data_key), "{key_id}");

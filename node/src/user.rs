@@ -87,13 +87,18 @@ impl User {
     pub fn obstacle(&self, path: &Path, needed: u32) -> Option<String> {
         let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
         // A link is reached through its own directories, its target through others.
-        let (written, real) = (std::path::absolute(path).ok()?, fs::canonicalize(path).ok()?);
+        let written = std::path::absolute(path).ok()?;
+        let real = fs::canonicalize(path).ok()?;
         let above = written.ancestors().skip(1).chain(real.ancestors().skip(1)).map(|dir| (dir, ENTER));
         above.chain([(real.as_path(), needed)]).find_map(|(path, needed)| {
             let metadata = fs::metadata(path).ok()?;
-            let (mode, owner, group) = (metadata.mode() & 0o777, metadata.uid(), metadata.gid());
+            let mode = metadata.mode() & 0o777;
+            let owner = metadata.uid();
+            let group = metadata.gid();
             (!allows(&self.reader, (mode, owner, group), &acl(path), needed)).then(|| {
-                let (name, owner, group) = (self.name(), name_in(USERS, owner), name_in(GROUPS, group));
+                let name = self.name();
+                let owner = name_in(USERS, owner);
+                let group = name_in(GROUPS, group);
                 let path = path.display();
                 let cure =
                     if needed == ENTER { format!("let {name} enter it") } else { format!("chown {name} {path}") };
@@ -145,7 +150,8 @@ fn running(pid: u32) -> Option<User> {
 /// The process that holds the lock on a file, from lines like `1: FLOCK ADVISORY WRITE 812 fd:01:1311 0 EOF`.
 fn lock_holder(file: &Path) -> Option<u32> {
     let metadata = fs::metadata(file).ok()?;
-    let (major, minor) = (rustix::fs::major(metadata.dev()), rustix::fs::minor(metadata.dev()));
+    let major = rustix::fs::major(metadata.dev());
+    let minor = rustix::fs::minor(metadata.dev());
     let wanted = format!("{major:02x}:{minor:02x}:{}", metadata.ino());
     fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
         let mut fields = line.split_whitespace().skip(4);

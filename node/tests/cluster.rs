@@ -223,7 +223,8 @@ async fn an_idle_validator_is_named_until_it_attests() {
     let mut dev =
         Dev::start(dir, &["--nodes", "1", "--base-port", &free_base_port(1).to_string(), "--validators", "3"]);
     dev.until_ready();
-    let (signer, chain) = (deployment(dir).signer(1).unwrap(), mainnet());
+    let signer = deployment(dir).signer(1).unwrap();
+    let chain = mainnet();
     let idle = |flag: &str| {
         let (code, stdout, stderr) = output(&["keys", "list", flag, "--json", "--dir", dir.to_str().unwrap()]);
         assert_eq!(code, 0, "{stderr}");

@@ -201,7 +201,8 @@ async fn the_drill_of_the_document() {
 
 /// Puts the records of two validators into the future, by a watermark and by a vote.
 async fn poison(drill: &Drill, signer: &ClusterClient, chain: &Chain, keys: &[PublicKey]) -> Vec<PublicKey> {
-    let (old, key) = (drill.path("old").display().to_string(), keys[1].to_string());
+    let old = drill.path("old").display().to_string();
+    let key = keys[1].to_string();
     let mut raise = vec!["history", "watermark", "raise", "--dir", &old, "--keys", &key, "--yes"];
     raise.extend(["--slot", "1350000000", "--source", "42000000", "--target", "42000001"]);
     refuses(&raise, "ends in epoch 42187500 (2534-");
@@ -228,7 +229,8 @@ fn named(printed: &str, keys: &[PublicKey]) -> Vec<PublicKey> {
 /// The watermarks of one validator in the new cluster.
 fn marks(drill: &Drill, key: PublicKey) -> history::Highest {
     let file = |name: &str| drill.path(&format!("new/certs/{name}.pem")).display().to_string();
-    let (endpoint, key) = (format!("https://127.0.0.1:{}", drill.base_port), key.to_string());
+    let endpoint = format!("https://127.0.0.1:{}", drill.base_port);
+    let key = key.to_string();
     let shown = ["history", "watermark", "show", "--json", "--keys", &key, "--endpoint", &endpoint];
     let access = ["--ca", &file("ca"), "--cert", &file("admin"), "--key", &file("admin-key")];
     let (_, printed, said) = output(&shown.into_iter().chain(access).collect::<Vec<_>>());

@@ -164,7 +164,9 @@ impl Drop for Process {
 }
 
 fn client_tls(deployment: &consigner_node::client::Deployment) -> consigner_gate::ClientTls {
-    let (cert, key, ca) = (deployment.client_cert.clone(), deployment.client_key.clone(), deployment.ca.clone());
+    let cert = deployment.client_cert.clone();
+    let key = deployment.client_key.clone();
+    let ca = deployment.ca.clone();
     consigner_gate::ClientTls { cert, key, ca }
 }
 

@@ -139,7 +139,9 @@ impl Cluster {
         let network = &self.inner.network;
         let Some(own) = &network.own else { return false };
         let voters: Vec<u64> = self.raft().metrics().borrow().membership_config.voter_ids().collect();
-        let (mut agreeing, mut against, mut differing) = (0, Vec::new(), BTreeMap::new());
+        let mut agreeing = 0;
+        let mut against = Vec::new();
+        let mut differing = BTreeMap::new();
         for (node, status) in self.status_of(self.known_members()).await {
             let Ok(status) = status else { continue };
             // An older version does not say, and has no objection.

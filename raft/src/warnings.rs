@@ -109,7 +109,8 @@ impl Cluster {
     }
 
     async fn probe_link(&self, node: u64, member: Member) -> Probe {
-        let (links, began) = (&self.inner.links, Instant::now());
+        let links = &self.inner.links;
+        let began = Instant::now();
         let probe = async {
             if !links.is_connected(node) {
                 // The handshakes are not part of the round trip.

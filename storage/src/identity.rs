@@ -368,7 +368,8 @@ fn identity_in(dir: &Path, marker: &[u8]) -> Result<NodeIdentity, DataDirError> 
 }
 
 fn check_marker(dir: &Path, marker: &[u8], wanted: NodeIdentity) -> Result<(), DataDirError> {
-    let (found, dir) = (identity_in(dir, marker)?, dir.to_path_buf());
+    let found = identity_in(dir, marker)?;
+    let dir = dir.to_path_buf();
     if found.cluster_id != wanted.cluster_id {
         return Err(DataDirError::OtherCluster { dir, found: hex(&found.cluster_id), wanted: hex(&wanted.cluster_id) });
     }

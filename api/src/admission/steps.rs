@@ -78,7 +78,8 @@ impl Admission {
     fn health_only(&self, parts: &Parts) -> ApiError {
         let why =
             "the balancer's own address may check health only: ip-allowlist or the policy's addresses do not hold it";
-        let (actor, reason) = (stranger(parts, self.door), format!("{} {}: {why}", parts.method, parts.uri.path()));
+        let actor = stranger(parts, self.door);
+        let reason = format!("{} {}: {why}", parts.method, parts.uri.path());
         let event = audit::Event::new(&actor, audit::Operation::Access, audit::Outcome::Refused, &reason);
         self.audit.record_within(Flood::Denied, &event);
         ApiError::Forbidden(why.to_owned())

@@ -26,7 +26,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// What a node tells the others about its sealers and keys.
 #[must_use]
 pub fn describe_custody(custody: &Custody) -> Description {
-    let (status, in_use) = (custody.status(), custody.sealers().in_use());
+    let status = custody.status();
+    let in_use = custody.sealers().in_use();
     let sealer = |(kind, error): (&String, &Option<String>)| {
         let is_opening = status.data_keys.iter().any(|data_key| data_key.sealer == *kind && !data_key.open);
         SealerHealth {

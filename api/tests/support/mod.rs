@@ -247,7 +247,8 @@ impl Site {
         let custody = Custody::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
         let stop = CancellationToken::new();
         tokio::spawn(stop.clone().run_until_cancelled_owned(custody.clone().run()));
-        let (settling, described) = (custody.clone(), custody.clone());
+        let settling = custody.clone();
+        let described = custody.clone();
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER_ID,

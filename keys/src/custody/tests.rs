@@ -244,7 +244,8 @@ async fn after_a_trial(custody: &Custody) -> Option<String> {
 #[tokio::test(start_paused = true)]
 async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open() {
     let lab = lab();
-    let (node, file) = (&lab.custody, lab.folder.path().join("key"));
+    let node = &lab.custody;
+    let file = lab.folder.path().join("key");
     tokio::spawn(node.clone().watch());
     assert_eq!(after_a_trial(node).await, None);
     lab.sealer.down.send_replace(true);

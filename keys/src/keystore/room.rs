@@ -67,7 +67,8 @@ impl Room {
     }
 
     fn seen_in(proc: &Path) -> Option<Self> {
-        let (groups, mounts) = (read(&proc.join("self/cgroup")), read(&proc.join("self/mountinfo")));
+        let groups = read(&proc.join("self/cgroup"));
+        let mounts = read(&proc.join("self/mountinfo"));
         let of_groups = mounts.lines().filter_map(|mount| own_group(mount, &groups)).flat_map(|(top, own, names)| {
             let visible = own.ancestors().take_while(|group| group.starts_with(&top));
             visible.flat_map(|group| of_group(group, names)).collect::<Vec<_>>()
@@ -80,7 +81,8 @@ impl Room {
 fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Names)> {
     let (place, system) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
-    let (root, top) = (place.next()?, PathBuf::from(place.next()?));
+    let root = place.next()?;
+    let top = PathBuf::from(place.next()?);
     let has_memory = |list: &str| list.split(',').any(|word| word == "memory");
     let is_v1 = system.starts_with("cgroup ") && has_memory(system.rsplit(' ').next()?);
     if !is_v1 && !system.starts_with("cgroup2 ") {
@@ -108,7 +110,8 @@ fn of_group(group: &Path, names: &Names) -> Vec<Room> {
 
 fn of_machine(meminfo: &Path) -> Option<Room> {
     let text = read(meminfo);
-    let (total, available) = (field(&text, "MemTotal:")? << 10, field(&text, "MemAvailable:")? << 10);
+    let total = field(&text, "MemTotal:")? << 10;
+    let available = field(&text, "MemAvailable:")? << 10;
     Some(Room { limit: total, in_use: total.saturating_sub(available), source: meminfo.to_owned() })
 }
 
@@ -169,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_container_of_version_1_has_its_group_at_the_top() {
-        let (groups, v1) = ("5:cpu:/other\n4:memory:/docker/a\n0::/\n", ("/docker/a", "cgroup cgroup rw,memory"));
+        let groups = "5:cpu:/other\n4:memory:/docker/a\n0::/\n";
+        let v1 = ("/docker/a", "cgroup cgroup rw,memory");
         let mut files = vec![("top/memory.limit_in_bytes", mib(256)), ("top/memory.usage_in_bytes", mib(90))];
         assert_eq!(seen(groups, v1, &files), (256, 90, "top/memory.limit_in_bytes".to_owned()));
         let stat = format!("hierarchical_memory_limit {}total_inactive_file {}", mib(200), mib(30));

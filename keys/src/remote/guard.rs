@@ -44,7 +44,8 @@ impl Call<'_> {
     /// This call, failed.
     pub(crate) fn failed(&self, failure: Failure, hint: impl Into<String>, cause: Option<String>) -> CallError {
         let cause = cause.map(Into::into);
-        let (call, key) = (self.name.to_owned(), self.key.to_owned());
+        let call = self.name.to_owned();
+        let key = self.key.to_owned();
         CallError { call, key, failure, hint: hint.into(), retry_after: None, cause }
     }
 }
@@ -116,7 +117,8 @@ impl Guard {
         F: Future<Output = Result<T, CallError>>,
     {
         let began = Instant::now();
-        let (mut backoff, mut attempts) = (BACKOFF_MIN, 0);
+        let mut backoff = BACKOFF_MIN;
+        let mut attempts = 0;
         loop {
             let error = match self.attempt(call, &mut attempt).await {
                 Ok(answer) => return Ok(answer),

@@ -122,7 +122,9 @@ async fn told_to_wait(guard: &Guard, pause: Duration) -> Result<Instant, CallErr
 
 #[tokio::test(start_paused = true)]
 async fn nobody_calls_before_the_time_that_the_service_names() {
-    let (guard, began, pause) = (guard(), Instant::now(), TOLD_PATIENCE / 2);
+    let guard = guard();
+    let began = Instant::now();
+    let pause = TOLD_PATIENCE / 2;
     let other = guard.call(CALL, || async { Ok(Instant::now()) });
     let (first, other) = futures::join!(told_to_wait(&guard, pause), other);
     assert!(first.unwrap() >= began + pause && other.unwrap() >= began + pause);
@@ -149,7 +151,8 @@ fn retry_after_is_seconds_or_a_date() {
 /// Reads 1,000 secrets, four at a time, from a service that fails for a while after `good` of them. How many failed.
 async fn bulk(good: u32, failure: Failure, lasting: Duration) -> usize {
     let guard = Guard::new("test", "the test", ATTEMPT_DEADLINE, Workload::Bulk);
-    let (served, ends) = (Cell::new(0), Instant::now() + lasting);
+    let served = Cell::new(0);
+    let ends = Instant::now() + lasting;
     let attempt = || async {
         tokio::time::sleep(Duration::from_millis(10)).await;
         if served.get() >= good && Instant::now() < ends {

@@ -173,7 +173,9 @@ impl VaultTransitSealer {
         let key = path.to_string();
         let call = Call { name: DECRYPT, key: &key };
         let place = path.for_policy("decrypt");
-        let (place, mount, key) = (&place, &path.mount, &path.key);
+        let place = &place;
+        let mount = &path.mount;
+        let key = &path.key;
         self.session
             .call(call, |login: Arc<Login>| {
                 let bound = bound.as_str();

@@ -132,7 +132,8 @@ impl Exporter {
 
 /// Whether the export may go on from the database's head, given what the members have between it and the mark.
 pub(super) fn judge(facts: &Facts, survey: &Survey, gaps: &[Gap], accept_gap: bool) -> Result<(), Trouble> {
-    let (mark, head) = (facts.mark(), facts.head());
+    let mark = facts.mark();
+    let head = facts.head();
     let is_ahead = head.index > mark.index;
     let lost = survey.lost(head.index.min(mark.index));
     if !lost.is_empty() && !survey.unheard.is_empty() && !accept_gap {
@@ -180,7 +181,8 @@ fn waits_for_members(facts: &Facts, lost: &[(u64, u64)], survey: &Survey) -> Tro
 }
 
 pub(super) fn check_not_ahead(facts: &Facts) -> Result<(), Trouble> {
-    let (head, applied) = (facts.head().index, facts.applied);
+    let head = facts.head().index;
+    let applied = facts.applied;
     if head <= applied {
         return Ok(());
     }
@@ -268,12 +270,14 @@ mod tests {
         for (head, reached) in
             [(at(40, 4, 1), at(100, 10, 3)), (at(100, 10, 3), at(100, 10, 3)), (at(120, 12, 4), at(120, 12, 5))]
         {
-            let (facts, survey) = (facts(head, mark), survey(&[], reached));
+            let facts = facts(head, mark);
+            let survey = survey(&[], reached);
             assert_eq!(judge(&facts, &survey, &[], true).unwrap_err().class, "conflict", "{head:?}");
             assert_eq!(judge(&facts, &survey, &gap(at(30, 3, 9)), false).unwrap_err().class, "conflict", "an old gap");
             assert_eq!(judge(&facts, &survey, &gap(mark), false), Ok(()));
         }
-        let (facts, fuller) = (facts(at(40, 9, 1), mark), survey(&[Piece::Given(100)], at(100, 15, 3)));
+        let facts = facts(at(40, 9, 1), mark);
+        let fuller = survey(&[Piece::Given(100)], at(100, 15, 3));
         assert!(judge(&facts, &fuller, &[], false).unwrap_err().reason.contains("--accept-gap"));
         assert_eq!(judge(&facts, &fuller, &[], true), Ok(()));
     }

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn batches_shrink_after_a_missed_deadline_and_grow_back() {
-        let (second, deadline) = (Duration::from_secs(1), Duration::from_secs(30));
+        let second = Duration::from_secs(1);
+        let deadline = Duration::from_secs(30);
         let mut size = BatchSize::new(5_000);
         size.missed(400);
         assert_eq!(size.rows(), 100);

@@ -56,7 +56,9 @@ enum Luck {
 impl World {
     fn new(outbox: Vec<Recorded>) -> Self {
         let applied = outbox.last().map_or(0, |entry| entry.index);
-        let (holes, heads, rows) = (Vec::new(), Vec::new(), Vec::new());
+        let holes = Vec::new();
+        let heads = Vec::new();
+        let rows = Vec::new();
         Self { outbox, since: 0, holes, is_hopeless: false, applied, mark: None, head: None, heads, rows }
     }
 
@@ -110,10 +112,12 @@ impl World {
 
     /// The backfill of a database that lost nothing: the mark follows it. The rest needs a real one (`tests/archive_lab`).
     fn follow(&mut self, facts: &Facts) -> Result<(), Trouble> {
-        let (mark, head) = (facts.mark(), facts.head());
+        let mark = facts.mark();
+        let head = facts.head();
         check_not_ahead(facts)?;
         let lower = if head.index <= mark.index { head } else { mark };
-        let (pieces, reached) = (vec![Piece::Given(head.index)], self.chain(lower, head.index));
+        let pieces = vec![Piece::Given(head.index)];
+        let reached = self.chain(lower, head.index);
         judge(facts, &Survey { pieces, reached, unheard: Unheard::new(), givers: Vec::new() }, &[], false)?;
         self.advance(&Committed::between(mark, head))
     }

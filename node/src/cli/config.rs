@@ -54,7 +54,8 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
         Ok(warnings) => (Vec::new(), warnings),
         Err(error) => (error.0.iter().map(ToString::to_string).collect(), Vec::new()),
     };
-    let (file, starts) = (settings.file.display().to_string(), problems.is_empty());
+    let file = settings.file.display().to_string();
+    let starts = problems.is_empty();
     // Not counted: other commands, and Kubernetes, have CONSIGNER_ variables of their own.
     settings.remarks.iter().filter(|_| starts).for_each(|remark| output::complain(remark));
     if json {

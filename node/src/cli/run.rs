@@ -123,7 +123,8 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
 /// Runs the command.
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
-    let (settings, user) = (config::gather(&args.config, config::environment(), &args.flags), User::this_process());
+    let settings = config::gather(&args.config, config::environment(), &args.flags);
+    let user = User::this_process();
     if args.dry_run {
         return super::config::check(&settings, &user, false, false);
     }

@@ -49,7 +49,8 @@ pub(super) struct Parts {
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self, ServeError> {
         let Secrets { certificates, sealers, token, oauth } = secrets;
-        let (door_tls, peer_tls) = (certificates.doors, certificates.outgoing);
+        let door_tls = certificates.doors;
+        let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
             tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
         }
@@ -80,7 +81,8 @@ fn disk_options(disk: DiskConfig) -> DiskOptions {
 fn outbox_options(archive: &ArchiveConfig) -> OutboxOptions {
     let retention = Retention { age: archive.retention, bytes: archive.retention_bytes };
     let mode = if archive.postgres.is_some() { OutboxMode::Archived } else { OutboxMode::Embedded(retention) };
-    let (share_percent, keep_confirmed) = (archive.outbox_share_percent, archive.keep_confirmed);
+    let share_percent = archive.outbox_share_percent;
+    let keep_confirmed = archive.keep_confirmed;
     OutboxOptions { mode, share_percent, keep_confirmed, ..OutboxOptions::default() }
 }
 

@@ -68,7 +68,8 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) -> Option<(Net
 
 /// The keys that do not fit the network that was loaded from them, and why.
 fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
-    let (name, mut warnings) = (network.name(), Vec::new());
+    let name = network.name();
+    let mut warnings = Vec::new();
     if let Some(root) = config.genesis_validators_root.filter(|_| is_borrowed(config, network)) {
         let owner = public().find(|public| public.genesis_validators_root() == Some(root));
         let owner = owner.map_or_else(|| "another chain".to_owned(), |owner| owner.name().to_owned());

@@ -55,7 +55,8 @@ impl Place {
 #[test]
 fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2() {
     let place = Place::new();
-    let (site, authority) = (&place.site, Authority::of_dev(&place.site));
+    let site = &place.site;
+    let authority = Authority::of_dev(&place.site);
     issue(site, &authority, "early", |params| params.not_before = date_time_ymd(2999, 1, 1));
     issue(site, &authority, "ended", |params| params.not_after = date_time_ymd(2001, 1, 1));
     site.write("short", "12345");
@@ -98,7 +99,8 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
 #[test]
 fn what_others_will_refuse_is_a_warning() {
     let place = Place::new();
-    let (site, authority) = (&place.site, Authority::of_dev(&place.site));
+    let site = &place.site;
+    let authority = Authority::of_dev(&place.site);
     issue(site, &authority, "server", |params| params.extended_key_usages = vec![ServerAuth]);
     issue(site, &authority, "caller", |params| params.extended_key_usages = vec![ClientAuth]);
     issue(site, &Authority::new(site, "other"), "foreign", |_| {});
@@ -175,7 +177,9 @@ fn a_certificate_of_version_1_is_called_so() {
     let Some(openssl) = tool("openssl", "a certificate of X.509 version 1") else { return };
     let place = Place::new();
     let path = |name: &str| place.site.path(name).display().to_string();
-    let (request, key, cert) = (path("old.csr"), path("certs/node1-key.pem"), path("old.pem"));
+    let request = path("old.csr");
+    let key = path("certs/node1-key.pem");
+    let cert = path("old.pem");
     assert!(ran(&openssl, &["req", "-new", "-key", &key, "-subj", "/CN=node1", "-out", &request]).0);
     assert!(ran(&openssl, &["x509", "-req", "-in", &request, "-signkey", &key, "-out", &cert]).0);
     // OpenSSL 3.2 and later make version 3 by themselves.

@@ -26,7 +26,8 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
     let url = format!("postgres://consigner@{}/archive", database.local_addr().unwrap());
     let overlay = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&overlay, format!("archive: {{postgres: {{url: '{url}', insecure-no-tls: true}}}}\n")).unwrap();
-    let (port, overlay) = (common::free_base_port(1).to_string(), overlay.path().to_str().unwrap());
+    let port = common::free_base_port(1).to_string();
+    let overlay = overlay.path().to_str().unwrap();
     let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--base-port", &port, "--config-overlay", overlay]);
     dev.until_ready();
     let text = scrape(&common::deployment(dir.path())).await;

@@ -37,7 +37,8 @@ impl Running {
 
 impl Site {
     fn new() -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_base_port(3));
+        let dir = tempfile::tempdir().unwrap();
+        let port = free_base_port(3);
         let mut dev = Dev::start(dir.path(), &["--nodes", "3", "--validators", "1", "--base-port", &port.to_string()]);
         dev.until_ready();
         dev.signal(rustix::process::Signal::TERM);
@@ -56,7 +57,8 @@ impl Site {
     /// Starts a node with these lines in the place of its network.
     fn run(&self, node: u16, network: &str) -> Running {
         let text = std::fs::read_to_string(self.file(node, "config.yaml")).unwrap();
-        let (config, log) = (self.file(node, "changed.yaml"), self.file(node, "run.log"));
+        let config = self.file(node, "changed.yaml");
+        let log = self.file(node, "run.log");
         std::fs::write(&config, text.replace("network: mainnet", network)).unwrap();
         let stderr = std::fs::File::create(&log).unwrap();
         Running(consigner().args(["run", "--config"]).arg(config).stderr(stderr).spawn().unwrap(), log)

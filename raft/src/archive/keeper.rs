@@ -321,7 +321,8 @@ mod tests {
 
     /// One turn, long after the last entry.
     fn turn(outbox: &Outbox, confirmed: u64, keep: Option<Keep>) -> OutboxStatus {
-        let (now_ms, before) = (1_000 * HOUR_MS, OutboxStatus::default());
+        let now_ms = 1_000 * HOUR_MS;
+        let before = OutboxStatus::default();
         let orders =
             Orders { confirmed: mark(confirmed), keep, spill: None, spill_upto: 0, retention: None, now_ms, before };
         let (seen, failed) = orders.carry_out(outbox);
@@ -354,7 +355,8 @@ mod tests {
         // A node that kept nothing leaves no note of how far it purged the store.
         turn(&outbox, 30, None);
         turn(&outbox, 32, None);
-        let (outbox, keep) = (reopen(), Some(Keep { age: HOUR, bytes: None, settled: 0 }));
+        let outbox = reopen();
+        let keep = Some(Keep { age: HOUR, bytes: None, settled: 0 });
         assert_eq!(outbox.holes().unwrap(), [(30, 32)]);
         let seen = turn(&outbox, 33, keep);
         assert_eq!((seen.holes, outbox.holes().unwrap()), (Vec::new(), vec![(30, 32)]), "nothing is purged yet");

@@ -160,7 +160,8 @@ mod tests {
     fn earlier_versions_read_the_answer_and_are_understood() {
         let member = Member { name: "node4".to_owned(), incarnation: "0a".repeat(16), ..Member::default() };
         let network = Some(NetworkSpec::of(&Network::by_name("hoodi").unwrap(), true));
-        let (version, join_proof) = ("0.1.0".to_owned(), Some([7; 32]));
+        let version = "0.1.0".to_owned();
+        let join_proof = Some([7; 32]);
         let now = Identified { node: 4, member, rules_max: 4, fresh: true, version, join_proof, network };
         assert_eq!(decode::<Identified>(&encode_named(&now)).unwrap(), now);
         let earlier: Earlier = decode(&encode_named(&now)).unwrap();

@@ -119,7 +119,8 @@ impl NetworkSpec {
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let forks: BTreeSet<&String> = self.forks.keys().chain(other.forks.keys()).collect();
         let forks = forks.into_iter().filter_map(|fork| {
-            let (here, there) = (self.forks.get(fork), other.forks.get(fork));
+            let here = self.forks.get(fork);
+            let there = other.forks.get(fork);
             (here != there).then(|| format!("fork {fork} is {} there and {} here", schedule(there), schedule(here)))
         });
         let [here, there] = [self, other].map(|spec| spec.values.get(GENESIS_TIME).map_or("not set", String::as_str));

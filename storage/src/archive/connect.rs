@@ -59,7 +59,8 @@ impl ArchiveDb {
     }
 
     async fn open(&self, writable: bool) -> Result<Archive, ArchiveError> {
-        let (asked, deadline) = (self.clone(), self.deadline);
+        let asked = self.clone();
+        let deadline = self.deadline;
         let opening = async move {
             // Files may lie on something that hangs.
             let read = tokio::task::spawn_blocking(move || asked.read_secrets());

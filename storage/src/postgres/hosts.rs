@@ -26,7 +26,8 @@ pub(super) async fn first_that_answers<F: Future<Output = Result<Session, Connec
 ) -> Result<Session, ConnectFault> {
     let end = Instant::now() + deadline;
     let limit = config.get_connect_timeout().map_or(deadline, |limit| deadline.min(*limit));
-    let (hosts, ports) = (config.get_hosts(), config.get_ports());
+    let hosts = config.get_hosts();
+    let ports = config.get_ports();
     let mut faults = Vec::new();
     for (place, host) in hosts.iter().enumerate() {
         let host_end = Instant::now() + part(end, hosts.len() - place);

@@ -35,7 +35,9 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<Config, ConnectF
     if config.get_user().is_none() || config.get_dbname().is_none() || config.get_hosts().is_empty() {
         return refuse("it must name user, host and database");
     }
-    let (hosts, ports, addresses) = (config.get_hosts().len(), config.get_ports().len(), config.get_hostaddrs().len());
+    let hosts = config.get_hosts().len();
+    let ports = config.get_ports().len();
+    let addresses = config.get_hostaddrs().len();
     if (ports > 1 && ports != hosts) || (addresses > 0 && addresses != hosts) {
         return refuse("it must name as many ports, and as many of hostaddr, as hosts: HOST:PORT,HOST:PORT");
     }

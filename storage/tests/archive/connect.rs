@@ -131,7 +131,8 @@ async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadli
 
 /// A silent server takes only its part of the deadline, and a standby is passed over.
 async fn several_servers(servers: &Servers, silent: u16) {
-    let (primary, standby) = (&servers.postgres, servers.postgres.standby());
+    let primary = &servers.postgres;
+    let standby = servers.postgres.standby();
     let db = |ports: &[u16], query: &str, seconds| {
         let hosts: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let url = format!("postgres://{WRITER}@{}/roles{query}", hosts.join(","));

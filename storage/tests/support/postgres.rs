@@ -98,7 +98,8 @@ impl Postgres {
         copy.args(["-U", "postgres", "-p", &self.port.to_string(), "-R", "--checkpoint=fast", "--no-sync"]);
         let copied = copy.arg("-h").arg(self.path("data")).arg("-D").arg(&data).output().unwrap();
         assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
-        let (issuer, bin) = (authority("issues nothing", &dir.join("unused-ca.pem")), self.bin.clone());
+        let issuer = authority("issues nothing", &dir.join("unused-ca.pem"));
+        let bin = self.bin.clone();
         let mut standby = Self { child: Mutex::new(None), bin, dir, port: 0, user: self.user, issuer };
         for _ in 0..20 {
             standby.port = free_port();

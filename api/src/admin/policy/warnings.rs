@@ -132,7 +132,8 @@ fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
     let held = || state.keys().map(|key| &key.public_key);
     let mut unreached = held().filter(|key| !reached.contains(key));
     let first = unreached.next()?;
-    let (count, of) = (1 + unreached.count(), held().count());
+    let count = 1 + unreached.count();
+    let of = held().count();
     Some(format!(
         "no client or token may attest for {count} of the cluster's {of} keys, the first is {first}: give one a role \
          with `duties` and these keys"
@@ -187,7 +188,8 @@ fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
     let unheld = tags.chain(roles).filter_map(|(place, keys)| {
         let mut unheld = keys.iter().filter(|key| !state.holds(key));
         let first = unheld.next()?;
-        let (count, of) = (1 + unheld.count(), keys.len());
+        let count = 1 + unheld.count();
+        let of = keys.len();
         Some(format!("{place}: the cluster does not hold {count} of {of} keys, the first is {first}"))
     });
     unheld.collect()

@@ -132,7 +132,9 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     }
 
     fn start(&self) -> Build<C> {
-        let (config, credentials, make) = (self.config.clone(), self.credentials.clone(), self.make);
+        let config = self.config.clone();
+        let credentials = self.credentials.clone();
+        let make = self.make;
         let task = tokio::spawn(timeout(ABANDONED_AFTER, async move {
             match with_credentials(&config, credentials).await {
                 Ok((loaded, until)) => Built::new(Ok(make(&loaded)), until),

@@ -168,11 +168,13 @@ impl Method<'_> {
     pub(super) async fn log_in(&self, client: &Client, mount: &str) -> Result<Grant, VaultError> {
         match self {
             Self::AppRole { role_id, secret_id } => {
-                let (role_id, secret_id) = (role_id.to_string(), secret_id.to_string());
+                let role_id = role_id.to_string();
+                let secret_id = secret_id.to_string();
                 Grant::ask(client, LoginWithApproleRequest { mount: mount.to_owned(), role_id, secret_id }).await
             }
             Self::Kubernetes { role, jwt } => {
-                let (role, jwt) = ((*role).to_owned(), jwt.to_string());
+                let role = (*role).to_owned();
+                let jwt = jwt.to_string();
                 Grant::ask(client, LoginWithKubernetesRequest { mount: mount.to_owned(), role, jwt }).await
             }
             Self::Certificate { role } => Grant::ask(client, CertificateLogin { mount, role }).await,

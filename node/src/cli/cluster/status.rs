@@ -208,7 +208,9 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
         lines.extend(node.description.warnings.iter().map(|warning| format!("warning: node {}: {warning}", node.id)));
     }
     for node in nodes.iter().filter(|node| node.description.keys_waiting > 0) {
-        let (id, closed, all) = (node.id, node.description.keys_waiting, node.keys);
+        let id = node.id;
+        let closed = node.description.keys_waiting;
+        let all = node.keys;
         lines.push(format!("warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"));
     }
     let sealings = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));

@@ -90,7 +90,8 @@ pub fn plain(text: &str) {
 
 /// The standard hook writes to stderr itself, and would hang there.
 fn log_panic(panic: &PanicHookInfo<'_>) {
-    let (thread, trace) = (std::thread::current(), Backtrace::capture());
+    let thread = std::thread::current();
+    let trace = Backtrace::capture();
     let trace = if trace.status() == BacktraceStatus::Captured { format!("\n{trace}") } else { String::new() };
     let text = format!("thread '{}' {panic}{trace}", thread.name().unwrap_or("unnamed"));
     if tracing::enabled!(Level::ERROR) {

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_complaint_comes_again_after_a_minute_and_memory_is_bounded() {
-        let (noise, start) = (Noise::default(), Instant::now());
+        let noise = Noise::default();
+        let start = Instant::now();
         let news = |after| noise.is_news("refused".to_owned(), start + after);
         assert_eq!([Duration::ZERO, REPEAT_EVERY / 2, REPEAT_EVERY].map(news), [true, false, true]);
         assert!((0..1_000).all(|number| noise.is_news(number.to_string(), start + REPEAT_EVERY)));

@@ -70,7 +70,8 @@ impl Queue {
             let written = out.write_all(&self.next());
             let mut state = self.lock();
             state.dropped += u64::from(written.is_err());
-            let (dropped, flows) = (state.dropped, written.is_ok() && state.bytes < BYTES_MAX / 2);
+            let dropped = state.dropped;
+            let flows = written.is_ok() && state.bytes < BYTES_MAX / 2;
             drop(state);
             if flows && dropped > told {
                 tell(dropped - told);
@@ -141,7 +142,9 @@ mod tests {
         queue.finish();
         assert!(queue.lock().bytes <= LAST_BYTES, "nobody reads, and the end comes all the same");
 
-        let (mut read, mut lost, mut last) = (0, 0, 0);
+        let mut read = 0;
+        let mut lost = 0;
+        let mut last = 0;
         let mut lines = BufReader::new(reader).lines();
         while read + lost < LINES {
             let line = lines.next().unwrap().unwrap();

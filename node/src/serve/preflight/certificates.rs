@@ -73,7 +73,8 @@ fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<Reloadable
         findings.warn("peer.tls.cert", what);
     }
     if certificate.name != config.node.name {
-        let (name, common) = (&config.node.name, &certificate.name);
+        let name = &config.node.name;
+        let common = &certificate.name;
         let what = format!(
             "is {name}, but the common name of peer.tls.cert is {common}: other nodes refuse this one until they are equal"
         );

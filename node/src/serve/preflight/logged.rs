@@ -31,7 +31,8 @@ impl<S: Subscriber> Layer<S> for Lines {
         if *event.metadata().level() > Level::WARN {
             return;
         }
-        let (mut message, mut fields) = (String::new(), String::new());
+        let mut message = String::new();
+        let mut fields = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
             let _infallible = match field.name() {
                 "message" => write!(message, "{value:?}"),

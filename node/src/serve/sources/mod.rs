@@ -51,7 +51,8 @@ impl Sources {
         access::of_start(&parts.audit, config);
         let (custody, decrypt) = (parts.custody.clone(), DecryptPool::clone(&parts.decrypt));
         let (config, status, asked) = (config.keys.source.clone(), Mutex::default(), Notify::new());
-        let (audit, failures) = (parts.audit.clone(), AtomicUsize::new(0));
+        let audit = parts.audit.clone();
+        let failures = AtomicUsize::new(0);
         Arc::new(Self { config, cluster, custody, key_floor, decrypt, audit, status, failures, asked })
     }
 
