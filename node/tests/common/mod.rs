@@ -28,19 +28,19 @@ pub fn consigner() -> Command {
 
 /// A first port above which all ports of a cluster are free now.
 pub fn free_base_port(nodes: u16) -> u16 {
-    // Tests of one process run side by side, and a port is free again between the look and the start.
+    // Tests of one process run side by side, and a port is free again between the look and the start: no two look at the
+    // same ones.
     static TAKEN: AtomicU16 = AtomicU16::new(0);
-    let own = TAKEN.fetch_add(1, Ordering::Relaxed) * 100;
-    // Below the range from which the system gives ports to outgoing connections, and below those that the tests' databases
-    // look for, which run in the same process.
-    let mut base = 10_000 + u16::try_from(std::process::id() % 90).unwrap() * 100 + own;
+    let first = u16::try_from(std::process::id() % 90).unwrap();
     loop {
+        // Below the range from which the system gives ports to outgoing connections, and below those that the tests'
+        // databases look for, which run in the same process.
+        let base = 10_000 + (first + TAKEN.fetch_add(1, Ordering::Relaxed)) % 116 * 100;
         let ports = (0..nodes).flat_map(|node| (0..3).map(move |door| base + node * 10 + door));
         let taken: Result<Vec<TcpListener>, _> = ports.map(|port| TcpListener::bind(("127.0.0.1", port))).collect();
         if taken.is_ok() {
             return base;
         }
-        base = if base > 21_500 { 10_000 } else { base + 100 };
     }
 }
 
