@@ -235,7 +235,7 @@ async fn a_restarted_node_keeps_its_rows_and_segments() {
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
     until("rows and segments leave", || {
         let status = lab.cluster(1).outbox_status();
-        (status.rows, status.segments) == (0, 0)
+        (status.rows, status.segments, status.kept_rows) == (0, 0, 0)
     })
     .await;
 }

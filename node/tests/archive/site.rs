@@ -150,15 +150,23 @@ impl<'p> Site<'p> {
     pub async fn archived(&self) {
         let until = Instant::now() + DEADLINE;
         loop {
+            // The database first: rows are there before the exporter tells of them, and before the mark moves.
+            let head = self.holds_all().then(|| self.head()).flatten();
             let view = self.view().await;
             let status = &view["exporter"];
-            if status["state"] == "exporting" && status["head"] == view["mark"] && self.holds_all() {
+            let is_agreed = head.is_some_and(|head| view["mark"]["index"] == head);
+            if is_agreed && status["state"] == "exporting" && status["head"] == view["mark"] {
                 return;
             }
             let found = self.found();
             assert!(Instant::now() < until, "{found:?} of {} attestations are there: {view:#}", self.signed);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+    }
+
+    /// The log index up to which the database has everything.
+    fn head(&self) -> Option<u64> {
+        self.postgres.try_sql("archive", "SELECT max(last_index) FROM consigner.batches").ok()?.trim().parse().ok()
     }
 
     /// Every attestation has a target of its own, one higher than the one before.

@@ -97,13 +97,16 @@ impl Place {
         let (dev, reader) = (self.dev(), self.reader());
         let show = Self::on_reader(&reader, &["show"], &["--kind", "attestation", "--since", "1d", "--json"]);
         eventually("votes in the archive", DEADLINE, || (archive(&show).1.lines().count() == votes).then_some(()));
+        let head = self.postgres.sql("consigner", "SELECT max(last_index) FROM consigner.batches");
+        let head: u64 = head.trim().parse().unwrap();
         eventually("an archive that has everything", DEADLINE, || {
             let (exit, stdout, _) = archive(&["status", "--dir", &dev, "--json"]);
             let status: Value = serde_json::from_str(&stdout).ok()?;
             let nodes = status["nodes"].as_array()?;
             let empty = |node: &Value| {
                 let view = &node["archive"];
-                view["outbox"]["rows"] == 0 && view["exporter"]["lag_entries"] == 0 && view["mark"]["index"].is_u64()
+                let is_purged = view["outbox"]["since"].as_u64().is_some_and(|since| since >= head);
+                is_purged && view["outbox"]["rows"] == 0 && view["exporter"]["lag_entries"] == 0
             };
             (exit == 0 && nodes.len() == 3 && nodes.iter().all(empty)).then_some(())
         });
