@@ -397,7 +397,8 @@ async fn settings_that_cannot_work_are_refused_at_once() {
     }
 }
 
-#[tokio::test]
+// The looks at Vault block their thread, and the renewal must go on meanwhile.
+#[tokio::test(flavor = "multi_thread")]
 async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
     let Some(bao) = Bao::start() else { return };
     let auth = app_role(&bao, "1h");

@@ -312,6 +312,11 @@ impl Rotation {
         });
     }
 
+    /// A command leaves out a node that answers late.
+    fn until_said(&self, command: &[&str], words: &str) {
+        eventually(words, START, || self.run(command).1.contains(words).then_some(()));
+    }
+
     fn metrics(&self, id: usize) -> String {
         let url = deployment(self.work.path()).nodes[id - 1].metrics_url.clone();
         let address = url.trim_start_matches("http://").trim_end_matches("/metrics");
@@ -345,13 +350,13 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     let (code, said) = cluster.run(&["keys", "rewrap"]);
     assert!(code == 1 && said.contains("disagree on the master key") && !said.contains("0 left"), "{code}: {said}");
     for command in [&["cluster", "status"][..], &["doctor"]] {
-        let said = cluster.run(command).1;
-        assert!(said.contains("disagree on the master key: node 1 has local "), "{said}");
+        cluster.until_said(command, "disagree on the master key: node 1 has local ");
     }
 
     // Once all have it, a new key goes under it. A node that lacks the old one is out while most keys are closed.
     cluster.restart(2, BOTH, true).await;
     cluster.restart(3, BOTH, true).await;
+    cluster.until_open_everywhere(3);
     assert_eq!(cluster.import(1).0, 0);
     cluster.until_open_everywhere(4);
     cluster.restart(1, "{key-file: ../new.key}", false).await;
@@ -371,8 +376,9 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     assert!(code == 0 && said.contains("3 keys moved") && said.contains("0 left"), "{code}: {said}");
     cluster.until_open_everywhere(6);
     assert!(cluster.metrics(2).contains("consigner_sealer_up{sealer=\"local\"} 0"), "it would not start");
-    let said = cluster.run(&["doctor"]).1;
-    assert!(said.contains("node 2, sealer local: cannot read the key file"), "{said}");
-    let log = std::fs::read_to_string(cluster.work.path().join("node2/log")).unwrap();
+    cluster.until_said(&["doctor"], "node 2, sealer local: cannot read the key file");
+    let log = eventually("a line about it", START, || {
+        std::fs::read_to_string(cluster.work.path().join("node2/log")).ok().filter(|log| log.contains("a sealer fails"))
+    });
     assert_eq!(log.matches("a sealer fails").count(), 1, "{log}");
 }
