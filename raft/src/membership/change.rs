@@ -89,6 +89,9 @@ pub struct MembershipChange {
 /// How long a change waits for a leader while none is known.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
 
+/// How long a change waits for its turn: the leader's regular look for half-made changes takes it for a moment.
+const TURN_WAIT: Duration = Duration::from_millis(250);
+
 /// Pause between two looks for a leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -220,7 +223,8 @@ impl Cluster {
     }
 
     async fn change_alone(&self, change: Change) -> Result<MembershipChange, MembershipError> {
-        let _turn = self.inner.changing.try_lock().map_err(|_| MembershipError::Busy)?;
+        let turn = tokio::time::timeout(TURN_WAIT, self.inner.changing.lock());
+        let _turn = turn.await.map_err(|_| MembershipError::Busy)?;
         self.check_leads()?;
         tracing::info!(?change, "membership change begins");
         let made = self.change_in_turn(change).await;
