@@ -205,10 +205,20 @@ impl<'p> Site<'p> {
     pub async fn verified(&self) {
         let mut archive = self.connect(READER).await;
         let lineages = archive.lineages().await.unwrap();
-        let report = verify(&mut archive, &lineages[0], None, |_| {}).await.unwrap();
-        assert!(report.is_complete(), "{report:#?}");
-        let view = self.view().await;
-        assert_eq!(report.head.unwrap().chain.to_string(), view["mark"]["chain"], "{view:#}");
+        let until = Instant::now() + DEADLINE;
+        // Nodes anchor their audit in their own time, so head and mark can move between the two looks.
+        loop {
+            let report = verify(&mut archive, &lineages[0], None, |_| {}).await.unwrap();
+            assert!(report.is_complete(), "{report:#?}");
+            let head = report.head.unwrap();
+            let view = self.view().await;
+            if view["mark"]["index"] == head.index {
+                assert_eq!(head.chain.to_string(), view["mark"]["chain"], "{view:#}");
+                return;
+            }
+            assert!(Instant::now() < until, "the archive ends at {head:?}: {view:#}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
 
     /// `POST /admin/v1/archive/backfill` at the leader: status and body.
