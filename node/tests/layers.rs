@@ -7,13 +7,14 @@ use std::path::Path;
 
 /// Crate, level, and what it may import. Build and test dependencies may break no layer either.
 const LAYERS: &[(&str, u8, &[&str])] = &[
+    ("base", 0, &[]),
     ("rules", 0, &[]),
-    ("gate", 0, &[]),
-    ("keys", 1, &["rules"]),
-    ("storage", 1, &["rules"]),
+    ("gate", 1, &["base"]),
+    ("keys", 1, &["base", "rules"]),
+    ("storage", 1, &["base", "rules"]),
     ("raft", 2, &["rules", "gate", "storage"]),
     ("api", 3, &["rules", "gate", "keys", "raft"]),
-    ("node", 4, &["rules", "gate", "keys", "storage", "raft", "api"]),
+    ("node", 4, &["base", "rules", "gate", "keys", "storage", "raft", "api"]),
     ("chaos-tests", 5, &["rules", "gate", "keys", "storage", "raft", "api", "node"]),
 ];
 

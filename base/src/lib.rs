@@ -1,0 +1,4 @@
+//! Reads the files that people bring, the same way for every crate.
+
+pub mod file;
+pub mod text;

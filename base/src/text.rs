@@ -1,0 +1,107 @@
+//! Text as editors save it: UTF-8 with or without a byte-order mark, or UTF-16 as Notepad and PowerShell write it.
+
+use std::io;
+use std::path::Path;
+use zeroize::Zeroizing;
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// The content of a text file, without its byte-order mark. It is wiped when dropped.
+pub type Text = Zeroizing<String>;
+
+/// Bytes that are no text. They are not quoted: they may be part of a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not UTF-8 or UTF-16 text: save the file as UTF-8")]
+pub struct NotText {
+    /// Counted from 1.
+    pub line: usize,
+}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
+/// The text of a file of at most `bytes_max`.
+///
+/// # Errors
+/// Those of [`crate::file::read`], or [`NotText`] as [`io::ErrorKind::InvalidData`].
+pub fn read(path: &Path, bytes_max: u64) -> io::Result<Text> {
+    Ok(decode(&crate::file::read(path, bytes_max)?)?)
+}
+
+/// The text in these bytes. Line ends stay as they are.
+///
+/// # Errors
+/// For any other encoding: which code page the writer had cannot be told.
+pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
+    let mut text = match bytes {
+        // Without a mark, UTF-16 shows in the zero half of its first characters.
+        [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => from_utf16(bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => from_utf16(bytes, u16::from_be_bytes)?,
+        _ => from_utf8(bytes)?,
+    };
+    // No text holds a zero; UTF-32 and binary files do.
+    if let Some(zero) = text.find('\0') {
+        return Err(not_text(&text.as_bytes()[..zero]));
+    }
+    // A tool that does not know the mark keeps it as text and writes another.
+    let marks = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
+    text.drain(..marks);
+    Ok(text)
+}
+
+fn from_utf8(bytes: &[u8]) -> Result<Text, NotText> {
+    let text = std::str::from_utf8(bytes).map_err(|error| not_text(&bytes[..error.valid_up_to()]))?;
+    Ok(Zeroizing::new(text.to_owned()))
+}
+
+fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
+    let (pairs, odd) = bytes.as_chunks::<2>();
+    // The most that it can become: a string that grows leaves unwiped copies behind.
+    let mut text = Zeroizing::new(String::with_capacity(pairs.len() * 3));
+    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
+        let character = character.map_err(|_| not_text(text.as_bytes()))?;
+        text.push(character);
+    }
+    if odd.is_empty() { Ok(text) } else { Err(not_text(text.as_bytes())) }
+}
+
+fn not_text(before: &[u8]) -> NotText {
+    NotText { line: before.split(|byte| *byte == b'\n').count() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SAMPLE: &str = "name: Zoë 🔑\r\nport: 9000\n";
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn every_encoding_gives_the_same_text() {
+        for marks in ["", "\u{feff}", "\u{feff}\u{feff}"] {
+            let saved = format!("{marks}{SAMPLE}");
+            for bytes in [saved.clone().into_bytes(), utf16(&saved, u16::to_le_bytes), utf16(&saved, u16::to_be_bytes)]
+            {
+                assert_eq!(*decode(&bytes).unwrap(), SAMPLE, "{bytes:?}");
+            }
+        }
+        assert_eq!(*decode(b"").unwrap(), "");
+    }
+
+    #[test]
+    fn other_bytes_are_refused_with_their_line() {
+        let mut cut = utf16("\u{feff}one\ntwo\nthree", u16::to_le_bytes);
+        cut.pop();
+        let utf32: Vec<u8> = "\u{feff}one".chars().flat_map(|character| u32::from(character).to_le_bytes()).collect();
+        let half_a_pair = [0xff, 0xfe, b'\n', 0, 0x3d, 0xd8];
+        for (bytes, line) in [(&b"one\nZo\xeb\n"[..], 2), (&cut, 3), (&utf32, 1), (&half_a_pair, 2)] {
+            assert_eq!(decode(bytes), Err(NotText { line }), "{bytes:?}");
+        }
+    }
+}
