@@ -15,7 +15,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
-use support::{keystore, name, vectors, write};
+use support::{keystore, name, utf16, vectors, write};
 
 fn source(keystores: impl Into<PathBuf>, passwords: Passwords) -> DirectorySource {
     DirectorySource { keystores: keystores.into(), passwords }
@@ -167,7 +167,7 @@ fn one_bad_file_does_not_stop_the_others() {
     write(&root.join("f-large.json"), vec![b' '; 65_537]);
     symlink("nowhere", root.join("g-dangling.json")).unwrap();
     write(&root.join("h-binary-password.json"), &text);
-    write(&root.join("h-binary-password.txt"), [0xff, 0xfe]);
+    write(&root.join("h-binary-password.txt"), [0xff, 0xfe, 0x00, 0xd8]);
     write(&root.join("i-long-password.json"), &text);
     write(&root.join("i-long-password.txt"), vec![b'p'; 4097]);
     fs::create_dir(root.join("j-directory.json")).unwrap();
@@ -188,7 +188,12 @@ fn one_bad_file_does_not_stop_the_others() {
         ("e-object.json", Some("version is missing".to_owned())),
         ("f-large.json", Some(format!("{root_shown}/f-large.json is larger than 65536 bytes"))),
         ("g-dangling.json", Some(format!("cannot read {root_shown}/g-dangling.json"))),
-        ("h-binary-password.json", Some(format!("{root_shown}/h-binary-password.txt is not UTF-8 text"))),
+        (
+            "h-binary-password.json",
+            Some(format!(
+                "{root_shown}/h-binary-password.txt: line 1 is not UTF-8 or UTF-16 text: save the file as UTF-8"
+            )),
+        ),
         ("i-long-password.json", Some(format!("{root_shown}/i-long-password.txt is larger than 4096 bytes"))),
     ];
     let expected = expected.map(|(file, outcome)| (file.to_owned(), outcome));
@@ -317,7 +322,7 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
         saved = saved.replace(&format!("KEY{index}"), &name(index));
     }
     let as_on_windows = format!("\u{feff}{}", saved.replace('\n', "\r\n"));
-    for text in [saved, as_on_windows] {
+    for text in [saved.into_bytes(), utf16(&as_on_windows), as_on_windows.into_bytes()] {
         write(&definitions, text);
         for directory in [root.to_path_buf(), root.join("validators")] {
             let (usable, disabled): (Vec<_>, Vec<_>) = read(&directory, Passwords::Beside)

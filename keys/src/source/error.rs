@@ -2,6 +2,7 @@
 
 use crate::bls::BadSecret;
 use crate::keystore::KeystoreError;
+use consigner_base::text::NotText;
 use consigner_rules::PublicKey;
 use std::io;
 use std::path::PathBuf;
@@ -45,10 +46,12 @@ pub enum SourceError {
         bytes_max: u64,
     },
     /// A file that should be text is not.
-    #[error("{} is not UTF-8 text", path.display())]
+    #[error("{}: {why}", path.display())]
     NotText {
         /// The file.
         path: PathBuf,
+        /// Where the text ends.
+        why: NotText,
     },
     /// A directory that holds nothing to import.
     #[error("no keystore in {}; looked for {looked_for}", path.display())]

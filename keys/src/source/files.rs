@@ -4,11 +4,13 @@
 //! what the files mean, and any writing.
 
 use super::error::SourceError;
+use consigner_base::file;
+use consigner_base::text::{self, NotText, Text};
 use rustix::fs::OFlags;
 use rustix::process::{getegid, geteuid, getgroups};
 use std::fmt;
 use std::fs::{self, OpenOptions};
-use std::io::Read;
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -110,6 +112,8 @@ impl Reader {
 pub(super) struct Content {
     /// All bytes.
     pub(super) bytes: Zeroizing<Vec<u8>>,
+    /// The same, decoded.
+    text: Result<Text, NotText>,
     /// Permission bits.
     mode: u32,
     /// Whether they serve somebody else than this process.
@@ -132,9 +136,10 @@ impl Content {
         self.is_loose.then_some(self.mode)
     }
 
-    /// The content as text.
+    /// The content as text, however an editor saved it.
     pub(super) fn text(&self, path: &Path) -> Result<&str, SourceError> {
-        std::str::from_utf8(&self.bytes).map_err(|_| SourceError::NotText { path: path.to_path_buf() })
+        let text = self.text.as_ref().map_err(|why| SourceError::NotText { path: path.to_path_buf(), why: *why })?;
+        Ok(text)
     }
 }
 
@@ -148,19 +153,13 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
     if !metadata.is_file() {
         return Err(SourceError::NotAFile { path: path.to_path_buf() });
     }
-    let too_large = || SourceError::TooLarge { path: path.to_path_buf(), bytes_max };
-    if metadata.len() > bytes_max {
-        return Err(too_large());
-    }
-    // Reserved at once: a growing vector would leave copies behind. One byte more shows a file that grew meanwhile.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(metadata.len()).unwrap_or(0) + 1));
-    file.take(bytes_max + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(too_large());
-    }
+    let bytes = file::read_open(&file, bytes_max).map_err(|error| {
+        let is_too_large = error.kind() == ErrorKind::FileTooLarge;
+        if is_too_large { SourceError::TooLarge { path: path.to_path_buf(), bytes_max } } else { failed(error) }
+    })?;
     let mode = metadata.permissions().mode() & 0o777;
     let is_loose = Reader::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0;
-    Ok(Content { bytes, mode, is_loose })
+    Ok(Content { text: text::decode(&bytes), bytes, mode, is_loose })
 }
 
 /// The entries of a directory in the order of their names, without hidden ones (`..data` of Kubernetes, `.DS_Store`,

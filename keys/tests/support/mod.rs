@@ -50,6 +50,11 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
 }
 
+/// A text as Windows PowerShell saves it; the byte-order mark is the caller's.
+pub fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
 /// A keystore that opens with "password"; tests break one thing at a time.
 pub fn document() -> Value {
     serde_json::from_str(&keystore(0, "password").to_json()).unwrap()
