@@ -1,4 +1,5 @@
 //! Reads the files that people bring, the same way for every crate.
 
 pub mod file;
+pub mod pem;
 pub mod text;

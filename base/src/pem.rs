@@ -1,0 +1,205 @@
+//! Certificates, private keys and revocation lists in PEM: all that a file holds, or an error with its line.
+
+mod der;
+mod scan;
+
+use crate::file;
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use scan::{CERTIFICATES, Fault, KEYS, LISTS, PKCS7, Section, Sections, TRUSTED};
+use std::io;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// The largest PEM file: a list of 2^16 revoked certificates takes about 3 MiB.
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
+
+const IS_PKCS7: &str = "this is PKCS#7: convert it (openssl pkcs7 -print_certs)";
+
+/// Why a PEM file cannot be used. It names the file and quotes none of its content but labels.
+#[derive(Debug, thiserror::Error)]
+pub enum PemError {
+    /// The file cannot be opened or read, or is too large.
+    #[error("cannot read {}", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// The file has no section of the wanted kind.
+    #[error("no {what} in {}{}", path.display(), holds.as_ref().map(|label| format!(": it holds {label}")).unwrap_or_default())]
+    Missing {
+        /// The file.
+        path: PathBuf,
+        /// What was looked for.
+        what: &'static str,
+        /// The label of its first section.
+        holds: Option<String>,
+    },
+    /// The file, or a part of it, is binary.
+    #[error("{} is DER, not PEM: convert it ({how}){}", path.display(), from_line(*line))]
+    Der {
+        /// The file.
+        path: PathBuf,
+        /// Where the binary part begins, counted from 1.
+        line: usize,
+        /// The command that converts it.
+        how: &'static str,
+    },
+    /// The private key has a password.
+    #[error("the private key in {} is encrypted: decrypt it first (openssl pkey)", path.display())]
+    Encrypted {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A section is damaged, or of a kind that would be lost.
+    #[error("{} is not valid PEM: line {line}: {reason}", path.display())]
+    Malformed {
+        /// The file.
+        path: PathBuf,
+        /// Counted from 1.
+        line: usize,
+        /// What is wrong, and what to do.
+        reason: String,
+    },
+}
+
+fn from_line(line: usize) -> String {
+    if line > 1 { format!("; the binary part begins in line {line}") } else { String::new() }
+}
+
+/// The certificates of a chain or CA bundle, in their order: at least one.
+///
+/// # Errors
+/// A file that cannot be read, or from which a certificate would be lost.
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    certificates_in(path, &read(path)?)
+}
+
+/// The same of bytes that were read already; `path` is for errors.
+///
+/// # Errors
+/// As [`certificates`].
+pub fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    all(path, bytes, CERTIFICATES, "certificate")
+}
+
+/// The revocation lists of a file: at least one.
+///
+/// # Errors
+/// A file that cannot be read, or from which a list would be lost.
+pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
+    revocation_lists_in(path, &read(path)?)
+}
+
+/// The same of bytes that were read already; `path` is for errors.
+///
+/// # Errors
+/// As [`revocation_lists`].
+pub fn revocation_lists_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
+    all(path, bytes, LISTS, "revocation list")
+}
+
+/// The first private key of a file: PKCS#8, PKCS#1 or SEC1. No other copy stays in memory; rustls wipes this one when it
+/// takes it, other callers wrap it in [`Zeroizing`].
+///
+/// # Errors
+/// A file that cannot be read, or whose key is missing, damaged or encrypted.
+pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
+    private_key_in(path, &read(path)?)
+}
+
+/// The same of bytes that were read already, or of a string in another file; `path` is for errors.
+///
+/// # Errors
+/// As [`private_key`].
+pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
+    let sections = Sections::scan(bytes, KEYS);
+    let Some(section) = sections.found.iter().find(|section| KEYS.contains(&section.label.as_str())) else {
+        let is_encrypted = sections.found.iter().any(|section| section.label == "ENCRYPTED PRIVATE KEY");
+        return Err(match sections.fault {
+            _ if is_encrypted => PemError::Encrypted { path: path.into() },
+            Some(fault) => malformed(path, fault),
+            None => missing(path, bytes, &sections, "private key"),
+        });
+    };
+    // The header of RFC 1421, in OpenSSL's older sections.
+    if section.body.starts_with(b"Proc-Type:4,ENCRYPTED") {
+        return Err(PemError::Encrypted { path: path.into() });
+    }
+    let der = content(section).map_err(|fault| malformed(path, fault))?;
+    Ok(match section.label.as_str() {
+        "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
+        "EC PRIVATE KEY" => PrivateKeyDer::Sec1(der.into()),
+        _ => PrivateKeyDer::Pkcs8(der.into()),
+    })
+}
+
+fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, PemError> {
+    file::read(path, FILE_BYTES_MAX).map_err(|source| PemError::Read { path: path.into(), source })
+}
+
+fn all<T: From<Vec<u8>>>(path: &Path, bytes: &[u8], labels: &[&str], what: &'static str) -> Result<Vec<T>, PemError> {
+    if let Some(at) = der::find_signed(bytes) {
+        return Err(binary(path, bytes, at));
+    }
+    let mut sections = Sections::scan(bytes, labels);
+    if let Some(fault) = sections.fault.take().or_else(|| sections.stray.take()) {
+        return Err(malformed(path, fault));
+    }
+    let mut items = Vec::new();
+    for section in &sections.found {
+        if PKCS7.contains(&section.label.as_str()) {
+            return Err(malformed(path, Fault::new(section.line, IS_PKCS7)));
+        }
+        if labels.contains(&section.label.as_str()) {
+            items.push(content(section).map_err(|fault| malformed(path, fault))?.into());
+        }
+    }
+    if items.is_empty() { Err(missing(path, bytes, &sections, what)) } else { Ok(items) }
+}
+
+/// The one item of a section.
+fn content(section: &Section) -> Result<Vec<u8>, Fault> {
+    let fault = |reason: &str| Fault::new(section.line, reason);
+    let damaged = || fault(&format!("the section of {} is damaged: copy it again from its source", section.label));
+    let bytes = section.decode().ok_or_else(damaged)?;
+    let (item, rest) = der::sequence(&bytes).ok_or_else(damaged)?;
+    // Windows puts PKCS#7 under the label of a certificate.
+    if der::is_pkcs7(item) {
+        return Err(fault(IS_PKCS7));
+    }
+    if section.label == TRUSTED {
+        if der::rejects_a_use(rest) {
+            return Err(fault("this certificate is marked as rejected: remove it, or the mark (openssl x509)"));
+        }
+    } else if !rest.is_empty() && !KEYS.contains(&section.label.as_str()) {
+        return Err(damaged());
+    }
+    Ok(bytes[..bytes.len() - rest.len()].to_vec())
+}
+
+fn malformed(path: &Path, Fault { line, reason }: Fault) -> PemError {
+    PemError::Malformed { path: path.into(), line, reason }
+}
+
+fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
+    // A SEQUENCE that is long, or begins with a version: no text begins so.
+    if matches!(bytes, [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..]) {
+        return binary(path, bytes, 0);
+    }
+    let holds = sections.found.first().map(|section| section.label.clone());
+    PemError::Missing { path: path.into(), what, holds }
+}
+
+fn binary(path: &Path, bytes: &[u8], at: usize) -> PemError {
+    let (at, how) = match der::sequence(bytes) {
+        Some((item, _)) if der::is_pkcs7(item) => (0, "openssl pkcs7 -inform DER -print_certs"),
+        Some(([0x02, 0x01, 0x03, ..], _)) => (0, "it is PKCS#12: openssl pkcs12 -nodes"),
+        _ => (at, "openssl x509, pkey or crl with -inform DER"),
+    };
+    PemError::Der { path: path.into(), line: bytes[..at].split(|byte| *byte == b'\n').count(), how }
+}
+
+#[cfg(test)]
+mod tests;

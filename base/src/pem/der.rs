@@ -1,0 +1,57 @@
+//! Just enough of DER to tell whether an item is whole, and what kind it is.
+
+const BIT_STRING: u8 = 0x03;
+const OID: u8 = 0x06;
+const SEQUENCE: u8 = 0x30;
+/// In OpenSSL's trust settings.
+const REJECTED_USES: u8 = 0xa0;
+
+/// Tag and content of the first element, and what follows it.
+fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+    let (length, rest) = match bytes.get(1..)?.split_first()? {
+        (short @ 0..=0x7f, rest) => (usize::from(*short), rest),
+        (long @ 0x81..=0x84, rest) => {
+            let (digits, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
+            (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
+        }
+        _ => return None,
+    };
+    let (content, rest) = rest.split_at_checked(length)?;
+    Some((bytes[0], content, rest))
+}
+
+/// The content of the SEQUENCE at the start, and what follows it.
+pub(super) fn sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    element(bytes).filter(|(tag, ..)| *tag == SEQUENCE).map(|(_, content, rest)| (content, rest))
+}
+
+/// Of the content of an item: certificates, lists and keys do not begin with an object identifier.
+pub(super) fn is_pkcs7(item: &[u8]) -> bool {
+    item.first() == Some(&OID)
+}
+
+/// Where the first binary certificate or revocation list begins.
+pub(super) fn find_signed(bytes: &[u8]) -> Option<usize> {
+    (0..bytes.len()).find(|at| bytes[*at] == SEQUENCE && signature(&bytes[*at..]).is_some())
+}
+
+/// The whole frame is checked, since comments in other encodings may begin as DER does.
+fn signature(bytes: &[u8]) -> Option<&[u8]> {
+    let (item, _) = sequence(bytes)?;
+    let (_signed, rest) = sequence(item)?;
+    let (_algorithm, rest) = sequence(rest)?;
+    let (tag, signature, rest) = element(rest)?;
+    (tag == BIT_STRING && rest.is_empty()).then_some(signature)
+}
+
+/// Whether the trust settings behind a `TRUSTED CERTIFICATE` forbid anything.
+pub(super) fn rejects_a_use(settings: &[u8]) -> bool {
+    let mut rest = sequence(settings).map_or(&[][..], |(content, _)| content);
+    while let Some((tag, content, behind)) = element(rest) {
+        if tag == REJECTED_USES && !content.is_empty() {
+            return true;
+        }
+        rest = behind;
+    }
+    false
+}
