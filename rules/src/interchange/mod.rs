@@ -116,6 +116,14 @@ pub enum Problem {
     /// The field is absent.
     #[error("missing")]
     Missing,
+    /// A list is absent, and an unknown field may hold its records.
+    #[error(
+        "missing, and the field \"{found}\" is not known: rename that if it holds these records, or else remove it"
+    )]
+    Misnamed {
+        /// The name of the unknown field, shortened.
+        found: String,
+    },
     /// The field has another JSON type.
     #[error("expected {expected}, got {found}")]
     Type {
@@ -157,6 +165,21 @@ impl Interchange {
     /// The records of one validator, to be added to. Creates the validator if it is new.
     pub fn records_mut(&mut self, public_key: PublicKey) -> &mut Records {
         self.validators.entry(public_key).or_default()
+    }
+
+    /// Adds the records of another file.
+    ///
+    /// # Errors
+    /// [`InterchangeError::OtherChain`]; nothing is added then.
+    pub fn merge(&mut self, other: Self) -> Result<(), InterchangeError> {
+        other.check_genesis(&self.genesis_validators_root)?;
+        for (public_key, more) in other.validators {
+            let records = self.records_mut(public_key);
+            records.blocks.extend(more.blocks);
+            records.attestations.extend(more.attestations);
+            records.unusable_roots += more.unusable_roots;
+        }
+        Ok(())
     }
 
     /// Checks that the file belongs to the given chain.

@@ -13,12 +13,12 @@ impl Interchange {
     /// Understands a whole file, or refuses the whole file. Takes text or bytes.
     ///
     /// Tolerated: numbers instead of decimal texts; unknown fields; hexadecimal without `0x`; a missing, null or
-    /// wrongly long signing root (the record then has no root, which is the most careful reading); `null` for an empty
-    /// list of records; a public key that occurs several times (merged).
+    /// wrongly long signing root (the record then has no root, which is the most careful reading); an empty list of
+    /// records that is `null` or left out; a public key that occurs several times (merged); the file inside a key
+    /// manager's answer to a deletion.
     ///
     /// # Errors
-    /// [`InterchangeError`] naming the first field that is missing or wrong. A missing list is an error: a mistyped
-    /// field name must not pass for "nothing was signed".
+    /// [`InterchangeError`] naming the first field that is missing or wrong.
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InterchangeError> {
         let text = text.as_ref();
         if text.len() > FILE_BYTES_MAX {
@@ -26,9 +26,11 @@ impl Interchange {
         }
         // Editors on Windows begin a file with this mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let file: Given<raw::File> = serde_json::from_slice(text).map_err(InterchangeError::Json)?;
         let root = Path::Root;
-        let file = require(file, &root, "an object")?;
+        let mut file = object(text, &root)?;
+        if let (Given::Missing, Given::Value(Scalar::Text(inner))) = (&file.metadata, &file.slashing_protection) {
+            file = object(inner.as_bytes(), &root.field("slashing_protection"))?;
+        }
         let genesis_validators_root = metadata(file.metadata, &root.field("metadata"))?;
         let mut interchange = Self::new(genesis_validators_root);
         let data = root.field("data");
@@ -42,8 +44,9 @@ impl Interchange {
         let validator = require(given, path, "an object")?;
         let public_key = hex(validator.pubkey, &path.field("pubkey"), "a public key of 48 bytes as hexadecimal text")?;
         let records = self.records_mut(public_key);
+        let unknown = validator.unknown.as_deref();
         let blocks = path.field("signed_blocks");
-        for (index, given) in list(validator.signed_blocks, &blocks)?.into_iter().enumerate() {
+        for (index, given) in list(validator.signed_blocks, &blocks, unknown)?.into_iter().enumerate() {
             let path = blocks.index(index);
             let block = require(given, &path, "an object")?;
             let slot = number(block.slot, &path.field("slot"))?;
@@ -51,7 +54,7 @@ impl Interchange {
             records.blocks.push(SignedBlock { slot, signing_root });
         }
         let attestations = path.field("signed_attestations");
-        for (index, given) in list(validator.signed_attestations, &attestations)?.into_iter().enumerate() {
+        for (index, given) in list(validator.signed_attestations, &attestations, unknown)?.into_iter().enumerate() {
             let path = attestations.index(index);
             let vote = require(given, &path, "an object")?;
             let source_epoch = number(vote.source_epoch, &path.field("source_epoch"))?;
@@ -61,6 +64,10 @@ impl Interchange {
         }
         Ok(())
     }
+}
+
+fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
+    require(serde_json::from_slice(text).map_err(InterchangeError::Json)?, path, "an object")
 }
 
 /// Checks the version first: the fields of another version may have other names.
@@ -86,12 +93,14 @@ fn require<T>(given: Given<T>, path: &Path<'_>, expected: &'static str) -> Resul
     }
 }
 
-/// A list of records. `null` says under the right name that there are none (Go programs write an empty list so).
-fn list<T>(given: Given<List<T>>, path: &Path<'_>) -> Result<Vec<Given<T>>, InterchangeError> {
-    if matches!(given, Given::Null) {
-        return Ok(Vec::new());
+/// A list of records. Go programs write an empty one as `null`, or leave it out. Beside an unknown field it may not be
+/// left out: a mistyped name must not pass for "nothing was signed".
+fn list<T>(given: Given<List<T>>, path: &Path<'_>, unknown: Option<&str>) -> Result<Vec<Given<T>>, InterchangeError> {
+    match (given, unknown) {
+        (Given::Null, _) | (Given::Missing, None) => Ok(Vec::new()),
+        (Given::Missing, Some(name)) => Err(path.refuse(Problem::Misnamed { found: shorten(name) })),
+        (given, _) => require(given, path, "an array").map(|list| list.0),
     }
-    require(given, path, "an array").map(|list| list.0)
 }
 
 fn number(given: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {

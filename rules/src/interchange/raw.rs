@@ -41,6 +41,9 @@ pub(super) struct Decimal(pub(super) Result<u64, String>);
 pub(super) struct File {
     pub(super) metadata: Given<Metadata>,
     pub(super) data: Given<List<Validator>>,
+    /// The file as text, in a key manager's answer to `DELETE /eth/v1/keystores`.
+    #[serde(alias = "slashingProtection")]
+    pub(super) slashing_protection: Given<Scalar>,
 }
 
 /// `metadata`.
@@ -52,12 +55,13 @@ pub(super) struct Metadata {
 }
 
 /// `data[]`.
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(default)]
+#[derive(Debug, Default)]
 pub(super) struct Validator {
     pub(super) pubkey: Given<Scalar>,
     pub(super) signed_blocks: Given<List<Block>>,
     pub(super) signed_attestations: Given<List<Attestation>>,
+    /// The name of the first other field.
+    pub(super) unknown: Option<String>,
 }
 
 /// `data[].signed_blocks[]`.
@@ -145,6 +149,38 @@ impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
     }
 }
 
+// By hand: serde's way to collect unknown fields holds all their content in memory.
+impl<'de> Accept<'de> for Validator {
+    fn is_whole(&self) -> bool {
+        matches!(self.pubkey, Given::Value(_))
+    }
+
+    fn object<A: MapAccess<'de>>(mut entries: A) -> Result<Given<Self>, A::Error> {
+        let mut validator = Self::default();
+        while let Some(name) = entries.next_key::<String>()? {
+            match name.as_str() {
+                "pubkey" => validator.pubkey.set("pubkey", entries.next_value()?)?,
+                "signed_blocks" => validator.signed_blocks.set("signed_blocks", entries.next_value()?)?,
+                "signed_attestations" => {
+                    validator.signed_attestations.set("signed_attestations", entries.next_value()?)?
+                }
+                _ => {
+                    entries.next_value::<IgnoredAny>()?;
+                    validator.unknown.get_or_insert(name);
+                }
+            }
+        }
+        Ok(Given::Value(validator))
+    }
+}
+
+impl<T> Given<T> {
+    fn set<E: de::Error>(&mut self, field: &'static str, value: Self) -> Result<(), E> {
+        let is_first = matches!(std::mem::replace(self, value), Self::Missing);
+        if is_first { Ok(()) } else { Err(E::duplicate_field(field)) }
+    }
+}
+
 macro_rules! accept_object {
     ($($name:ident { $($field:ident),* }),+) => {
         $(impl<'de> Accept<'de> for $name {
@@ -159,7 +195,7 @@ macro_rules! accept_object {
     };
 }
 
-accept_object!(File {}, Metadata {}, Validator { pubkey }, Block { slot }, Attestation { source_epoch, target_epoch });
+accept_object!(File {}, Metadata {}, Block { slot }, Attestation { source_epoch, target_epoch });
 
 impl<'de, T: Accept<'de>> Deserialize<'de> for Given<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -61,10 +61,15 @@ fn every_error_names_its_path() {
             file(r#"[{"pubkey":"0x00","signed_blocks":[],"signed_attestations":[]}]"#),
             "data[0].pubkey: expected 48 bytes of hexadecimal, got 2 characters",
         ),
-        (file(&format!(r#"[{{"pubkey":"{KEY}","signed_attestations":[]}}]"#)), "data[0].signed_blocks: missing"),
+        (
+            file(&format!(r#"[{{"pubkey":"{KEY}","lastSignedBlockSlot":7}}]"#)),
+            "data[0].signed_blocks: missing, and the field \"lastSignedBlockSlot\" is not known: rename that if it holds \
+             these records, or else remove it",
+        ),
         (
             file(&format!(r#"[{{"pubkey":"{KEY}","signed_blocks":[],"signed_attestation":[]}}]"#)),
-            "data[0].signed_attestations: missing",
+            "data[0].signed_attestations: missing, and the field \"signed_attestation\" is not known: rename that if it \
+             holds these records, or else remove it",
         ),
         (one("{}", "[]"), "data[0].signed_blocks: expected an array, got an object"),
         (one("[[]]", "[]"), "data[0].signed_blocks[0]: expected an object, got an array"),
@@ -90,6 +95,31 @@ fn every_error_names_its_path() {
     ];
     for (text, expected) in cases {
         assert_eq!(Interchange::parse(&text).unwrap_err().to_string(), expected, "{text}");
+    }
+}
+
+#[test]
+fn a_list_that_is_left_out_is_empty() {
+    let blocks = r#"[{"slot":"9"}]"#;
+    let votes = r#"[{"source_epoch":"1","target_epoch":"2"}]"#;
+    for (fields, whole) in [
+        (format!(r#","signed_blocks":{blocks}"#), one(blocks, "[]")),
+        (format!(r#","signed_attestations":{votes}"#), one("[]", votes)),
+        (String::new(), one("[]", "[]")),
+    ] {
+        let short = file(&format!(r#"[{{"pubkey":"{KEY}"{fields}}}]"#));
+        assert_eq!(Interchange::parse(short).unwrap(), Interchange::parse(whole).unwrap());
+    }
+    let twice = file(&format!(r#"[{{"pubkey":"{KEY}","signed_blocks":{blocks},"signed_blocks":null}}]"#));
+    assert!(matches!(Interchange::parse(twice), Err(InterchangeError::Json(_))));
+}
+
+#[test]
+fn the_answer_to_a_deletion_is_read_as_the_file_in_it() {
+    let inner = one(r#"[{"slot":"9"}]"#, "[]");
+    for field in ["slashing_protection", "slashingProtection"] {
+        let answer = serde_json::json!({"data": [{"status": "deleted"}], field: inner});
+        assert_eq!(Interchange::parse(answer.to_string()).unwrap(), Interchange::parse(&inner).unwrap());
     }
 }
 

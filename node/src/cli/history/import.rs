@@ -1,17 +1,20 @@
-//! `consigner history import`: an interchange file, or the database of Web3Signer.
+//! `consigner history import`: interchange files, or the database of Web3Signer.
 
+use super::files::{HistoryFileError, read_histories};
 #[cfg(feature = "postgres")]
 use super::web3signer;
 use crate::cli::access::AccessArgs;
 use crate::cli::{Exit, fail, output};
 use crate::client::ClusterClient;
 use crate::client::admin::{self, ImportLine, ImportReport};
+use crate::report::one_line;
 use clap::Args;
-use consigner_rules::interchange::Interchange;
-use std::path::{Path, PathBuf};
+use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
+use std::path::PathBuf;
 
 const EXAMPLES: &str = "Examples:
   consigner history import --dir ./consigner-dev --from history.json
+  consigner history import --dir ./consigner-dev --from ./one-file-per-key
   consigner history import --dir ./consigner-dev --web3signer-db postgres://signer@db.example:5432/web3signer \\
       --db-ca ca.pem --db-cert signer.pem --db-key signer-key.pem --db-password-file password
 
@@ -30,11 +33,11 @@ const SENT_BYTES_MAX: usize = 200 << 20;
 pub(super) struct ImportArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Interchange file (EIP-3076) to read
-    #[arg(long, value_name = "FILE")]
+    /// Interchange files (EIP-3076), or a directory of them
+    #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     #[cfg_attr(feature = "postgres", arg(required_unless_present = "web3signer_db", conflicts_with = "web3signer_db"))]
     #[cfg_attr(not(feature = "postgres"), arg(required = true))]
-    from: Option<PathBuf>,
+    from: Vec<PathBuf>,
     /// Take a history that ends far ahead of the clock: its validators sign nothing until then
     #[arg(long, requires = "from")]
     allow_future: bool,
@@ -57,17 +60,21 @@ pub(super) async fn main(args: ImportArgs) -> Exit {
     if args.db.given() {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
-    let Some(file) = &args.from else { return Exit::Usage };
-    from_file(&args.access, file, args.allow_future, &client).await
+    from_files(&args.access, &args.from, args.allow_future, &client).await
 }
 
-async fn from_file(access: &AccessArgs, file: &Path, allow_future: bool, client: &ClusterClient) -> Exit {
-    let text = match read(file) {
-        Ok(text) => text,
-        Err(exit) => return exit,
+async fn from_files(access: &AccessArgs, paths: &[PathBuf], allow_future: bool, client: &ClusterClient) -> Exit {
+    let file = match read_histories(paths) {
+        Ok(file) => file,
+        Err(error @ (HistoryFileError::Content { .. } | HistoryFileError::MixedChains { .. })) => return fail(&error),
+        Err(error @ (HistoryFileError::Read { .. } | HistoryFileError::NoFile { .. })) => {
+            output::complain(&one_line(&error));
+            return Exit::Usage;
+        }
     };
-    match admin::import(client, text.into(), allow_future).await {
-        Ok(report) => {
+    match admin::import(client, to_send(&file).into_bytes().into(), allow_future).await {
+        Ok(mut report) => {
+            warn_of_unusable_roots(&mut report, &file);
             if !access.printed_json(&report) {
                 print(&report);
             }
@@ -89,18 +96,31 @@ async fn from_file(access: &AccessArgs, file: &Path, allow_future: bool, client:
 }
 
 /// The text to send. What is too large for a node is reduced here to what the node would keep of it.
-fn read(file: &Path) -> Result<Vec<u8>, Exit> {
-    let text = std::fs::read(file).map_err(|error| {
-        output::complain(&format!("{} cannot be read: {error}", file.display()));
-        Exit::Usage
-    })?;
+fn to_send(file: &Interchange) -> String {
+    let text = file.to_json();
     if text.len() <= SENT_BYTES_MAX {
-        return Ok(text);
+        return text;
     }
-    let understood = Interchange::parse(&text).map_err(|error| fail(&error))?;
-    let reduced = Interchange::minimal(*understood.genesis_validators_root(), understood.reduce());
     output::complain("the file is large: only the newest records of each validator are sent, which is what is kept");
-    Ok(reduced.to_json().into_bytes())
+    let mut reduced = Interchange::minimal(*file.genesis_validators_root(), file.reduce());
+    // The node must still see who has no record, and the proof of two signers.
+    let is_doubtful = |report: &ValidatorReport| report.two_signers || report.blocks + report.attestations == 0;
+    for (report, (key, records)) in file.report().iter().zip(file.validators()) {
+        if is_doubtful(report) {
+            reduced.records_mut(*key).clone_from(records);
+        }
+    }
+    reduced.to_json()
+}
+
+/// The node cannot tell of these: it gets their records without a root.
+fn warn_of_unusable_roots(report: &mut ImportReport, file: &Interchange) {
+    for line in &mut report.data {
+        let records = line.pubkey.parse().ok().and_then(|key| file.validators().get(&key));
+        if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {
+            line.message.push_str(&format!("; warning: {}", Warning::UnusableRoots { count }));
+        }
+    }
 }
 
 /// A table for people.

@@ -3,6 +3,7 @@
 mod chosen;
 mod complete;
 mod export;
+mod files;
 mod import;
 mod sink;
 mod watermark;
@@ -10,6 +11,7 @@ mod watermark;
 mod web3signer;
 
 pub(in crate::cli) use chosen::{KeysArgs, listed};
+pub(in crate::cli) use files::{HistoryFileError, read_histories};
 pub(in crate::cli) use sink::Sink;
 #[cfg(feature = "postgres")]
 pub(in crate::cli) use web3signer::{DbArgs, doubts, validators};

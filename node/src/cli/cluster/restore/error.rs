@@ -2,6 +2,7 @@
 
 use super::super::backup::BackupFault;
 use crate::cli::Exit;
+use crate::cli::history::HistoryFileError;
 use crate::serve::network::ChainError;
 use crate::serve::sealers::SealersError;
 use consigner_gate::tls::TlsError;
@@ -41,14 +42,9 @@ pub(super) enum RestoreError {
     #[error("the certificate of this node (peer.tls)")]
     PeerTls(#[from] TlsError),
     /// An interchange file cannot be read.
-    #[error("{name} cannot be read")]
-    Read {
-        /// The file.
-        name: String,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// An interchange file.
+    #[error(transparent)]
+    Read(#[from] HistoryFileError),
+    /// An interchange file of another chain.
     #[error("{name}")]
     Interchange {
         /// The file.

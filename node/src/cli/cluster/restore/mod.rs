@@ -54,8 +54,8 @@ pub(super) struct RestoreArgs {
     /// policy only if no other source does
     #[arg(long, value_name = "DATA_DIR", requires = "survivors")]
     accept_digest_of: Vec<PathBuf>,
-    /// An interchange file (EIP-3076) with what was signed elsewhere since
-    #[arg(long = "interchange", value_name = "FILE")]
+    /// An interchange file (EIP-3076), or a directory of them, with what was signed elsewhere since
+    #[arg(long = "interchange", value_name = "FILE|DIR")]
     interchanges: Vec<PathBuf>,
     /// A configuration file whose archive.postgres is read for what the old cluster signed; may be that of --config
     #[arg(long, value_name = "FILE")]

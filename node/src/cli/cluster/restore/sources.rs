@@ -4,10 +4,10 @@ use super::super::backup;
 use super::RestoreArgs;
 use super::archive;
 use super::error::RestoreError;
+use crate::cli::history::read_histories;
 use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
-use consigner_rules::interchange::Interchange;
 use consigner_rules::network::NetworkSpec;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -90,18 +90,11 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
 
 fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records, RestoreError> {
     let name = file.display().to_string();
-    let text = match std::fs::read(file) {
-        Ok(text) => text,
-        Err(source) => return Err(RestoreError::Read { name, source }),
-    };
-    let read = Interchange::parse(&text).and_then(|file| {
-        file.check_genesis(&new.genesis_validators_root)?;
-        Ok(file.reduce())
-    });
-    let histories = match read {
-        Ok(histories) => histories,
-        Err(source) => return Err(RestoreError::Interchange { name, source }),
-    };
+    let read = read_histories(&[file.to_owned()])?;
+    if let Err(source) = read.check_genesis(&new.genesis_validators_root) {
+        return Err(RestoreError::Interchange { name, source });
+    }
+    let histories = read.reduce();
     let kind = RecordsKind::Interchange;
     Ok(Records { name, kind, histories, identity: None, newest_ms: 0, removed: Vec::new(), held: Vec::new() })
 }

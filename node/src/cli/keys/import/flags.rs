@@ -19,9 +19,9 @@ use std::time::Duration;
 pub(in crate::cli::keys) struct ImportArgs {
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// What the keys have signed elsewhere (EIP-3076); merged before a key is enabled
-    #[arg(long, value_name = "FILE")]
-    pub(super) slashing_protection: Option<PathBuf>,
+    /// What the keys have signed elsewhere: files (EIP-3076) or a directory of them; merged before a key is enabled
+    #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
+    pub(super) slashing_protection: Option<Vec<PathBuf>>,
     /// Keys that come in although they were deleted here, or two signers had them, with commas: no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,

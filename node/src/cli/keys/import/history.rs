@@ -1,11 +1,12 @@
 //! What imported keys have signed elsewhere, cut into the parts that belong to each batch.
 
+use crate::cli::history::read_histories;
 use crate::client::{CallError, ClusterClient, admin};
 use crate::report::one_line;
-use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange};
+use consigner_rules::interchange::Interchange;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::PathBuf;
 
 /// An interchange file (EIP-3076), reduced to what an import takes over.
 #[derive(Debug)]
@@ -19,18 +20,12 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Reads a file.
+    /// Reads files, and directories of them.
     ///
     /// # Errors
     /// A sentence that names file and reason.
-    pub(crate) fn read(file: &Path) -> Result<Self, String> {
-        let named = |why: String| format!("{}: {why}", file.display());
-        let size = std::fs::metadata(file).map_err(|error| named(format!("cannot be read: {error}")))?.len();
-        if size > FILE_BYTES_MAX as u64 {
-            return Err(named(format!("larger than {FILE_BYTES_MAX} bytes")));
-        }
-        let text = std::fs::read(file).map_err(|error| named(format!("cannot be read: {error}")))?;
-        let interchange = Interchange::parse(&text).map_err(|error| named(one_line(&error)))?;
+    pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, String> {
+        let interchange = read_histories(paths).map_err(|error| one_line(&error))?;
         let by_key: BTreeMap<_, _> =
             interchange.reduce().into_iter().map(|history| (history.public_key, history)).collect();
         let unrecorded = interchange.validators().len() - by_key.len();
@@ -94,6 +89,7 @@ mod tests {
     fn a_part_says_of_its_keys_what_the_whole_says() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("history.json");
+        let files = [file.clone()];
         let key = |byte| PublicKey([byte; 48]);
         let entry = |byte, slot| {
             format!(r#"{{"pubkey":"{}","signed_blocks":[{{"slot":"{slot}"}}],"signed_attestations":[]}}"#, key(byte))
@@ -101,7 +97,7 @@ mod tests {
         let head = r#"{"metadata":{"interchange_format_version":"5","genesis_validators_root":"#;
         let root = Root([7; 32]);
         std::fs::write(&file, format!(r#"{head}"{root}"}},"data":[{},{}]}}"#, entry(1, 10), entry(2, 20))).unwrap();
-        let history = History::read(&file).unwrap();
+        let history = History::read(&files).unwrap();
         let part = Interchange::parse(history.of(&[key(2), key(3)])).unwrap();
         assert_eq!(*part.genesis_validators_root(), root);
         let reduced = part.reduce();
@@ -110,9 +106,9 @@ mod tests {
         assert_eq!((history.knows(&key(3)), history.doubt()), (false, None));
         let nothing = format!(r#"{{"pubkey":"{}","signed_blocks":[],"signed_attestations":[]}}"#, key(3));
         std::fs::write(&file, format!(r#"{head}"{root}"}},"data":[{},{nothing}]}}"#, entry(1, 10))).unwrap();
-        assert!(History::read(&file).unwrap().doubt().unwrap().contains("holds no record of 1 validators"));
-        assert!(History::read(&dir.path().join("gone")).unwrap_err().contains("gone: cannot be read"));
+        assert!(History::read(&files).unwrap().doubt().unwrap().contains("holds no record of 1 validators"));
+        assert!(History::read(&[dir.path().join("gone")]).unwrap_err().contains("gone cannot be read"));
         std::fs::write(&file, "{").unwrap();
-        assert!(History::read(&file).unwrap_err().contains("history.json: "));
+        assert!(History::read(&files).unwrap_err().contains("history.json: "));
     }
 }
