@@ -113,9 +113,33 @@ async fn histories_leave_come_back_and_are_limited() {
     std::fs::write(&bare_file, bare.to_string()).unwrap();
     let (exit, _, why) = history(dir, &["import", "--from", bare_file.to_str().unwrap()]);
     assert!(exit == 3 && why.contains("no record at all of 1 validators"), "it is no history: {exit} {why}");
+    one_file_per_key(dir, &bare["metadata"]);
     watermarks(dir, &one);
     let duty = attestation(&chain, keys[0], 3, 1);
     assert!(matches!(patiently(&signer, &duty).await, Signed::Refused(_)), "raised above it");
+}
+
+/// Imports a folder of files that leave out their empty lists: all of it, or nothing.
+fn one_file_per_key(dir: &Path, metadata: &Value) {
+    let folder = dir.join("per-key");
+    std::fs::create_dir(&folder).unwrap();
+    let keys = [0x81, 0x82].map(|byte| consigner_rules::PublicKey([byte; 48]).to_string());
+    let write = |key: &str, list: &str| {
+        let data = json!([{"pubkey": key, list: [{"slot": "77", "signing_root": "0x12"}]}]);
+        let file = folder.join(format!("slashing_protection-{key}.json"));
+        std::fs::write(file, json!({"metadata": metadata, "data": data}).to_string()).unwrap();
+    };
+    let import = ["import", "--from", folder.to_str().unwrap()];
+    write(&keys[0], "signed_blocks");
+    write(&keys[1], "signedBlocks");
+    let (exit, _, why) = history(dir, &import);
+    assert!(exit == 1 && why.contains(&keys[1]) && why.contains("\"signedBlocks\" is not known"), "{exit} {why}");
+    write(&keys[1], "signed_blocks");
+    let lines = json_of(dir, &import, 0);
+    for line in [&lines["data"][0], &lines["data"][1]] {
+        assert!(line["status"] == "merged" && line["slot"] == "77", "nothing was merged before: {line}");
+        assert!(line["message"].as_str().unwrap().contains("1 signing roots are not 32 bytes long"), "{line}");
+    }
 }
 
 /// Raises the watermarks of the key above the next steps of the chain, and sets and clears the limit.
