@@ -1,5 +1,6 @@
 //! Text as editors save it: UTF-8 with or without a byte-order mark, or UTF-16 as Notepad and PowerShell write it.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use zeroize::Zeroizing;
@@ -28,7 +29,15 @@ impl From<NotText> for io::Error {
 /// # Errors
 /// Those of [`crate::file::read`], or [`NotText`] as [`io::ErrorKind::InvalidData`].
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Text> {
-    Ok(decode(&crate::file::read(path, bytes_max)?)?)
+    read_open(&File::open(path)?, bytes_max)
+}
+
+/// The same of a file that is open already.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Text> {
+    Ok(decode(&crate::file::read_open(file, bytes_max)?)?)
 }
 
 /// The text in these bytes. Line ends stay as they are.

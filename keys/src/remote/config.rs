@@ -45,7 +45,6 @@ pub(super) use files::{bytes, text};
 mod files {
     use super::ConfigError;
     use std::fs::File;
-    use std::io::Read;
     use std::os::unix::fs::PermissionsExt;
     use std::path::Path;
     use zeroize::Zeroizing;
@@ -71,17 +70,14 @@ mod files {
         if metadata.permissions().mode() & WORLD_READABLE != 0 {
             tracing::debug!(file = %path.display(), what, "every user of this machine can read it");
         }
-        // Reserved at once: a growing vector would leave copies behind.
-        let mut content = Zeroizing::new(Vec::with_capacity(usize::try_from(BYTES_MAX).unwrap_or(0) + 1));
-        file.take(BYTES_MAX).read_to_end(&mut content).map_err(failed)?;
-        Ok(content)
+        consigner_base::file::read_open(&file, BYTES_MAX).map_err(failed)
     }
 
     /// One line of visible ASCII: what fits into a header and a JSON string.
     pub(crate) fn text(what: &'static str, path: &Path) -> Result<Zeroizing<String>, ConfigError> {
-        let content = bytes(what, path)?;
-        let line = content.trim_ascii();
-        let text = std::str::from_utf8(line).ok().filter(|text| !text.is_empty() && text.bytes().all(is_visible));
+        let content = consigner_base::text::decode(&bytes(what, path)?);
+        let line = content.as_ref().map(|content| content.trim_ascii());
+        let text = line.ok().filter(|text| !text.is_empty() && text.bytes().all(is_visible));
         let problem = "not one line of printable text";
         let text = text.ok_or_else(|| ConfigError::Content { what, path: path.to_path_buf(), problem })?;
         Ok(Zeroizing::new(text.to_owned()))

@@ -61,7 +61,7 @@ use std::time::Duration;
 use tree::Tree;
 
 /// A configuration is a few hundred lines; more is not a configuration.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Everything a node is told.
 #[derive(Debug, Clone, PartialEq)]
@@ -340,17 +340,7 @@ fn read_tree(file: &Path) -> Result<Tree, Problem> {
         may_pass,
         ..Problem::new(Origin::File { file: file.to_owned(), line }, "", what)
     };
-    let text = read_bounded(file)
+    let text = consigner_base::text::read(file, FILE_BYTES_MAX)
         .map_err(|error| whole_file(0, format!("cannot be read: {error}"), findings::may_pass(&error)))?;
     Tree::parse(&text).map_err(|error| whole_file(error.line, error.what, text.is_empty()))
-}
-
-fn read_bounded(file: &Path) -> std::io::Result<String> {
-    use std::io::Read as _;
-    let mut text = String::new();
-    let read = std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if read as u64 > FILE_BYTES_MAX {
-        return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, "larger than 1 MiB"));
-    }
-    Ok(text)
 }

@@ -85,10 +85,9 @@ impl Profile {
 
     fn read(file: &Path, env: Environment<'_>) -> Result<Self, Problem> {
         let at = |line| Origin::File { file: file.to_owned(), line };
-        let text = super::read_bounded(file)
+        let text = consigner_base::text::read(file, super::FILE_BYTES_MAX)
             .map_err(|why| problem(at(0), "", format!("the profile cannot be read: {why}")))?;
-        let tree = Tree::parse(text.trim_start_matches('\u{feff}'));
-        let tree = tree.map_err(|error| problem(at(error.line), "", error.what))?;
+        let tree = Tree::parse(&text).map_err(|error| problem(at(error.line), "", error.what))?;
         let Value::Map(entries) = tree.value else {
             return Err(problem(at(tree.line), "", format!("a profile is YAML with the keys {}", KEYS.join(", "))));
         };

@@ -76,6 +76,21 @@ fn the_page_has_a_row_for_every_key_and_no_other() {
 }
 
 #[test]
+fn a_file_that_windows_saved_means_the_same() {
+    let example = std::fs::read_to_string(EXAMPLE).unwrap();
+    let (_dir, file) = written(&example);
+    let plain = load(&file, [], &[]).unwrap().config;
+    let saved = format!("\u{feff}{}", example.replace('\n', "\r\n"));
+    for bytes in [saved.encode_utf16().flat_map(u16::to_le_bytes).collect(), saved.into_bytes()] {
+        std::fs::write(&file, bytes).unwrap();
+        assert_eq!(load(&file, [], &[]).unwrap().config, plain);
+    }
+    std::fs::write(&file, b"node:\n  name: Z\xfcrich\n").unwrap();
+    let refusal = load(&file, [], &[]).unwrap_err().to_string();
+    assert!(refusal.contains("line 2 is not UTF-8 or UTF-16 text"), "{refusal}");
+}
+
+#[test]
 fn the_example_file_is_a_configuration() {
     let config = load(Path::new(EXAMPLE), [], &[]).unwrap().config;
     assert_eq!(config.node.name, "node1");
@@ -268,7 +283,7 @@ fn a_file_that_is_missing_or_binary_is_said() {
     let error = load(Path::new("/nonexistent/consigner.yaml"), [], &[]).unwrap_err();
     assert!(error.to_string().starts_with("/nonexistent/consigner.yaml: cannot be read"), "{error}");
     let (_dir, file) = written("");
-    std::fs::write(&file, [0xff, 0xfe, 0x00, 0x80]).unwrap();
+    std::fs::write(&file, b"\x89PNG\r\n").unwrap();
     assert!(load(&file, [], &[]).unwrap_err().to_string().contains("cannot be read"));
 }
 

@@ -276,7 +276,8 @@ fn new_plan(options: &DevOptions) -> Result<Plan, DevError> {
 
 fn overlay(file: Option<&Path>) -> Result<Tree, DevError> {
     let Some(file) = file else { return Ok(Tree::map()) };
-    let text = std::fs::read_to_string(file).map_err(io(&format!("overlay {}", file.display())))?;
+    let text = consigner_base::text::read(file, crate::config::FILE_BYTES_MAX);
+    let text = text.map_err(io(&format!("overlay {}", file.display())))?;
     Tree::parse(&text).map_err(|source| DevError::Overlay { file: file.to_owned(), source })
 }
 

@@ -16,11 +16,13 @@ use consigner_rules::primitives::PublicKey;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, Outcome};
 use sha2::{Digest as _, Sha256};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
+
+/// Room for a million keys.
+const RAW_KEYS_BYTES_MAX: u64 = 256 << 20;
 
 /// Keys proposed at one time: about 250 bytes each, so a batch is half of what one entry may hold.
 const BATCH: usize = 500;
@@ -248,12 +250,8 @@ pub fn raw_secrets(path: &Path, loose: LooseFiles) -> Result<Vec<SecretKey>, Imp
 /// The text is erased when dropped. That a loose file is used was said when the configuration was checked.
 fn read(path: &Path, loose: LooseFiles) -> Result<Zeroizing<String>, ImportError> {
     let failed = |source| ImportError::File { path: path.to_owned(), source };
-    let (mut file, _said) = open_secret(path, loose)?;
-    let length = file.metadata().map_err(failed)?.len();
-    // Reserved at once: a growing text would leave copies behind.
-    let mut text = Zeroizing::new(String::with_capacity(usize::try_from(length).unwrap_or(0) + 1));
-    file.read_to_string(&mut text).map_err(failed)?;
-    Ok(text)
+    let (file, _said) = open_secret(path, loose)?;
+    consigner_base::text::read_open(&file, RAW_KEYS_BYTES_MAX).map_err(failed)
 }
 
 /// Names what was imported without telling it: a hash of the count and of the file.

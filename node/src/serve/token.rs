@@ -2,13 +2,12 @@
 
 use crate::files::{PrivateFileError, open_secret_for};
 use consigner_api::{TOKEN_BYTES_MAX, TokenError, TokenHash};
+use consigner_base::text;
 use consigner_keys::source::{LooseFiles, Reader};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use zeroize::Zeroizing;
 
-/// Room for white space around the longest token.
-const FILE_BYTES_MAX: usize = TOKEN_BYTES_MAX + 64;
+/// Room for white space around the longest token, in UTF-16.
+const FILE_BYTES_MAX: u64 = 2 * TOKEN_BYTES_MAX as u64 + 128;
 
 /// Why a token file cannot be used. Never holds the token.
 #[derive(Debug, thiserror::Error)]
@@ -61,10 +60,8 @@ impl TokenFile {
 /// Reads the token; its text is erased.
 fn read(path: &Path, reader: &Reader) -> Result<TokenHash, TokenFileError> {
     let failed = |source| TokenFileError::Read { path: path.to_owned(), source };
-    // Reserved at once: a growing text would leave copies behind.
-    let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX + 1));
     let (file, _) = open_secret_for(reader, path, LooseFiles::Refuse)?;
-    file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(failed)?;
+    let text = text::read_open(&file, FILE_BYTES_MAX).map_err(failed)?;
     TokenHash::of(&text).map_err(|source| TokenFileError::Token { path: path.to_owned(), source })
 }
 
@@ -81,7 +78,7 @@ mod tests {
     fn a_token_that_others_may_read_is_refused_with_the_cure() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
-        std::fs::write(&file, "0123456789abcdef0123456789abcdef\n").unwrap();
+        std::fs::write(&file, "\u{feff}0123456789abcdef0123456789abcdef\n").unwrap();
         for mode in [0o640, 0o604, 0o620] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
             let error = one_line(&read(&file, &Reader::this_process()).err().unwrap());

@@ -1,7 +1,6 @@
 //! Opens the connection. Certificates and password are read anew each time, so that their rotation needs no restart.
 
-use std::fs::OpenOptions;
-use std::io::Read as _;
+use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::time::Duration;
@@ -97,14 +96,18 @@ impl ArchiveDb {
         let text = match &self.password {
             PasswordSource::None => return Ok(None),
             PasswordSource::File(path) => {
-                private(path).map_err(|why| ArchiveError::Password(format!("{}: {why}", path.display())))?
+                let read =
+                    |file| consigner_base::text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|why| why.to_string());
+                private(path)
+                    .and_then(read)
+                    .map_err(|why| ArchiveError::Password(format!("{}: {why}", path.display())))?
             }
             PasswordSource::Env(name) => {
                 let value = std::env::var(name);
                 Zeroizing::new(value.map_err(|_| ArchiveError::Password(format!("no variable {name} with a text")))?)
             }
         };
-        let password = text.trim_end_matches(['\r', '\n']);
+        let password = text.lines().next().unwrap_or_default();
         if password.is_empty() {
             return Err(ArchiveError::Password("it is empty".to_owned()));
         }
@@ -112,8 +115,8 @@ impl ArchiveDb {
     }
 }
 
-/// The text of a file that not everybody may read.
-fn private(path: &Path) -> Result<Zeroizing<String>, String> {
+/// Opens a file that not everybody may read.
+fn private(path: &Path) -> Result<File, String> {
     // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes nothing.
     let no_wait = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let opened = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
@@ -126,7 +129,5 @@ fn private(path: &Path) -> Result<Zeroizing<String>, String> {
     if mode & LOOSE != 0 {
         return Err(format!("it has mode {mode:03o}; only its owner (and readers of its group) may have access"));
     }
-    let mut text = Zeroizing::new(String::new());
-    file.take(PASSWORD_BYTES_MAX).read_to_string(&mut text).map_err(|_| "it cannot be read as text".to_owned())?;
-    Ok(text)
+    Ok(file)
 }

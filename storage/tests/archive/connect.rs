@@ -83,7 +83,7 @@ async fn direct(servers: &Servers) {
     postgres.show(ServerCertificate::Right);
     postgres.issue(WRITER, WRITER);
     right().connect().await.unwrap();
-    std::fs::write(postgres.path("password"), "renewed\r\n").unwrap();
+    std::fs::write(postgres.path("password"), "\u{feff}renewed\r\n# since Monday\r\n").unwrap();
     refused("a password that is not valid yet", right(), "auth", "password").await;
     postgres.sql("postgres", &format!("ALTER ROLE {WRITER} PASSWORD 'renewed'"));
     right().connect().await.unwrap();

@@ -2,9 +2,13 @@
 
 use crate::client::records::Which;
 use clap::Args;
+use consigner_base::text;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+
+/// Room for a million keys.
+const LIST_BYTES_MAX: u64 = 256 << 20;
 
 /// `--keys` and `--keys-file`.
 #[derive(Debug, Clone, Default, Args)]
@@ -44,16 +48,21 @@ impl KeysArgs {
 /// # Errors
 /// What is wrong with the file, in words.
 pub(in crate::cli) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-    let lines = text
-        .trim_start_matches('\u{feff}')
-        .lines()
-        .map(|line| line.split('#').next().unwrap_or_default().trim())
-        .enumerate();
-    let parsed = lines.filter(|(_, line)| !line.is_empty()).map(|(position, line)| {
-        line.parse().map_err(|error| format!("{}:{}: no public key: {error}", file.display(), position + 1))
-    });
-    parsed.collect()
+    let text =
+        text::read(file, LIST_BYTES_MAX).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    // A column of a spreadsheet, or the JSON array of `publicKeys`.
+    let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
+    let mut keys = Vec::new();
+    for (line, number) in text.lines().flat_map(|line| line.split('\r')).zip(1..) {
+        let words = line.split('#').next().unwrap_or_default().split(is_separator);
+        for word in words.filter(|word| !word.is_empty()) {
+            // The word is not quoted: the wrong file may hold secrets.
+            keys.push(word.parse().map_err(|error| {
+                format!("{}:{number}: no public key: {error}; put # before what is no key", file.display())
+            })?);
+        }
+    }
+    Ok(keys)
 }
 
 #[cfg(test)]
@@ -73,5 +82,19 @@ mod tests {
         let key = PublicKey([7; 48]);
         std::fs::write(&file, format!("\u{feff}{key} # one\r\n{key}\r\n")).unwrap();
         assert_eq!(args.which(), Ok(Which::These(vec![key])));
+    }
+
+    #[test]
+    fn a_list_is_read_as_spreadsheets_and_the_api_write_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let keys = [PublicKey([7; 48]), PublicKey([8; 48])];
+        let [one, two] = keys;
+        let utf16 = format!("\u{feff}{one}\t\r\n{two}\t\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let texts =
+            [format!("\"{one}\";\r\n;\r\n\"{two}\";"), format!("{one} # a\r{two}"), format!("[\"{one}\",\"{two}\"]")];
+        for content in texts.map(String::into_bytes).into_iter().chain([utf16]) {
+            std::fs::write(&file, content).unwrap();
+            assert_eq!(listed(file.path()), Ok(keys.to_vec()));
+        }
     }
 }

@@ -13,12 +13,12 @@ use crate::client::records::{self, HighMark, Which};
 use crate::client::{CallError, ClusterClient};
 use crate::files;
 use clap::Args;
+use consigner_base::text;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey};
 use consigner_storage::web3signer::{self, ServerProof, SignerRecords, Web3SignerDb};
 use serde_json::json;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use zeroize::Zeroizing;
@@ -95,10 +95,9 @@ impl DbArgs {
 
 fn password(file: &Path) -> Result<Zeroizing<String>, String> {
     let opened = files::open_private(file).map_err(|error| crate::report::one_line(&error))?;
-    let mut text = Zeroizing::new(String::new());
-    let read = opened.take(PASSWORD_BYTES_MAX).read_to_string(&mut text);
-    read.map_err(|_| format!("{} cannot be read as text", file.display()))?;
-    Ok(Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned()))
+    let text = text::read_open(&opened, PASSWORD_BYTES_MAX);
+    let text = text.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }
 
 /// Runs the command.

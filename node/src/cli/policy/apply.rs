@@ -5,11 +5,12 @@ use crate::cli::access::AccessArgs;
 use crate::cli::{Exit, fail, output};
 use crate::client::policy::{self, Applied};
 use clap::Args;
+use consigner_base::file::{read as read_file, read_stream};
+use consigner_base::text;
 use consigner_rules::Policy;
 use consigner_rules::policy::POLICY_TEXT_BYTES_MAX;
 use serde::Serialize;
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// `consigner policy apply`.
@@ -84,17 +85,13 @@ pub(super) async fn main(args: &ApplyArgs) -> Exit {
 /// The document, understood here first: line and column are those of the file.
 pub fn read(file: &Path) -> Result<(String, Policy), String> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
-    let mut text = String::new();
-    // One byte more than is allowed shows that there is more.
-    let limit = POLICY_TEXT_BYTES_MAX as u64 + 1;
-    let read: io::Result<usize> = if file == Path::new("-") {
-        io::stdin().lock().take(limit).read_to_string(&mut text)
-    } else {
-        File::open(file).and_then(|open| open.take(limit).read_to_string(&mut text))
-    };
-    read.map_err(|error| format!("{name} cannot be read: {error}"))?;
+    // UTF-16 takes twice the room.
+    let bytes_max = 2 * POLICY_TEXT_BYTES_MAX as u64;
+    let read = if file == Path::new("-") { read_stream(io::stdin(), bytes_max) } else { read_file(file, bytes_max) };
+    let bytes = read.map_err(|error| format!("{name} cannot be read: {error}"))?;
+    let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
     match Policy::parse(&text) {
-        Ok(policy) => Ok((text, policy)),
+        Ok(policy) => Ok((text.to_string(), policy)),
         Err(error) => Err(format!("{name}:{}:{}: {}", error.line, error.column, error.what)),
     }
 }
