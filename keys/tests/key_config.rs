@@ -50,7 +50,7 @@ fn remote(text: &str) -> RemoteSecret {
 fn vault(text: &str) -> VaultSecretSpec {
     match remote(text) {
         RemoteSecret::Vault(spec) => *spec,
-        RemoteSecret::Aws(_) => panic!("{text}"),
+        RemoteSecret::Aws(_) | RemoteSecret::Azure(..) | RemoteSecret::Gcp(..) => panic!("{text}"),
     }
 }
 
@@ -190,14 +190,14 @@ fn what_cannot_be_used_says_why() {
             "keyType SECP256K1 is no validator key; this program signs for validators (BLS) only",
         ),
         ("type: file-raw\nkeyType: RSA\nprivateKey: 0x12", "keyType: neither BLS nor SECP256K1"),
-        (
-            "type: azure-secret\nvaultName: v\nsecretName: s",
-            "type azure-secret is not supported: bring the key by a keystore, Vault or AWS",
-        ),
+        ("type: azure-secret\nsecretName: s", "vaultName: missing"),
+        ("type: azure-secret\nvaultName: v", "secretName: missing"),
+        ("type: azure-secret\nvaultName: v\nsecretName: s\ntimeout: 0", "timeout: not between 1 and 86400 seconds"),
+        ("type: gcp-secret\nsecretName: s", "projectId: missing"),
         ("type: aws-kms\nkmsKeyId: k", "type aws-kms: such a key never leaves its vault and is no validator key"),
         (
             "type: FILE-RAW\nprivateKey: 0x12",
-            "type FILE-RAW is not known; known: file-raw, file-keystore, hashicorp, aws-secret",
+            "type FILE-RAW is not known; known: file-raw, file-keystore, hashicorp, aws-secret, azure-secret, gcp-secret",
         ),
     ] {
         assert_eq!(error(text), expected, "{text}");

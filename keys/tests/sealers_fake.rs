@@ -2,6 +2,8 @@
 #![cfg(all(feature = "aws", feature = "vault"))]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
+#[cfg(all(feature = "azure", feature = "gcp"))]
+mod clouds;
 mod sealers_support;
 
 use consigner_keys::remote::{AwsConfig, Failure, VaultAuth, VaultConfig};

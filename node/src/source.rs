@@ -6,6 +6,7 @@
 
 use crate::config::SourceConfig;
 use crate::report::one_line;
+use consigner_keys::remote::ConfigError;
 use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LooseFiles, Material, SourceError};
 
 /// What the sources offer.
@@ -78,13 +79,24 @@ pub async fn gather_with(config: &SourceConfig, loose: LooseFiles) -> Gathered {
     gathered
 }
 
-#[cfg_attr(not(any(feature = "aws", feature = "vault")), expect(unused_variables, reason = "no remote source"))]
+#[cfg_attr(
+    not(any(feature = "aws", feature = "azure", feature = "gcp", feature = "vault")),
+    expect(unused_variables, reason = "no remote source")
+)]
 async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     #[cfg(feature = "aws")]
     if let Some(secrets) = &config.aws_secrets {
         let (prefixes, tags) = (secrets.prefixes.clone(), secrets.tags.clone());
         let source = consigner_keys::source::AwsSecretsSource { aws: secrets.access.to_config(), prefixes, tags };
         gathered.take("AWS Secrets Manager".to_owned(), source.read().await);
+    }
+    #[cfg(feature = "azure")]
+    if let Some(source) = &config.azure_vault {
+        gathered.take(format!("Azure Key Vault {}", source.vault.name), source.read().await);
+    }
+    #[cfg(feature = "gcp")]
+    if let Some(source) = &config.gcp_secrets {
+        gathered.take(format!("GCP Secret Manager of {}", source.project.id), source.read().await);
     }
     #[cfg(feature = "vault")]
     if let Some(kv) = &config.vault_kv {
@@ -93,6 +105,19 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
         let source = consigner_keys::source::VaultKvSource { vault: kv.access.to_config(), mount, path };
         gathered.take(name, source.read().await);
     }
+}
+
+/// The sources whose login lacks something in this environment, each with its key of the configuration. Calls nobody.
+#[must_use]
+pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
+    let checks: [(_, Option<Result<(), ConfigError>>); _] = [
+        #[cfg(feature = "azure")]
+        ("keys.source.azure-vault.enabled", config.azure_vault.as_ref().map(|source| source.check())),
+        #[cfg(feature = "gcp")]
+        ("keys.source.gcp-secrets.enabled", config.gcp_secrets.as_ref().map(|source| source.check())),
+    ];
+    let flaw = |error: ConfigError| format!("{}; no key of this source is imported", one_line(&error));
+    checks.into_iter().filter_map(|(key, check)| Some((key, flaw(check?.err()?)))).collect()
 }
 
 impl Gathered {

@@ -3,6 +3,8 @@
 //! Longer than other files: the tests share one way to start nodes, make keystores and read answers, and little else.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
+#[cfg(all(feature = "azure", feature = "gcp"))]
+mod clouds;
 mod common;
 
 use common::{Dev, START, attestation, consigner, deployment, eventually, free_base_port, mainnet, output, patiently};

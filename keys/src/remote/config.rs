@@ -38,10 +38,10 @@ pub enum ConfigError {
     },
 }
 
-#[cfg(feature = "vault")]
+#[cfg(any(feature = "azure", feature = "gcp", feature = "vault"))]
 pub(super) use files::{bytes, text};
 
-#[cfg(feature = "vault")]
+#[cfg(any(feature = "azure", feature = "gcp", feature = "vault"))]
 mod files {
     use super::ConfigError;
     use std::fs::File;

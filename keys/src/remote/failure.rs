@@ -138,3 +138,12 @@ impl CallError {
         if hint.is_empty() { String::new() } else { format!("; {hint}") }
     }
 }
+
+/// An error and its first causes, on one line.
+#[cfg(any(feature = "azure", feature = "gcp", feature = "vault"))]
+pub(super) fn causes(error: &(dyn Error + 'static)) -> String {
+    const CAUSES_MAX: usize = 6;
+    // Through both references: `&dyn Error` is an error too, with a shorter life.
+    let chain = std::iter::successors(Some(error), |error| (**error).source()).take(CAUSES_MAX);
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}

@@ -135,9 +135,7 @@ impl Manager {
             let wanted = page.secret_list().iter().filter(|entry| source.wants(entry));
             names.extend(wanted.filter_map(|entry| entry.name().map(str::to_owned)));
             if names.len() > SECRETS_MAX {
-                return Err(SourceError::Unsupported(format!(
-                    "more than {SECRETS_MAX} secrets match; narrow the filter"
-                )));
+                return Err(lines::too_many());
             }
             next = page.next_token;
             if next.is_none() {
@@ -219,10 +217,7 @@ impl Manager {
 fn candidates(name: &str, text: Option<Zeroizing<String>>) -> Vec<Candidate> {
     match text {
         Some(text) => lines::keys_in(name, &text),
-        None => {
-            let error = SourceError::Unsupported("the secret is binary, not text".to_owned());
-            vec![Candidate::new(name, None, Material::Failed(error))]
-        }
+        None => vec![lines::binary(name)],
     }
 }
 

@@ -12,7 +12,7 @@ use super::{Candidate, Fetch, Material};
 use super::{VaultSecretAuth, VaultSecretSpec, vault};
 #[cfg(any(feature = "aws", feature = "vault"))]
 use sha2::{Digest as _, Sha256};
-#[cfg(any(feature = "aws", feature = "vault"))]
+#[cfg(feature = "services")]
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -30,6 +30,10 @@ pub fn fetcher() -> Fetch {
 struct Clients {
     #[cfg(feature = "aws")]
     aws: tokio::sync::Mutex<HashMap<String, Arc<aws::Manager>>>,
+    #[cfg(feature = "azure")]
+    azure: tokio::sync::Mutex<HashMap<crate::remote::AzureVault, Arc<super::azure::Client>>>,
+    #[cfg(feature = "gcp")]
+    gcp: tokio::sync::Mutex<HashMap<crate::remote::GcpProject, Arc<super::gcp::Client>>>,
     #[cfg(feature = "vault")]
     vault: tokio::sync::Mutex<HashMap<String, Arc<crate::remote::vault::Session>>>,
 }
@@ -44,6 +48,14 @@ impl Clients {
             },
             #[cfg(not(feature = "aws"))]
             RemoteSecret::Aws(spec) => vec![not_compiled(&spec.secret_name, "aws")],
+            #[cfg(feature = "azure")]
+            RemoteSecret::Azure(vault, name) => from_cloud(&self.azure, *vault, super::azure::Client::new, &name).await,
+            #[cfg(not(feature = "azure"))]
+            RemoteSecret::Azure(_, name) => vec![not_compiled(&name, "azure")],
+            #[cfg(feature = "gcp")]
+            RemoteSecret::Gcp(project, name) => from_cloud(&self.gcp, *project, super::gcp::Client::new, &name).await,
+            #[cfg(not(feature = "gcp"))]
+            RemoteSecret::Gcp(_, name) => vec![not_compiled(&name, "gcp")],
             #[cfg(feature = "vault")]
             RemoteSecret::Vault(spec) => match self.session(&spec).await {
                 Ok(session) => vault::fetch_with(&spec, session).await,
@@ -97,6 +109,25 @@ impl Clients {
     }
 }
 
+/// Fetches with the client that is kept for `place`, or makes it first.
+#[cfg(any(feature = "azure", feature = "gcp"))]
+async fn from_cloud<P: Eq + std::hash::Hash, C: super::cloud::Store>(
+    clients: &tokio::sync::Mutex<HashMap<P, Arc<C>>>,
+    place: P,
+    make: fn(&P) -> Result<C, crate::remote::ConfigError>,
+    name: &str,
+) -> Vec<Candidate> {
+    use std::collections::hash_map::Entry;
+    let client = match clients.lock().await.entry(place) {
+        Entry::Occupied(kept) => Arc::clone(kept.get()),
+        Entry::Vacant(free) => match make(free.key()) {
+            Ok(client) => Arc::clone(free.insert(Arc::new(client))),
+            Err(error) => return vec![failed(name, error.into())],
+        },
+    };
+    super::cloud::fetch(&*client, name).await
+}
+
 /// The same for the same parts only; a hash, because some of them are secret.
 #[cfg(any(feature = "aws", feature = "vault"))]
 fn name_of(parts: &[Option<&str>]) -> String {
@@ -109,12 +140,12 @@ fn name_of(parts: &[Option<&str>]) -> String {
     hex::encode(hash.finalize())
 }
 
-#[cfg(any(feature = "aws", feature = "vault"))]
+#[cfg(feature = "services")]
 fn failed(origin: &str, error: SourceError) -> Candidate {
     Candidate::new(origin, None, Material::Failed(error))
 }
 
-#[cfg(not(all(feature = "aws", feature = "vault")))]
+#[cfg(not(all(feature = "aws", feature = "azure", feature = "gcp", feature = "vault")))]
 fn not_compiled(origin: &str, feature: &str) -> Candidate {
     let problem = format!("this program was built without `{feature}`; build it with --features {feature}");
     Candidate::new(origin, None, Material::Failed(SourceError::Unsupported(problem)))

@@ -19,6 +19,11 @@ use zeroize::Zeroizing;
 /// What an operator should repair although the key is usable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Warning {
+    /// A secret of a vault that has expired, or is not valid yet.
+    OutOfDate {
+        /// Its name.
+        secret: String,
+    },
     /// A file with a secret that other users can read or change.
     OpenToOthers {
         /// The file.
@@ -45,6 +50,12 @@ pub enum Warning {
 impl fmt::Display for Warning {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::OutOfDate { secret } => {
+                write!(
+                    formatter,
+                    "the secret {secret} has expired or is not valid yet; it is taken unless you disable it"
+                )
+            }
             Self::OpenToOthers { path, mode } => {
                 let path = path.display();
                 write!(formatter, "{path} holds a secret and has mode {mode:03o}; others can read it: chmod 600 it")

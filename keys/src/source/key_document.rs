@@ -39,6 +39,11 @@ const FIELDS: &[&str] = &[
     "accessKeyId",
     "secretAccessKey",
     "endpointOverride",
+    "vaultName",
+    "tenantId",
+    "clientId",
+    "clientSecret",
+    "projectId",
     "enabled",
     "voting_public_key",
     "voting_keystore_path",
@@ -47,7 +52,7 @@ const FIELDS: &[&str] = &[
 ];
 
 /// Fields that hold a secret.
-const SECRETS: &[&str] = &["privateKey", "token", "secretAccessKey", "voting_keystore_password"];
+const SECRETS: &[&str] = &["privateKey", "token", "secretAccessKey", "clientSecret", "voting_keystore_password"];
 
 /// The values as text: a YAML number would lose the digits of `privateKey: 0x25...`.
 pub(super) struct KeyDocument(BTreeMap<&'static str, Zeroizing<String>>);

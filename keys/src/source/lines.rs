@@ -28,6 +28,16 @@ pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
     lines.into_iter().map(candidate).collect()
 }
 
+/// A list with more than [`SECRETS_MAX`] names.
+pub(super) fn too_many() -> SourceError {
+    SourceError::Unsupported(format!("more than {SECRETS_MAX} secrets match; narrow the filter"))
+}
+
+/// A secret that is no text.
+pub(super) fn binary(origin: &str) -> Candidate {
+    Candidate::failed(origin, None, SourceError::Unsupported("the secret is binary, not text".to_owned()))
+}
+
 /// A secret that could not be fetched.
 pub(super) fn failed(origin: &str, error: CallError) -> Candidate {
     Candidate::new(origin, None, Material::Failed(error.into()))

@@ -9,14 +9,20 @@
 
 #[cfg(feature = "aws")]
 mod aws;
+#[cfg(feature = "azure")]
+mod azure;
+#[cfg(any(feature = "azure", feature = "gcp"))]
+mod cloud;
 mod definitions;
 mod directory;
 mod error;
 mod fetcher;
 mod files;
+#[cfg(feature = "gcp")]
+mod gcp;
 mod key_document;
 mod layout;
-#[cfg(any(feature = "aws", feature = "vault"))]
+#[cfg(feature = "services")]
 mod lines;
 mod loading;
 mod lock;
@@ -40,7 +46,10 @@ pub use files::{LooseFiles, Reader, Warning};
 pub use layout::KEYSTORES_MAX;
 pub use loading::{Fetch, Loaded, Loading, Outcome, Progress, load_all};
 pub use passwords::Passwords;
-pub use remote::{AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec};
+pub use remote::{
+    AwsSecretCredentials, AwsSecretSpec, AzureVaultSource, GcpSecretsSource, RemoteSecret, VaultSecretAuth,
+    VaultSecretSpec,
+};
 use std::fmt;
 #[cfg(feature = "vault")]
 pub use vault::{VaultKvSource, fetch_vault_secret};

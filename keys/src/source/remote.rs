@@ -1,7 +1,6 @@
-//! Where one key lies in a vault or cloud service, as Web3Signer's key configuration says it.
-//!
-//! In: fields of a YAML document. Out: specifications for whoever fetches. Deliberately absent: any network.
+//! Where keys lie in a vault or cloud service, for whoever fetches them.
 
+use crate::remote::{AzureVault, GcpProject};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,6 +13,28 @@ pub enum RemoteSecret {
     Vault(Box<VaultSecretSpec>),
     /// In AWS Secrets Manager.
     Aws(Box<AwsSecretSpec>),
+    /// In an Azure Key Vault, under this name (`type: azure-secret`).
+    Azure(Box<AzureVault>, String),
+    /// In GCP Secret Manager, under this name (`type: gcp-secret`).
+    Gcp(Box<GcpProject>, String),
+}
+
+/// All secrets of an Azure Key Vault that have certain tags.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AzureVaultSource {
+    /// The vault.
+    pub vault: AzureVault,
+    /// Tags that a secret must have, all of them.
+    pub tags: Vec<(String, String)>,
+}
+
+/// All secrets of a project in GCP Secret Manager that a filter lets through.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GcpSecretsSource {
+    /// The project.
+    pub project: GcpProject,
+    /// In Google's syntax, such as `labels.network=hoodi`.
+    pub filter: Option<String>,
 }
 
 /// A secret in a HashiCorp Vault compatible server, KV version 2 (`type: hashicorp`).

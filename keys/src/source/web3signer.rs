@@ -11,6 +11,7 @@ use super::layout::KEYSTORES_MAX;
 use super::remote::{AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec};
 use super::{Candidate, Material};
 use crate::bls::SecretKey;
+use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -133,6 +134,8 @@ impl KeyConfigSource {
             }
             "hashicorp" => plain(Material::Remote(RemoteSecret::Vault(Box::new(self.vault(document)?)))),
             "aws-secret" => plain(Material::Remote(RemoteSecret::Aws(Box::new(aws(document)?)))),
+            "azure-secret" => plain(Material::Remote(azure(document)?)),
+            "gcp-secret" => plain(Material::Remote(gcp(document)?)),
             other => Err(SourceError::Unsupported(refusal(other))),
         }
     }
@@ -188,6 +191,35 @@ fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
     })
 }
 
+fn azure(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
+    let text = |field| document.optional(field).map(str::to_owned);
+    let mode = document.optional("authenticationMode").map_or(Some(AzureAuthMode::ClientSecret), AzureAuthMode::named);
+    let unknown =
+        || document.wrong("authenticationMode", &format!("none of {}", AzureAuthMode::NAMES.join(", ").to_uppercase()));
+    let seconds = document.number("timeout")?.unwrap_or(AzureVault::TIMEOUT_DEFAULT.as_secs());
+    if !(1..=86_400).contains(&seconds) {
+        return Err(document.wrong("timeout", "not between 1 and 86400 seconds"));
+    }
+    let vault = AzureVault {
+        name: document.required("vaultName")?.to_owned(),
+        endpoint: text("endpointOverride"),
+        auth_mode: mode.ok_or_else(unknown)?,
+        tenant_id: text("tenantId"),
+        client_id: text("clientId"),
+        client_secret: text("clientSecret").map(SecretText::from).map(ClientSecret::Text),
+        timeout: Duration::from_secs(seconds),
+    };
+    Ok(RemoteSecret::Azure(Box::new(vault), document.required("secretName")?.to_owned()))
+}
+
+fn gcp(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
+    let project = GcpProject {
+        id: document.required("projectId")?.to_owned(),
+        endpoint: document.optional("endpointOverride").map(str::to_owned),
+    };
+    Ok(RemoteSecret::Gcp(Box::new(project), document.required("secretName")?.to_owned()))
+}
+
 fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
     match document.optional("keyType") {
         None => Ok(()),
@@ -203,11 +235,12 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
 fn refusal(kind: &str) -> String {
     match kind {
         "aws-kms" | "azure-key" => format!("type {kind}: such a key never leaves its vault and is no validator key"),
-        "azure-secret" => "type azure-secret is not supported: bring the key by a keystore, Vault or AWS".to_owned(),
         "yubihsm" | "usb-armory" => format!("type {kind} is not supported; Web3Signer removed it in 25.6.0"),
         other => {
             let shown: String = other.chars().take(40).collect();
-            format!("type {shown} is not known; known: file-raw, file-keystore, hashicorp, aws-secret")
+            format!(
+                "type {shown} is not known; known: file-raw, file-keystore, hashicorp, aws-secret, azure-secret, gcp-secret"
+            )
         }
     }
 }

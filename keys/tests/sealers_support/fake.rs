@@ -24,6 +24,8 @@ pub enum Reply {
     Text(u16, String),
     /// Status and JSON, with `Retry-After` in seconds.
     Later(u16, String, u64),
+    /// 307 to this address.
+    Redirect(String),
     /// Nothing; the connection stays open.
     Silence,
 }
@@ -105,14 +107,18 @@ fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
     let (status, kind, body) = match reply {
         Reply::Json(status, body) | Reply::Later(status, body, _) => (status, "application/json", body),
         Reply::Text(status, body) => (status, "text/plain", body),
+        Reply::Redirect(address) => (&307, "text/plain", address),
         Reply::Silence => return false,
     };
     // The metadata service of an EC2 instance says how long its token lives; nobody else minds.
     let lifetime = "x-aws-ec2-metadata-token-ttl-seconds: 600";
-    let later =
-        if let Reply::Later(_, _, seconds) = reply { format!("retry-after: {seconds}\r\n") } else { String::new() };
+    let more = match reply {
+        Reply::Later(_, _, seconds) => format!("retry-after: {seconds}\r\n"),
+        Reply::Redirect(address) => format!("location: {address}\r\n"),
+        Reply::Json(..) | Reply::Text(..) | Reply::Silence => String::new(),
+    };
     let head = format!(
-        "HTTP/1.1 {status} X\r\n{later}content-type: {kind}\r\n{lifetime}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
+        "HTTP/1.1 {status} X\r\n{more}content-type: {kind}\r\n{lifetime}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
         body.len()
     );
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes()));

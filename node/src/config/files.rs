@@ -10,6 +10,7 @@ use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
 use crate::report::one_line;
 use crate::user::{self, User};
 use consigner_gate::oauth::KeySet;
+use consigner_keys::remote::ClientSecret;
 use consigner_keys::source::{LooseFiles, Passwords};
 use std::fs::File;
 use std::path::Path;
@@ -156,6 +157,11 @@ impl Config {
                     named.push(("keys.source.keystores-password-file".to_owned(), file, kind));
                 }
             }
+        }
+        if let Some(azure) = &source.azure_vault
+            && let Some(ClientSecret::File(file)) = &azure.vault.client_secret
+        {
+            named.push(secret("keys.source.azure-vault.client-secret-file", file));
         }
         if let Some(kv) = &source.vault_kv {
             named.extend(vault("keys.source.vault-kv", &kv.access));

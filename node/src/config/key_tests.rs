@@ -109,6 +109,29 @@ fn sources_are_understood() {
     assert_eq!((keys.decrypt.threads.get(), keys.decrypt.memory_max), (4, 2 << 30));
 }
 
+#[cfg(all(feature = "azure", feature = "gcp"))]
+#[test]
+fn azure_and_gcp_are_sources_once_they_have_a_name() {
+    let source = |text: &str| with(&format!("keys: {{sealer: {{local: {{key-file: k}}}}, source: {{{text}}}}}"));
+    let both = "azure-vault: {enabled: true, name: v, auth-mode: USER_ASSIGNED_MANAGED_IDENTITY, tags: [a=1, b]}, \
+                gcp-secrets: {enabled: true, project-id: p, filter: 'labels.a=1 OR name:b'}";
+    let sources = source(both).unwrap().keys.source;
+    let azure = sources.azure_vault.unwrap();
+    assert_eq!(azure.vault.auth_mode, consigner_keys::remote::AzureAuthMode::UserAssignedManagedIdentity);
+    assert_eq!(azure.vault.timeout, consigner_keys::remote::AzureVault::TIMEOUT_DEFAULT);
+    assert_eq!(azure.tags, [("a".to_owned(), "1".to_owned()), ("b".to_owned(), String::new())]);
+    assert_eq!(sources.gcp_secrets.unwrap().filter.unwrap(), "labels.a=1 OR name:b");
+    for (text, key) in [
+        ("azure-vault: {enabled: true}", "keys.source.azure-vault.name"),
+        ("azure-vault: {auth-mode: password}", "keys.source.azure-vault.auth-mode"),
+        ("azure-vault: {endpoint: 'http://vault.example'}", "keys.source.azure-vault.endpoint"),
+        ("gcp-secrets: {enabled: true}", "keys.source.gcp-secrets.project-id"),
+    ] {
+        let said = format!("{:?}", source(text).unwrap_err());
+        assert!(said.contains(key), "{said}");
+    }
+}
+
 #[test]
 fn tags_may_be_written_as_web3signer_has_them() {
     let variables =

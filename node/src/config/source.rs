@@ -4,7 +4,8 @@ use super::resolve::Resolver;
 use super::sealer::AwsAccess;
 use super::values;
 use super::vault::VaultAccess;
-use consigner_keys::source::{LooseFiles, Passwords};
+use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
+use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, LooseFiles, Passwords};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,6 +19,10 @@ pub struct SourceConfig {
     pub keystores: Option<KeystoresConfig>,
     /// AWS Secrets Manager.
     pub aws_secrets: Option<AwsSecretsConfig>,
+    /// An Azure Key Vault.
+    pub azure_vault: Option<AzureVaultSource>,
+    /// GCP Secret Manager.
+    pub gcp_secrets: Option<GcpSecretsSource>,
     /// A Vault KV v2 engine.
     pub vault_kv: Option<VaultKvConfig>,
     /// Between two looks at the directories.
@@ -102,8 +107,20 @@ impl SourceConfig {
     /// Whether no source is set up.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.key_config.is_none() && self.keystores.is_none() && self.aws_secrets.is_none() && self.vault_kv.is_none()
+        self.key_config.is_none()
+            && self.keystores.is_none()
+            && self.aws_secrets.is_none()
+            && self.azure_vault.is_none()
+            && self.gcp_secrets.is_none()
+            && self.vault_kv.is_none()
     }
+}
+
+/// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
+#[must_use]
+pub fn azure_tag(text: &str) -> Option<(String, String)> {
+    let (name, value) = text.split_once('=').unwrap_or((text, ""));
+    Some((values::text(name.trim())?, value.trim().to_owned()))
 }
 
 impl Resolver<'_> {
@@ -111,6 +128,8 @@ impl Resolver<'_> {
         let key_config = self.path("keys.source.key-config-path");
         let keystores = self.keystores();
         let aws_secrets = self.aws_secrets();
+        let azure_vault = self.azure_vault();
+        let gcp_secrets = self.gcp_secrets();
         let vault_kv = self.vault_kv();
         let poll_interval = self.scalar("keys.source.poll-interval", values::duration);
         let allow_loose_permissions = self.scalar("keys.source.allow-loose-permissions", values::switch);
@@ -118,6 +137,8 @@ impl Resolver<'_> {
             key_config,
             keystores: keystores?,
             aws_secrets: aws_secrets?,
+            azure_vault: azure_vault?,
+            gcp_secrets: gcp_secrets?,
             vault_kv: vault_kv?,
             poll_interval: poll_interval?,
             allow_loose_permissions: allow_loose_permissions?,
@@ -160,6 +181,58 @@ impl Resolver<'_> {
             true => Some(Some(AwsSecretsConfig { access, prefixes: prefixes?, tags: tags? })),
             false => Some(None),
         }
+    }
+
+    fn azure_vault(&mut self) -> Option<Option<AzureVaultSource>> {
+        let enabled = self.scalar("keys.source.azure-vault.enabled", values::switch);
+        let name = self.optional("keys.source.azure-vault.name", values::text);
+        let auth_mode = self.scalar("keys.source.azure-vault.auth-mode", AzureAuthMode::named);
+        let tenant_id = self.optional("keys.source.azure-vault.tenant-id", values::text);
+        let client_id = self.optional("keys.source.azure-vault.client-id", values::text);
+        let client_secret = self.path("keys.source.azure-vault.client-secret-file").map(ClientSecret::File);
+        let tags = self.read("keys.source.azure-vault.tags", |tags| tags.iter().map(|tag| azure_tag(tag)).collect());
+        let timeout = self.scalar("keys.source.azure-vault.timeout", values::duration);
+        let endpoint = self.optional("keys.source.azure-vault.endpoint", values::service_url);
+        match enabled? {
+            true if !cfg!(feature = "azure") => self.not_compiled("keys.source.azure-vault.enabled", "azure"),
+            true => {
+                let name = self.needed("keys.source.azure-vault.name", name)?;
+                let vault = AzureVault {
+                    name,
+                    endpoint,
+                    auth_mode: auth_mode?,
+                    tenant_id,
+                    client_id,
+                    client_secret,
+                    timeout: timeout?,
+                };
+                Some(Some(AzureVaultSource { vault, tags: tags? }))
+            }
+            false => Some(None),
+        }
+    }
+
+    fn gcp_secrets(&mut self) -> Option<Option<GcpSecretsSource>> {
+        let enabled = self.scalar("keys.source.gcp-secrets.enabled", values::switch);
+        let id = self.optional("keys.source.gcp-secrets.project-id", values::text);
+        let filter = self.optional("keys.source.gcp-secrets.filter", values::text);
+        let endpoint = self.optional("keys.source.gcp-secrets.endpoint", values::service_url);
+        match enabled? {
+            true if !cfg!(feature = "gcp") => self.not_compiled("keys.source.gcp-secrets.enabled", "gcp"),
+            true => {
+                let id = self.needed("keys.source.gcp-secrets.project-id", id)?;
+                Some(Some(GcpSecretsSource { project: GcpProject { id, endpoint }, filter }))
+            }
+            false => Some(None),
+        }
+    }
+
+    /// The value of a key without which its source cannot be read.
+    fn needed(&mut self, path: &str, value: Option<String>) -> Option<String> {
+        if !self.is_set(path) {
+            self.complain(path, "missing; needed because this source is enabled".to_owned());
+        }
+        value
     }
 
     fn vault_kv(&mut self) -> Option<Option<VaultKvConfig>> {

@@ -23,6 +23,7 @@ const SECRET_FILES: &[&str] = &[
     "keys.sealer.vault-transit.token-file",
     "keys.sealer.vault-transit.secret-id-file",
     "keys.sealer.vault-transit.cert-key",
+    "keys.source.azure-vault.client-secret-file",
     "keys.source.vault-kv.token-file",
     "keys.source.vault-kv.secret-id-file",
     "keys.source.vault-kv.cert-key",

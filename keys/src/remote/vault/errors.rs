@@ -3,15 +3,12 @@
 //! In: failed requests. Out: [`CallError`]s with what the server says and what an operator can do. Deliberately
 //! absent: response bodies that are no error messages; they might hold what was asked for.
 
-use super::super::failure::{CallError, Failure};
+use super::super::failure::{CallError, Failure, causes};
 use super::super::guard::Call;
-use std::error::Error;
 use std::time::Duration;
 
 /// Longest text of a cause.
 const CAUSE_CHARACTERS_MAX: usize = 500;
-/// Links of a chain of causes that are worth telling.
-const CAUSES_MAX: usize = 6;
 /// What the transit engine says of a key that is not there, and of one that can be restored.
 const NO_KEY: &[&str] = &["key not found"];
 const SOFT_DELETED: &[&str] = &["soft-deleted"];
@@ -147,7 +144,7 @@ fn by_status(status: u16, error: &VaultError) -> Failure {
 fn cause(error: &VaultError) -> String {
     let text = match error {
         VaultError::Unsent(why) => why.clone(),
-        VaultError::Transport(error) => causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": "),
+        VaultError::Transport(error) => causes(error),
         VaultError::Refused(Refusal { status, errors: Some(errors), .. }) if !errors.is_empty() => {
             format!("status {status}: {}", errors.join("; "))
         }
@@ -156,9 +153,4 @@ fn cause(error: &VaultError) -> String {
     };
     let text: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
     text.chars().take(CAUSE_CHARACTERS_MAX).collect()
-}
-
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    // Through both references: `&dyn Error` is an error too, with a shorter life.
-    std::iter::successors(Some(error), |error| (**error).source()).take(CAUSES_MAX)
 }

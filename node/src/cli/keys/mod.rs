@@ -34,7 +34,7 @@ const EXAMPLES: &str = "Examples:
 enum KeysCommand {
     /// Make new validator keys: keystores and deposit data, and with --import straight into the cluster
     Generate(generate::GenerateArgs),
-    /// Import keys from keystores, Web3Signer configuration, AWS Secrets Manager or Vault
+    /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
     /// Show the keys of the cluster and where they are open, or those that have not attested lately
     List(list::ListArgs),

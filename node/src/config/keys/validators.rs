@@ -1,6 +1,7 @@
 //! `keys.*`: sealers, sources, decryption, import.
 
 use super::{Form, Key, SEALERS, VAULT_AUTHS, defaulted, optional};
+use consigner_keys::remote::AzureAuthMode;
 
 /// Where Kubernetes mounts the token of a pod's service account.
 const JWT_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
@@ -71,6 +72,36 @@ pub(super) const KEYS: &[Key] = &[
         "Only secrets whose names begin with one of these",
     ),
     defaulted("keys.source.aws-secrets.tags", Form::Pairs, "", "Only secrets with all of these tags"),
+    defaulted("keys.source.azure-vault.enabled", Form::Switch, "false", "Whether an Azure Key Vault is a source"),
+    optional("keys.source.azure-vault.name", Form::Text, "Name of the vault, as in NAME.vault.azure.net"),
+    defaulted(
+        "keys.source.azure-vault.auth-mode",
+        Form::Word(&AzureAuthMode::NAMES),
+        "client_secret",
+        "How the node logs in to Azure",
+    ),
+    optional("keys.source.azure-vault.tenant-id", Form::Text, "Tenant of the application; AZURE_TENANT_ID without it"),
+    optional(
+        "keys.source.azure-vault.client-id",
+        Form::Text,
+        "Application or user-assigned identity; AZURE_CLIENT_ID without it",
+    ),
+    optional(
+        "keys.source.azure-vault.client-secret-file",
+        Form::Path,
+        "File with the client secret; AZURE_CLIENT_SECRET without it",
+    ),
+    defaulted("keys.source.azure-vault.tags", Form::Pairs, "", "Only secrets with all of these tags"),
+    defaulted("keys.source.azure-vault.timeout", Form::Duration, "60s", "Deadline of one request to Azure"),
+    optional("keys.source.azure-vault.endpoint", Form::Url, "Another address than https://NAME.vault.azure.net"),
+    defaulted("keys.source.gcp-secrets.enabled", Form::Switch, "false", "Whether GCP Secret Manager is a source"),
+    optional("keys.source.gcp-secrets.project-id", Form::Text, "Project that holds the secrets"),
+    optional("keys.source.gcp-secrets.filter", Form::Text, "Only secrets that match this filter, in Google's syntax"),
+    optional(
+        "keys.source.gcp-secrets.endpoint",
+        Form::Url,
+        "Another address than https://secretmanager.googleapis.com",
+    ),
     optional("keys.source.vault-kv.address", Form::Url, "Vault server whose KV v2 engine is a source"),
     defaulted("keys.source.vault-kv.mount", Form::Text, "secret", "Mount of the KV v2 engine"),
     defaulted("keys.source.vault-kv.path", Form::Text, "", "Folder below the mount; everything below it is read"),

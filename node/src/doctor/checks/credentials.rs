@@ -25,6 +25,16 @@ pub fn aws(section: &str, profile: Option<&str>) -> Verdict {
     }
 }
 
+/// What the Azure source logs in with: its `auth-mode`, whether a file with a client secret is named.
+#[must_use]
+pub fn azure(mode: &str, secret_file: bool) -> Verdict {
+    if secret_file {
+        let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
+        return Verdict::warn("keys.source.azure-vault has a client secret in a file", fix);
+    }
+    Verdict::pass(format!("keys.source.azure-vault logs in by {mode}"))
+}
+
 /// Whether a value holds a user or a password inside of a URL.
 #[must_use]
 pub fn url(key: &str, text: &str) -> Option<Verdict> {
@@ -42,6 +52,8 @@ pub enum Literal {
     VaultToken,
     /// `secretAccessKey`.
     AwsSecret,
+    /// `clientSecret`.
+    AzureSecret,
 }
 
 /// Literals in key configuration files: how many of each.
@@ -60,6 +72,7 @@ pub fn literals(found: &[Literal]) -> Verdict {
             look(Literal::PrivateKey, "a private key in the clear", "type: file-keystore, or import once and delete"),
             look(Literal::VaultToken, "a Vault token", "authMethod: KUBERNETES, or keys.source.vault-kv"),
             look(Literal::AwsSecret, "an AWS secret key", "authenticationMode: ENVIRONMENT"),
+            look(Literal::AzureSecret, "an Azure client secret", "a managed identity, or keys.source.azure-vault"),
         ],
         "no secret stands in a key configuration file",
     )

@@ -83,6 +83,13 @@ fn credentials_of(plan: &Plan) -> Verdict {
     for section in kms.into_iter().chain(secrets) {
         looks.push(credentials::aws(section, plan.text(&format!("{section}.profile")).as_deref()));
     }
+    if plan.switch("keys.source.azure-vault.enabled") {
+        let mode = plan.text("keys.source.azure-vault.auth-mode").unwrap_or_default();
+        looks.push(credentials::azure(&mode, plan.text("keys.source.azure-vault.client-secret-file").is_some()));
+    }
+    if plan.switch("keys.source.gcp-secrets.enabled") {
+        looks.push(Verdict::pass("keys.source.gcp-secrets takes the application default credentials"));
+    }
     for (key, texts) in plan.all() {
         looks.extend(texts.iter().filter_map(|text| credentials::url(key, text)));
     }
@@ -106,7 +113,13 @@ fn literals_in(directory: &Path) -> Verdict {
             matches!(spec.auth, VaultSecretAuth::Token(_)).then_some(Literal::VaultToken)
         }
         Material::Remote(RemoteSecret::Aws(spec)) => spec.credentials.is_some().then_some(Literal::AwsSecret),
-        Material::Keystore { .. } | Material::Wallet { .. } | Material::Failed(_) => None,
+        Material::Remote(RemoteSecret::Azure(vault, _)) => {
+            vault.client_secret.is_some().then_some(Literal::AzureSecret)
+        }
+        Material::Remote(RemoteSecret::Gcp(..))
+        | Material::Keystore { .. }
+        | Material::Wallet { .. }
+        | Material::Failed(_) => None,
     };
     let found: Vec<Literal> = candidates.iter().filter_map(|candidate| literal(&candidate.material)).collect();
     credentials::literals(&found)

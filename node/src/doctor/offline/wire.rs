@@ -25,7 +25,12 @@ pub(super) fn examine(plan: &Plan, doors: &[DoorPlan]) -> Vec<Finding> {
         door_checks::versions(door.section, &oldest, &own_or_api("cipher-suites"))
     });
     let services = ["keys.sealer.vault-transit.address", "keys.source.vault-kv.address", "oauth.jwks-url"];
-    let endpoints = ["keys.sealer.aws-kms.endpoint", "keys.source.aws-secrets.endpoint"];
+    let endpoints = [
+        "keys.sealer.aws-kms.endpoint",
+        "keys.source.aws-secrets.endpoint",
+        "keys.source.azure-vault.endpoint",
+        "keys.source.gcp-secrets.endpoint",
+    ];
     let services = services.iter().chain(&endpoints).filter_map(|key| Some((*key, plan.text(key)?)));
     let services = services.map(|(key, address)| credentials::service(key, &address));
     let (usable, ends): (Vec<_>, Vec<_>) = with_tls().map(|door| certificates_of(plan, door)).unzip();

@@ -99,6 +99,10 @@ fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
             findings.warn("cluster.join-token-file", format!("{why}; the node cannot join with it"));
         }
     }
+    // No refusal: the cluster may hold the keys already, and a check may run without the node's variables.
+    for (key, what) in crate::source::unusable_logins(&config.keys.source) {
+        findings.warn(key, what);
+    }
     let keys = &config.keys.import;
     if let Some(file) = &keys.raw_keys_file
         && let Err(error @ import::ImportError::Secret { .. }) = import::raw_secrets(file, keys.loose)

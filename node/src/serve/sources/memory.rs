@@ -79,6 +79,8 @@ mod tests {
             key_config: None,
             keystores: Some(KeystoresConfig { path: dir.path().to_owned(), passwords: Passwords::Beside }),
             aws_secrets: None,
+            azure_vault: None,
+            gcp_secrets: None,
             vault_kv: None,
             poll_interval: std::time::Duration::MAX,
             allow_loose_permissions: false,

@@ -2,12 +2,13 @@
 
 use crate::cli::access::AccessArgs;
 use crate::config::sealer::AwsAccess;
-use crate::config::source::{AwsSecretsConfig, KeystoresConfig, VaultKvConfig};
+use crate::config::source::{AwsSecretsConfig, KeystoresConfig, VaultKvConfig, azure_tag};
 use crate::config::vault::{VaultAccess, VaultAuth};
 use crate::config::{SourceConfig, values};
 use clap::Args;
 use consigner_keys::DecryptPool;
-use consigner_keys::source::Passwords;
+use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
+use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, Passwords};
 use consigner_rules::PublicKey;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -55,6 +56,10 @@ pub(in crate::cli::keys) struct SourceArgs {
     #[command(flatten)]
     aws: AwsArgs,
     #[command(flatten)]
+    azure: AzureArgs,
+    #[command(flatten)]
+    gcp: GcpArgs,
+    #[command(flatten)]
     vault: VaultArgs,
 }
 
@@ -80,6 +85,48 @@ struct AwsArgs {
     /// Only secrets with this tag; may be repeated
     #[arg(long, value_name = "NAME=VALUE", requires = "aws_secrets", value_parser = tag)]
     tag: Vec<(String, String)>,
+}
+
+/// An Azure Key Vault.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Azure Key Vault")]
+struct AzureArgs {
+    /// Import from the vault of this name
+    #[arg(long, value_name = "NAME")]
+    azure_vault: Option<String>,
+    /// client_secret (the default), system_assigned_managed_identity, user_assigned_managed_identity or workload_identity
+    #[arg(long, value_name = "MODE", requires = "azure_vault", value_parser = azure_auth_mode)]
+    azure_auth_mode: Option<AzureAuthMode>,
+    /// Tenant of the application [default: AZURE_TENANT_ID]
+    #[arg(long, value_name = "ID", requires = "azure_vault")]
+    azure_tenant_id: Option<String>,
+    /// Application or user-assigned identity [default: AZURE_CLIENT_ID]
+    #[arg(long, value_name = "ID", requires = "azure_vault")]
+    azure_client_id: Option<String>,
+    /// File with the client secret [default: the secret in AZURE_CLIENT_SECRET]
+    #[arg(long, value_name = "FILE", requires = "azure_vault")]
+    azure_client_secret_file: Option<PathBuf>,
+    /// Only secrets with this tag; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "azure_vault", value_parser = |text: &str| azure_tag(text).ok_or("NAME=VALUE"))]
+    azure_tag: Vec<(String, String)>,
+    /// Another address than the vault's usual one
+    #[arg(long, value_name = "URL", requires = "azure_vault", value_parser = service_url)]
+    azure_endpoint: Option<String>,
+}
+
+/// GCP Secret Manager.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "GCP Secret Manager (application default credentials)")]
+struct GcpArgs {
+    /// Import from the secrets of this project
+    #[arg(long, value_name = "PROJECT")]
+    gcp_secrets: Option<String>,
+    /// Only secrets that match this filter, in Google's syntax
+    #[arg(long, value_name = "FILTER", requires = "gcp_secrets")]
+    gcp_filter: Option<String>,
+    /// Another address than Google's
+    #[arg(long, value_name = "URL", requires = "gcp_secrets", value_parser = service_url)]
+    gcp_endpoint: Option<String>,
 }
 
 /// A Vault KV v2 engine.
@@ -112,6 +159,8 @@ const EXAMPLES: &str = "Examples:
     --key admin-key.pem --from ~/.lighthouse/mainnet/validators --slashing-protection history.json
   consigner keys import --dir ./consigner-dev --web3signer-config ./key-configs
   consigner keys import --dir ./consigner-dev --aws-secrets --region eu-central-1 --prefix validators/ --tag env=prod
+  consigner keys import --dir ./consigner-dev --azure-vault my-vault --azure-tag env=prod
+  consigner keys import --dir ./consigner-dev --gcp-secrets my-project --gcp-filter labels.env=prod
   consigner keys import --dir ./consigner-dev --vault-kv https://vault:8200 --vault-path validators
 
 Keys are decrypted on this machine and never written to its disk. Stop the other signer first. The command may be
@@ -134,12 +183,15 @@ impl SourceArgs {
             key_config: self.web3signer_config.clone(),
             keystores,
             aws_secrets: self.aws.config()?,
+            azure_vault: self.azure.config()?,
+            gcp_secrets: self.gcp.config()?,
             vault_kv: self.vault.config()?,
             poll_interval: Duration::MAX,
             allow_loose_permissions: false,
         };
         if config.is_empty() {
-            return Err("say where the keys are: --from, --web3signer-config, --aws-secrets or --vault-kv".to_owned());
+            let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
+            return Err(format!("say where the keys are: {flags}"));
         }
         Ok(config)
     }
@@ -151,6 +203,8 @@ impl SourceArgs {
         if self.aws.aws_secrets {
             places.push("AWS Secrets Manager (names and tags as given)".to_owned());
         }
+        places.extend(self.azure.azure_vault.iter().map(|name| format!("Azure Key Vault {name} (tags as given)")));
+        places.extend(self.gcp.gcp_secrets.iter().map(|id| format!("GCP Secret Manager of {id} (filter as given)")));
         if let Some(address) = &self.vault.vault_kv {
             places.push(format!("{address}, mount {}, below \"{}\"", self.vault.vault_mount, self.vault.vault_path));
         }
@@ -187,6 +241,32 @@ impl AwsArgs {
     }
 }
 
+impl AzureArgs {
+    fn config(&self) -> Result<Option<AzureVaultSource>, String> {
+        let Some(name) = self.azure_vault.clone() else { return Ok(None) };
+        compiled(cfg!(feature = "azure"), "--azure-vault", "azure")?;
+        let vault = AzureVault {
+            name,
+            endpoint: self.azure_endpoint.clone(),
+            auth_mode: self.azure_auth_mode.unwrap_or(AzureAuthMode::ClientSecret),
+            tenant_id: self.azure_tenant_id.clone(),
+            client_id: self.azure_client_id.clone(),
+            client_secret: self.azure_client_secret_file.clone().map(ClientSecret::File),
+            timeout: AzureVault::TIMEOUT_DEFAULT,
+        };
+        Ok(Some(AzureVaultSource { vault, tags: self.azure_tag.clone() }))
+    }
+}
+
+impl GcpArgs {
+    fn config(&self) -> Result<Option<GcpSecretsSource>, String> {
+        let Some(id) = self.gcp_secrets.clone() else { return Ok(None) };
+        compiled(cfg!(feature = "gcp"), "--gcp-secrets", "gcp")?;
+        let project = GcpProject { id, endpoint: self.gcp_endpoint.clone() };
+        Ok(Some(GcpSecretsSource { project, filter: self.gcp_filter.clone() }))
+    }
+}
+
 impl VaultArgs {
     fn config(&self) -> Result<Option<VaultKvConfig>, String> {
         let Some(address) = self.vault_kv.clone() else { return Ok(None) };
@@ -209,6 +289,10 @@ fn compiled(is: bool, flag: &str, feature: &str) -> Result<(), String> {
 
 fn service_url(text: &str) -> Result<String, String> {
     values::service_url(text).ok_or_else(|| "https://HOST[:PORT], or http:// to this machine".to_owned())
+}
+
+fn azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {
+    AzureAuthMode::named(text).ok_or_else(|| format!("one of {}", AzureAuthMode::NAMES.join(", ")))
 }
 
 fn tag(text: &str) -> Result<(String, String), String> {

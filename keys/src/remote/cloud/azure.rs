@@ -1,0 +1,177 @@
+//! The logins of Microsoft Entra ID: a client secret, a managed identity, a workload identity.
+
+use super::http::{self, Variables};
+use super::session::{Login, MakeSecret, Proof, Service};
+use super::settings::{AzureAuthMode, AzureVault, ClientSecret, SecretText};
+use crate::remote::config::{self, ConfigError};
+use reqwest::Url;
+use reqwest::header::HeaderMap;
+use std::path::PathBuf;
+
+const AUTHORITY: &str = "https://login.microsoftonline.com";
+/// The Instance Metadata Service of a virtual machine.
+const METADATA_SERVICE: &str = "http://169.254.169.254";
+/// The domains of vaults, which are also what tokens are asked for: the public cloud first.
+const DOMAINS: [&str; 3] = ["vault.azure.net", "vault.azure.cn", "vault.usgovcloudapi.net"];
+const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
+
+/// The vault and its login. Reads the files of the login, and calls nobody.
+pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, ConfigError> {
+    let usual = format!("https://{}.{}", http::name("name of the vault", &vault.name, "-")?, DOMAINS[0]);
+    let address = http::address("endpoint of the vault", vault.endpoint.as_ref().unwrap_or(&usual))?;
+    let host = address.host_str().unwrap_or_default();
+    let domain = DOMAINS.into_iter().find(|domain| host.ends_with(domain)).unwrap_or(DOMAINS[0]);
+    let identity = Identity { vault, variables, resource: format!("https://{domain}") };
+    let login = match vault.auth_mode {
+        AzureAuthMode::ClientSecret => identity.by_client_secret(),
+        AzureAuthMode::WorkloadIdentity => identity.of_workload(),
+        // As Azure's SDKs do, and so Web3Signer: in a pod with a workload identity, that is the managed identity.
+        AzureAuthMode::SystemAssignedManagedIdentity | AzureAuthMode::UserAssignedManagedIdentity
+            if variables(TOKEN_FILE).is_some() =>
+        {
+            identity.of_workload()
+        }
+        AzureAuthMode::SystemAssignedManagedIdentity => identity.managed(None),
+        AzureAuthMode::UserAssignedManagedIdentity => identity.managed(Some(&identity.client_id()?)),
+    };
+    Ok(Service { label: "azure-vault", address, login: login?, headers: HeaderMap::new(), deadline: vault.timeout })
+}
+
+struct Identity<'a> {
+    vault: &'a AzureVault,
+    variables: Variables<'a>,
+    resource: String,
+}
+
+impl Identity<'_> {
+    fn by_client_secret(&self) -> Result<Login, ConfigError> {
+        let of_variable = || (self.variables)("AZURE_CLIENT_SECRET").map(|text| ClientSecret::Text(text.into()));
+        let secret = self.vault.client_secret.clone().or_else(of_variable);
+        let ways = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
+        let secret: MakeSecret = match secret.ok_or_else(|| missing("client secret", ways))? {
+            ClientSecret::Text(text) => Box::new(move || Ok(text.clone())),
+            ClientSecret::File(path) => from_file("client secret file", path)?,
+        };
+        let hint =
+            "check tenant id and client id, and that the client secret is the secret's value and has not expired";
+        self.at_authority(Vec::new(), ("client_secret", secret), hint)
+    }
+
+    fn of_workload(&self) -> Result<Login, ConfigError> {
+        let ways = format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
+        let path = (self.variables)(TOKEN_FILE).ok_or_else(|| missing("federated token", &ways))?;
+        let kind = ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".to_owned());
+        let hint = "the identity needs a federated credential for the issuer and service account of this pod";
+        self.at_authority(vec![kind], ("client_assertion", from_file("federated token file", path.into())?), hint)
+    }
+
+    //= Microsoft identity platform, "OAuth 2.0 client credentials flow".
+    fn at_authority(
+        &self,
+        mut fields: Vec<(&'static str, String)>,
+        (secret_field, secret): (&'static str, MakeSecret),
+        hint: &str,
+    ) -> Result<Login, ConfigError> {
+        let tenant = self.vault.tenant_id.clone().or_else(|| (self.variables)("AZURE_TENANT_ID"));
+        let tenant =
+            tenant.ok_or_else(|| missing("tenant id", "tenant-id (tenantId in a key file) or AZURE_TENANT_ID"))?;
+        let authority = (self.variables)("AZURE_AUTHORITY_HOST").unwrap_or_else(|| AUTHORITY.to_owned());
+        // Some of Azure's SDKs take a bare host.
+        let authority = if authority.contains("://") { authority } else { format!("https://{authority}") };
+        let authority = http::address("AZURE_AUTHORITY_HOST", &authority)?;
+        let url = http::below(&authority, &[http::name("tenant id", &tenant, "-.")?, "oauth2", "v2.0", "token"], &[]);
+        fields.push(("grant_type", "client_credentials".to_owned()));
+        fields.push(("client_id", self.client_id()?));
+        fields.push(("scope", format!("{}/.default", self.resource)));
+        Ok(Login { url, proof: Proof::Form { fields, secret_field, secret }, hint: hint.to_owned() })
+    }
+
+    //= Azure, "Use managed identities on a virtual machine to acquire an access token", and the same for App Service.
+    fn managed(&self, client_id: Option<&str>) -> Result<Login, ConfigError> {
+        let url = |base: Url, path: &[&str], version| {
+            let mut query = vec![("api-version", version), ("resource", self.resource.as_str())];
+            query.extend(client_id.map(|id| ("client_id", id)));
+            http::below(&base, path, &query)
+        };
+        let hint = "does this node run in Azure, with this managed identity assigned? If not, use another auth-mode";
+        let (url, proof) = match ((self.variables)("IDENTITY_ENDPOINT"), (self.variables)("IDENTITY_HEADER")) {
+            (Some(endpoint), Some(header)) => (
+                url(http::metadata_address("IDENTITY_ENDPOINT", &endpoint)?, &[], "2019-08-01"),
+                Proof::Header { name: "x-identity-header", value: header.into(), is_secret: true },
+            ),
+            (Some(_), None) => {
+                return Err(missing("IDENTITY_HEADER", "it beside IDENTITY_ENDPOINT; Azure Arc is not supported"));
+            }
+            (None, _) => {
+                let what = "AZURE_POD_IDENTITY_AUTHORITY_HOST";
+                let host = (self.variables)(what).unwrap_or_else(|| METADATA_SERVICE.to_owned());
+                (
+                    url(
+                        http::metadata_address(what, &host)?,
+                        &["metadata", "identity", "oauth2", "token"],
+                        "2018-02-01",
+                    ),
+                    Proof::Header { name: "metadata", value: "true".to_owned().into(), is_secret: false },
+                )
+            }
+        };
+        Ok(Login { url, proof, hint: hint.to_owned() })
+    }
+
+    fn client_id(&self) -> Result<String, ConfigError> {
+        let id = self.vault.client_id.clone().or_else(|| (self.variables)("AZURE_CLIENT_ID"));
+        id.ok_or_else(|| missing("client id", "client-id (clientId in a key file) or AZURE_CLIENT_ID"))
+    }
+}
+
+fn from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, ConfigError> {
+    let read = move || config::text(what, &path).map(SecretText);
+    read()?;
+    Ok(Box::new(read))
+}
+
+fn missing(what: &'static str, ways: &str) -> ConfigError {
+    ConfigError::Value { what, problem: format!("missing; set {ways}") }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+
+    /// The addresses of vault and login as text, or the refusal.
+    fn addresses(auth_mode: AzureAuthMode, endpoint: Option<&str>, variables: &[(&str, &str)]) -> String {
+        let vault = AzureVault {
+            name: "keys".to_owned(),
+            endpoint: endpoint.map(str::to_owned),
+            auth_mode,
+            tenant_id: None,
+            client_id: None,
+            client_secret: None,
+            timeout: std::time::Duration::MAX,
+        };
+        let variable =
+            |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
+        service(&vault, &variable)
+            .map_or_else(|error| error.to_string(), |it| format!("{} {}", it.address, it.login.url))
+    }
+
+    #[test]
+    fn the_usual_addresses_are_azures() {
+        let application = [("AZURE_CLIENT_SECRET", "s"), ("AZURE_TENANT_ID", "t"), ("AZURE_CLIENT_ID", "c")];
+        assert_eq!(
+            addresses(AzureAuthMode::ClientSecret, None, &application),
+            "https://keys.vault.azure.net/ https://login.microsoftonline.com/t/oauth2/v2.0/token"
+        );
+        assert_eq!(
+            addresses(AzureAuthMode::UserAssignedManagedIdentity, Some("https://keys.vault.azure.cn"), &application),
+            "https://keys.vault.azure.cn/ http://169.254.169.254/metadata/identity/oauth2/token\
+             ?api-version=2018-02-01&resource=https%3A%2F%2Fvault.azure.cn&client_id=c"
+        );
+        for (given, lacking) in ["client secret", "tenant id", "client id"].into_iter().enumerate() {
+            let said = addresses(AzureAuthMode::ClientSecret, None, &application[..given]);
+            assert!(said.starts_with(&format!("{lacking}: missing; set ")), "{said}");
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! A kept client of one service: its connections and its access token serve all calls.
+
+use super::http::{self, Fault};
+use super::settings::SecretText;
+use crate::remote::config::ConfigError;
+use crate::remote::failure::{CallError, Failure, causes};
+use crate::remote::guard::{Call, Guard, Workload};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::{Client, Url};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::time::Instant;
+
+/// A token is renewed so long before its end, or after half of its life if that is later.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
+/// Taken for a token that names no end, and for one that names a later one.
+const LIFETIME_MAX: Duration = Duration::from_secs(3600);
+/// How long a refused login is not repeated, so that a wrong secret is not tried once for each key.
+const REFUSAL_KEPT: Duration = Duration::from_secs(30);
+
+/// How an access token is asked for.
+pub(crate) struct Login {
+    pub(super) url: Url,
+    pub(super) proof: Proof,
+    /// What to look at when it is refused.
+    pub(super) hint: String,
+}
+
+/// Makes the secret of a form. Called for each login: files are rotated, and assertions end.
+pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, ConfigError> + Send + Sync>;
+
+/// What shows who we are.
+pub(super) enum Proof {
+    /// A form of OAuth 2: its plain fields, and the one with the secret.
+    Form { fields: Vec<(&'static str, String)>, secret_field: &'static str, secret: MakeSecret },
+    /// A header for the metadata service of this machine.
+    Header { name: &'static str, value: SecretText, is_secret: bool },
+}
+
+/// A service and the way into it.
+pub(crate) struct Service {
+    /// The label of its metrics.
+    pub(super) label: &'static str,
+    pub(super) address: Url,
+    pub(super) login: Login,
+    /// Sent with every call.
+    pub(super) headers: HeaderMap,
+    /// Of one attempt, its login included.
+    pub(super) deadline: Duration,
+}
+
+/// What an operator can do about the refusals of one call.
+pub(crate) struct Cures<'a> {
+    pub(crate) denied: &'a str,
+    pub(crate) not_found: &'a str,
+}
+
+/// Calls one service, and logs in when it has to.
+pub(crate) struct Session {
+    service: Service,
+    client: Client,
+    login_client: Client,
+    guard: Guard,
+    /// Held during a login, so that many calls wait for one.
+    state: tokio::sync::Mutex<State>,
+}
+
+enum State {
+    LoggedOut,
+    LoggedIn(Arc<Token>),
+    Refused(Fault, Instant),
+}
+
+struct Token {
+    text: SecretText,
+    header: HeaderValue,
+    renew_at: Instant,
+    /// It replaces a rejected token and was never accepted itself: a third would fare no better.
+    is_doubtful: AtomicBool,
+}
+
+impl Session {
+    /// Calls nobody yet.
+    pub(crate) fn new(service: Service) -> Result<Self, ConfigError> {
+        let client = http::client(&service.address)?;
+        let login_client = http::client(&service.login.url)?;
+        let [address, login] = [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
+        let endpoint = format!("{address} (with its login at {login})");
+        let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
+        Ok(Self { service, client, login_client, guard, state: State::LoggedOut.into() })
+    }
+
+    /// Where the service is.
+    pub(crate) const fn address(&self) -> &Url {
+        &self.service.address
+    }
+
+    /// Reads `url`, again where that can help. Only the service itself ever gets the token.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+        url: &Url,
+        cures: &Cures<'_>,
+    ) -> Result<T, CallError> {
+        if url.origin() != self.address().origin() {
+            let cause = format!("it points at {}, which gets no token", url.origin().ascii_serialization());
+            return Err(Fault::new(Failure::Malformed, cause).of(call, self.address(), ""));
+        }
+        self.guard.call(call, || self.attempt(call, url, cures)).await
+    }
+
+    async fn attempt<T: DeserializeOwned>(&self, call: Call<'_>, url: &Url, cures: &Cures<'_>) -> Result<T, CallError> {
+        let token = self.token(call, None).await?;
+        let mut answer = self.send(url, &token).await;
+        if is_rejected(&answer) && !token.is_doubtful.load(Ordering::Relaxed) {
+            let token = self.token(call, Some(&token)).await?;
+            answer = self.send(url, &token).await;
+        }
+        answer.map_err(|fault| {
+            let hints = [
+                (Failure::Unauthenticated, "a new token is refused too: is the identity of the right tenant or cloud?"),
+                (Failure::Denied, cures.denied),
+                (Failure::NotFound, cures.not_found),
+                (Failure::Disabled, "enable its latest version, or leave the secret out"),
+            ];
+            let hint = hints.iter().find(|(failure, _)| *failure == fault.failure).map_or("", |(_, hint)| hint);
+            fault.of(call, self.address(), hint)
+        })
+    }
+
+    async fn send<T: DeserializeOwned>(&self, url: &Url, token: &Token) -> Result<T, Fault> {
+        let request = self.client.get(url.clone()).headers(self.service.headers.clone());
+        let answer = http::send(request.header(AUTHORIZATION, &token.header), Some(&token.text)).await;
+        if !is_rejected(&answer) {
+            token.is_doubtful.store(false, Ordering::Relaxed);
+        }
+        answer
+    }
+
+    /// The kept token, or a new one if that is about to end or is the `rejected` one.
+    async fn token(&self, call: Call<'_>, rejected: Option<&Arc<Token>>) -> Result<Arc<Token>, CallError> {
+        let mut state = self.state.lock().await;
+        let is_good = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
+        let fault = match &*state {
+            State::LoggedIn(token) if Instant::now() < token.renew_at && is_good(token) => {
+                return Ok(Arc::clone(token));
+            }
+            State::Refused(fault, at) if at.elapsed() < REFUSAL_KEPT => fault.clone(),
+            State::LoggedOut | State::LoggedIn(_) | State::Refused(..) => match self.log_in(rejected.is_some()).await {
+                Ok(token) => {
+                    *state = State::LoggedIn(Arc::clone(&token));
+                    return Ok(token);
+                }
+                Err(fault) if fault.failure.retry_helps() => fault,
+                Err(fault) => {
+                    *state = State::Refused(fault.clone(), Instant::now());
+                    fault
+                }
+            },
+        };
+        let Login { url, proof, hint } = &self.service.login;
+        // Where no metadata service answers, the way to log in is the wrong one.
+        let is_cure = !fault.failure.retry_helps() || matches!(proof, Proof::Header { .. });
+        let error = fault.of(call, url, if is_cure { hint } else { "" });
+        Err(CallError { call: format!("login at {}: {}", url.origin().ascii_serialization(), call.name), ..error })
+    }
+
+    async fn log_in(&self, is_doubtful: bool) -> Result<Arc<Token>, Fault> {
+        let began = Instant::now();
+        let mut granted = self.ask_for_token().await;
+        if let Err(Fault { failure: failure @ (Failure::Refused | Failure::Denied | Failure::NotFound), .. }) =
+            &mut granted
+        {
+            *failure = Failure::Unauthenticated;
+        }
+        let granted = granted?;
+        let renew_at = began + granted.useful_life(unix_time());
+        let text = granted.access_token;
+        let header = http::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
+        let header = header.ok_or_else(|| Fault::new(Failure::Malformed, "the token is not one line of text"))?;
+        Ok(Arc::new(Token { text, header, renew_at, is_doubtful: is_doubtful.into() }))
+    }
+
+    async fn ask_for_token(&self) -> Result<Granted, Fault> {
+        let Login { url, proof, .. } = &self.service.login;
+        match proof {
+            Proof::Header { name, value, is_secret } => {
+                let header = http::secret_header(&[&value.0]);
+                let header = header.ok_or_else(|| Fault::new(Failure::Refused, format!("{name} is not one line")))?;
+                http::send(self.login_client.get(url.clone()).header(*name, header), is_secret.then_some(value)).await
+            }
+            Proof::Form { fields, secret_field, secret } => {
+                let secret = secret().map_err(|error| Fault::new(Failure::Refused, causes(&error)))?;
+                let plain = fields.iter().map(|(name, value)| format!("{name}={}&", *http::form_encoded(value)));
+                let form =
+                    [plain.collect::<String>().as_str(), secret_field, "=", &http::form_encoded(&secret.0)].concat();
+                let request =
+                    self.login_client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+                http::send(request.body(form), Some(&secret)).await
+            }
+        }
+    }
+}
+
+fn is_rejected<T>(answer: &Result<T, Fault>) -> bool {
+    answer.as_ref().is_err_and(|fault| fault.failure == Failure::Unauthenticated)
+}
+
+/// Seconds since 1970.
+pub(crate) fn unix_time() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+/// A whole number, which both vendors write with or without quotes.
+pub(crate) fn number(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+/// The answer to a login.
+#[derive(Deserialize)]
+struct Granted {
+    access_token: SecretText,
+    #[serde(default)]
+    expires_in: Value,
+    /// All that Azure App Service says.
+    #[serde(default)]
+    expires_on: Value,
+}
+
+impl Granted {
+    /// How long the token is used.
+    fn useful_life(&self, now: u64) -> Duration {
+        let seconds = number(&self.expires_in).or_else(|| Some(number(&self.expires_on)?.saturating_sub(now)));
+        let life = seconds.map_or(LIFETIME_MAX, Duration::from_secs).min(LIFETIME_MAX);
+        life - RENEWAL_MARGIN.min(life / 2)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_token_is_renewed_before_it_ends() {
+        for (expires_in, expires_on, seconds) in [
+            (json!(3599), Value::Null, 3299),
+            (json!("3599"), json!("1"), 3299),
+            (Value::Null, json!("1060"), 30),
+            (Value::Null, json!(999), 0),
+            (json!(u64::MAX), Value::Null, 3300),
+            (Value::Null, Value::Null, 3300),
+        ] {
+            let granted = Granted { access_token: String::new().into(), expires_in, expires_on };
+            assert_eq!(granted.useful_life(1000), Duration::from_secs(seconds));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Keys in the secrets of an Azure Key Vault: all that have certain tags, or one by name.
+
+use super::Candidate;
+use super::cloud::{self, Page, Store};
+use super::error::SourceError;
+use super::files::Warning;
+use super::remote::AzureVaultSource;
+use crate::remote::cloud::session::{Cures, Session, number, unix_time};
+use crate::remote::cloud::{AzureVault, SecretText, azure, http};
+use crate::remote::guard::Call;
+use crate::remote::{CallError, ConfigError, Failure};
+use reqwest::Url;
+use serde::Deserialize;
+use serde_json::Value;
+
+//= Azure Key Vault REST API 7.4, "Get Secrets" and "Get Secret".
+const VERSION: (&str, &str) = ("api-version", "7.4");
+const PAGE_MAX: (&str, &str) = ("maxresults", "25");
+
+const CURES: Cures<'_> = Cures {
+    denied: "the identity needs the role Key Vault Secrets User, or an access policy with Get and List on secrets; \
+             and the vault's firewall must admit this node",
+    not_found: "are the names of vault and secret right, and is the secret not deleted?",
+};
+
+impl AzureVaultSource {
+    /// Whether all that a login needs is there. Calls nobody.
+    ///
+    /// # Errors
+    /// What is missing or wrong.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        azure::service(&self.vault, &http::variable).map(drop)
+    }
+
+    /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
+    ///
+    /// # Errors
+    /// [`SourceError`] without credentials, or when the list cannot be had.
+    pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
+        cloud::read(&Client::new(&self.vault)?, &self.tags).await
+    }
+}
+
+/// A kept client of one vault.
+pub(super) struct Client {
+    session: Session,
+    name: String,
+}
+
+impl Client {
+    pub(super) fn new(vault: &AzureVault) -> Result<Self, ConfigError> {
+        Ok(Self { session: Session::new(azure::service(vault, &http::variable)?)?, name: vault.name.clone() })
+    }
+}
+
+#[derive(Deserialize)]
+struct List {
+    value: Vec<Item>,
+    #[serde(rename = "nextLink")]
+    next_link: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    #[serde(default)]
+    id: String,
+    #[serde(default)]
+    tags: Value,
+    /// Whether it is the private part of a certificate.
+    managed: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Secret {
+    value: SecretText,
+    #[serde(default)]
+    attributes: Value,
+}
+
+impl Store for Client {
+    type Filter = [(String, String)];
+
+    async fn page(&self, tags: &Self::Filter, next: Option<&str>) -> Result<Page, CallError> {
+        let call = Call { name: "keyvault:GetSecrets", key: &self.name };
+        let url = match next {
+            None => http::below(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]),
+            Some(link) => Url::parse(link).map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))?,
+        };
+        let list: List = self.session.get(call, &url, &CURES).await?;
+        let has_tags = |item: &Item| tags.iter().all(|(name, value)| item.tags[name].as_str() == Some(value));
+        let wanted = list.value.iter().filter(|item| item.managed != Some(true) && has_tags(item));
+        Ok(Page { names: wanted.map(|item| cloud::last_segment(&item.id)).collect(), next: list.next_link })
+    }
+
+    async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
+        let url = http::below(self.session.address(), &["secrets", name], &[VERSION]);
+        let secret: Secret = self.session.get(Call { name: "keyvault:GetSecret", key: name }, &url, &CURES).await?;
+        let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
+        // The vault hands out such a secret and Web3Signer takes it: a date must not stop a validator.
+        let time = |field: &str| number(&secret.attributes[field]);
+        let now = unix_time();
+        if (time("exp").is_some_and(|end| end <= now) || time("nbf").is_some_and(|start| now < start))
+            && let Some(first) = candidates.first_mut()
+        {
+            first.warnings.push(Warning::OutOfDate { secret: name.to_owned() });
+        }
+        Ok(candidates)
+    }
+}

@@ -1,0 +1,128 @@
+//! Keys in GCP Secret Manager: the latest version of all secrets that a filter lets through, or of one by name.
+
+use super::Candidate;
+use super::cloud::{self, Page, Store};
+use super::error::SourceError;
+use super::remote::GcpSecretsSource;
+use crate::remote::cloud::session::{Cures, Session, number};
+use crate::remote::cloud::{GcpProject, SecretText, gcp, http};
+use crate::remote::guard::Call;
+use crate::remote::{CallError, ConfigError, Failure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+const LIST_CURES: Cures<'_> = Cures {
+    denied: "the identity needs roles/secretmanager.viewer on the project, and the Secret Manager API must be enabled",
+    not_found: "is the project id right?",
+};
+const ACCESS_CURES: Cures<'_> = Cures {
+    denied: "the identity needs roles/secretmanager.secretAccessor on the secret or its project",
+    not_found: "are project id and name right, and does the secret have a version?",
+};
+
+impl GcpSecretsSource {
+    /// Whether the credentials can be used, as far as that shows without a call.
+    ///
+    /// # Errors
+    /// What is missing or wrong.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        gcp::service(&self.project, &http::variable).map(drop)
+    }
+
+    /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
+    ///
+    /// # Errors
+    /// [`SourceError`] without credentials, or when the list cannot be had.
+    pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
+        cloud::read(&Client::new(&self.project)?, &self.filter).await
+    }
+}
+
+/// A kept client of one project.
+pub(super) struct Client {
+    session: Session,
+    project: String,
+}
+
+impl Client {
+    pub(super) fn new(project: &GcpProject) -> Result<Self, ConfigError> {
+        Ok(Self { session: Session::new(gcp::service(project, &http::variable)?)?, project: project.id.clone() })
+    }
+}
+
+//= google/cloud/secretmanager/v1/service.proto: ListSecrets and AccessSecretVersion. Empty fields are left out.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct List {
+    #[serde(default)]
+    secrets: Vec<Item>,
+    next_page_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    #[serde(default)]
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    payload: Payload,
+}
+
+#[derive(Deserialize)]
+struct Payload {
+    data: Option<SecretText>,
+    #[serde(default, rename = "dataCrc32c")]
+    checksum: Value,
+}
+
+impl Store for Client {
+    type Filter = Option<String>;
+
+    async fn page(&self, filter: &Self::Filter, next: Option<&str>) -> Result<Page, CallError> {
+        let mut query = vec![("pageSize", "1000")];
+        query.extend(filter.as_deref().map(|filter| ("filter", filter)));
+        query.extend(next.map(|token| ("pageToken", token)));
+        let url = http::below(self.session.address(), &["v1", "projects", &self.project, "secrets"], &query);
+        let call = Call { name: "secretmanager.secrets.list", key: &self.project };
+        let list: List = self.session.get(call, &url, &LIST_CURES).await?;
+        let names = list.secrets.iter().map(|item| cloud::last_segment(&item.name)).collect();
+        Ok(Page { names, next: list.next_page_token })
+    }
+
+    async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
+        let path = ["v1", "projects", &self.project, "secrets", name, "versions", "latest:access"];
+        let url = http::below(self.session.address(), &path, &[]);
+        let call = Call { name: "secretmanager.versions.access", key: name };
+        let Version { payload } = self.session.get(call, &url, &ACCESS_CURES).await?;
+        let encoded = payload.data.as_ref().map_or("", |data| data.0.as_str());
+        let mut value = Zeroizing::new(Vec::with_capacity(encoded.len() + 3));
+        STANDARD
+            .decode_vec(encoded, &mut value)
+            .map_err(|_| call.failed(Failure::Malformed, "it is not base64", None))?;
+        // Nearly any 64 digits are a key: a damaged one would pass for another validator.
+        if !payload.checksum.is_null() && number(&payload.checksum) != Some(crc32c(&value).into()) {
+            return Err(call.failed(Failure::Malformed, "its CRC32C checksum does not match; read it again", None));
+        }
+        Ok(cloud::keys_in(name, &value))
+    }
+}
+
+/// CRC-32 with Castagnoli's polynomial, without a table: the bytes are secret.
+fn crc32c(bytes: &[u8]) -> u32 {
+    let shift = |crc: u32, _| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
+    !bytes.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_checksum_is_that_of_rfc_3720() {
+        assert_eq!(super::crc32c(&[0; 32]), 0x8a91_36aa);
+        assert_eq!(super::crc32c(b"123456789"), 0xe306_9283);
+    }
+}
