@@ -74,6 +74,53 @@ fn digits_alone_are_no_number() {
 }
 
 #[test]
+fn a_key_that_was_saved_again_as_a_number_is_the_same_key_or_refused() {
+    let decimal = "16808672146709759238327133555736750089977066230599028589193936481731504400486";
+    let raw = |value: &str| format!("type: file-raw\nprivateKey: {value}\n");
+    assert_eq!(one(&raw(decimal))[0].public_key, Some(interop_secret(0).public_key()));
+    for rounded in [
+        "1.6808672146709758e+76",
+        "16808672146709758330030446883314639919286257838426126400513032742678493659136",
+        &format!("{:0<77}", &decimal[..17]),
+    ] {
+        assert!(error(&raw(rounded)).starts_with("privateKey: a program saved it as a rounded number"), "{rounded}");
+    }
+    assert_eq!(error(&raw(&format!("{decimal}1"))), "the secret is not usable");
+}
+
+#[test]
+fn files_are_read_as_editors_save_them() {
+    let text = format!("\u{feff}# Zoë\r\ntype: file-raw\r\nprivateKey: 0x{SECRET}\r\n---\r\n");
+    let folder = tempfile::tempdir().unwrap();
+    write(&folder.path().join("a.yaml"), &text);
+    write(&folder.path().join("b.YAML"), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
+    let comments = "# type: file-raw\n".repeat(100);
+    write(
+        &folder.path().join("c.yml"),
+        format!("{comments}type:\n{comments}  file-raw\n{comments}privateKey: {SECRET}"),
+    );
+    let keys: Vec<_> = read(folder.path()).iter().map(|candidate| candidate.public_key).collect();
+    assert_eq!(keys, [Some(interop_secret(0).public_key()); 3]);
+}
+
+#[test]
+fn a_file_without_a_document_is_reported() {
+    for text in ["", "\u{feff}", " \r\n", "# type: file-raw\n", "---\n---\n", "null\n"] {
+        assert!(error(text).starts_with("the file is empty or holds only comments"), "{text:?}");
+    }
+}
+
+#[test]
+fn a_file_holds_50000_documents() {
+    let document = format!("type: gcp-secret\nprojectId: project\nsecretName: {}\n---\n", "name".repeat(12));
+    let candidates = one(&document.repeat(50_000));
+    assert_eq!(candidates.iter().filter(|candidate| matches!(candidate.material, Material::Remote(_))).count(), 50_000);
+    for text in ["a: b\n---\n".repeat(50_001), "---\n".repeat(100_002)] {
+        assert!(error(&text).starts_with("more than 50000 documents"));
+    }
+}
+
+#[test]
 fn files_of_the_directory_and_documents_of_a_file() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();

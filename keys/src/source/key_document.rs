@@ -9,10 +9,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// Documents of one file at most; who reads the file bounds the bytes.
+/// Bytes of one key configuration file at most, as in Web3Signer: 2 KiB for each of its documents.
+pub(super) const FILE_BYTES_MAX: u64 = 100 << 20;
+/// Documents of one file at most.
 const DOCUMENTS_MAX: usize = 50_000;
-/// Values and names of one file at most: a definition of Lighthouse has about 25.
-const NODES_MAX: usize = 2_000_000;
+/// Values and names of one file at most: the longest kind of document has about 35.
+const NODES_MAX: usize = 50 * DOCUMENTS_MAX;
 
 /// Fields that are read; others are ignored, as Web3Signer does.
 const FIELDS: &[&str] = &[
@@ -60,20 +62,33 @@ pub(super) struct KeyDocument(BTreeMap<&'static str, Zeroizing<String>>);
 /// Reads all documents of a file; empty ones are skipped.
 ///
 /// # Errors
-/// [`SourceError::Yaml`] with the place of the fault.
+/// [`SourceError::Yaml`] with the place of the fault, or the limit that the file exceeds.
 pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceError> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
-            max_documents: DOCUMENTS_MAX,
+            // The parser counts empty documents too, such as the one after a last `---`.
+            max_documents: 2 * DOCUMENTS_MAX + 1,
             max_nodes: NODES_MAX,
             max_events: 2 * NODES_MAX,
+            max_total_scalar_bytes: FILE_BYTES_MAX as usize,
+            max_total_comment_bytes: FILE_BYTES_MAX as usize,
+            // Keys that were commented out make long runs of comments.
+            max_buffered_comment_events: NODES_MAX,
         },
         with_snippet: false,
     };
-    serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+    let too_much = || {
+        let limits = format!("more than {DOCUMENTS_MAX} documents, or more values or aliases than fit that many");
+        SourceError::Unsupported(format!("{limits}; split the file"))
+    };
+    let documents: Vec<D> = serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+        if matches!(error, serde_saphyr::Error::Budget { .. }) {
+            return too_much();
+        }
         let place = error.location().map_or((0, 0), |location| (location.line(), location.column()));
         SourceError::Yaml { line: place.0, column: place.1 }
-    })
+    })?;
+    if documents.len() > DOCUMENTS_MAX { Err(too_much()) } else { Ok(documents) }
 }
 
 impl KeyDocument {

@@ -6,18 +6,16 @@
 use super::directory::read_named;
 use super::error::SourceError;
 use super::files::{self, LooseFiles, Warning};
-use super::key_document::{self, KeyDocument};
+use super::key_document::{self, FILE_BYTES_MAX, KeyDocument};
 use super::layout::KEYSTORES_MAX;
 use super::remote::{AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec};
 use super::{Candidate, Material};
-use crate::bls::SecretKey;
+use crate::bls::{BadSecret, SecretKey};
 use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-/// Bytes of a key configuration file that are read at most: a document has 100 to 500 bytes, so thousands of keys.
-const FILE_BYTES_MAX: u64 = 4 << 20;
+use zeroize::Zeroizing;
 
 const LOOKED_FOR: &str = "*.yaml and *.yml";
 
@@ -85,6 +83,10 @@ impl KeyConfigSource {
         let origin = path.display().to_string();
         let read = files::read(path, FILE_BYTES_MAX).and_then(|content| {
             let documents: Vec<KeyDocument> = key_document::read(content.text(path)?)?;
+            if documents.is_empty() {
+                let reason = "the file is empty or holds only comments; write its key configuration, or remove it";
+                return Err(SourceError::Unsupported(reason.to_owned()));
+            }
             // A file that only says where keys lie is no secret.
             let secret = documents.iter().any(KeyDocument::holds_secret);
             let open = if secret { content.open_to_others(path, loose)? } else { None };
@@ -125,7 +127,7 @@ impl KeyConfigSource {
         check_key_type(document)?;
         let plain = |material| Ok((material, Vec::new()));
         match document.required("type")? {
-            "file-raw" => plain(Material::Raw(document.required("privateKey")?.parse::<SecretKey>()?)),
+            "file-raw" => plain(Material::Raw(private_key(document)?)),
             "file-keystore" => {
                 let keystore = self.directory.join(document.required("keystoreFile")?);
                 let password = self.directory.join(document.required("keystorePasswordFile")?);
@@ -170,7 +172,39 @@ impl KeyConfigSource {
 }
 
 fn is_configuration(path: &Path) -> bool {
-    matches!(path.extension().and_then(OsStr::to_str), Some("yaml" | "yml")) && !path.is_dir()
+    let extension = path.extension().and_then(OsStr::to_str).map(str::to_ascii_lowercase);
+    matches!(extension.as_deref(), Some("yaml" | "yml")) && !path.is_dir()
+}
+
+/// To YAML, `0x25..` without quotes is a number, and a program that saves the file again writes it in decimal.
+fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
+    let text = document.required("privateKey")?;
+    let rounded = || {
+        let problem = "a program saved it as a rounded number; take the key from the original, and put it in quotes";
+        document.wrong("privateKey", problem)
+    };
+    // Up to 64 digits are hexadecimal; a key that is so short in decimal is one in a million millions.
+    if text.len() <= 64 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        let is_float = text.contains(['.', '+']) && text.parse::<f64>().is_ok();
+        return if is_float { Err(rounded()) } else { Ok(text.parse()?) };
+    }
+    let mut bytes = Zeroizing::new([0_u8; 32]);
+    for digit in text.bytes() {
+        let mut carry = u16::from(digit - b'0');
+        for byte in bytes.iter_mut().rev() {
+            let [high, low] = (u16::from(*byte) * 10 + carry).to_be_bytes();
+            *byte = low;
+            carry = high.into();
+        }
+        if carry != 0 {
+            return Err(BadSecret::TooLarge.into());
+        }
+    }
+    // What went through a float ends in zeros, in one of the two notations, and would pass for another validator.
+    if text.ends_with("0000000000000000") || bytes.ends_with(&[0; 8]) {
+        return Err(rounded());
+    }
+    Ok(SecretKey::from_bytes(&bytes)?)
 }
 
 fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
