@@ -1,7 +1,7 @@
 //! Every answer that is not 200, and the only place that knows status codes.
 //!
-//! In: the errors of admission, rules, raft and keys. Out: a status, its headers, and `{"error": ".."}` saying what to
-//! do (`{"message": ..}` in the key manager API). Three kinds never mix (DESIGN 10): misuse (400, 401, 403, 404, 405,
+//! In: the errors of admission, rules, raft and keys. Out: a status, its headers, and an [`error_body`] saying what to
+//! do. Three kinds never mix (DESIGN 10): misuse (400, 401, 403, 404, 405,
 //! 406, 408, 413, 421, 429), refusal (412), could not (5xx).
 //! Deliberately absent: inner causes of 5xx, which go to the log; secrets, of which no error knows any.
 
@@ -15,7 +15,7 @@ use consigner_keys::SignError;
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::{ParseError, PublicKey, Root, Violation};
-use http::header::{CONNECTION, CONTENT_LENGTH, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{CONNECTION, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
 
@@ -198,10 +198,7 @@ impl IntoResponse for ApiError {
         } else {
             (status == StatusCode::SERVICE_UNAVAILABLE).then_some(RETRY_AFTER_SECONDS)
         };
-        let body = self.body();
-        let sentence = Sentence(said(&body));
-        let mut response = (status, Json(body)).into_response();
-        response.extensions_mut().insert(sentence);
+        let mut response = (status, Json(error_body(status, self.body()))).into_response();
         let headers = response.headers_mut();
         if let Some(location) = location {
             headers.insert(LOCATION, location);
@@ -225,17 +222,19 @@ fn said(body: &Value) -> String {
     body["error"].as_str().unwrap_or("this node does not serve").to_owned()
 }
 
-/// The sentence of an error, beside the answer that was made of it.
-#[derive(Clone)]
-struct Sentence(String);
-
-/// Gives an error the shape that the key manager API asks for: `{"message": ".."}`.
-pub(crate) fn for_key_manager(response: Response) -> Response {
-    let Some(Sentence(text)) = response.extensions().get::<Sentence>().cloned() else { return response };
-    let (mut parts, _) = response.into_parts();
-    parts.headers.remove(CONTENT_LENGTH);
-    let body = Json(json!({"message": text})).into_response().into_body();
-    Response::from_parts(parts, body)
+/// The body of an error, made of a sentence or of an object that holds one. Web3Signer's tools read `code` and `message`,
+/// Nimbus and our commands read `error`. Fields that are there already stay as they are.
+#[must_use]
+pub fn error_body(status: StatusCode, told: Value) -> Value {
+    let mut body = if told.is_object() { told } else { error(told) };
+    let sentence = [&body["error"], &body["message"]].into_iter().find_map(Value::as_str);
+    let sentence = json!(sentence.or(status.canonical_reason()));
+    for (field, value) in [("code", json!(status.as_u16())), ("message", sentence.clone()), ("error", sentence)] {
+        if body[field].is_null() {
+            body[field] = value;
+        }
+    }
+    body
 }
 
 fn error(text: impl Into<Value>) -> Value {

@@ -53,9 +53,26 @@ async fn every_error_has_its_status_and_says_something_in_json() {
         assert_eq!(answered, status, "{name}");
         assert_eq!(headers[CONTENT_TYPE], "application/json; charset=utf-8", "{name}");
         assert!(body["error"].as_str().expect("a sentence").contains(says), "{name}: {body}");
+        assert_eq!(body["code"], status, "{name}");
+        assert!(body["message"] == body["error"] || body["message"] == "Host not authorized.", "{name}: {body}");
         assert_eq!(headers.contains_key(RETRY_AFTER), status == 503, "{name}");
         assert!(!headers.contains_key(LOCATION), "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_health_check_that_says_no_keeps_its_own_fields() {
+    let (_, _, body) = answer(ApiError::NotServing(json!({"ready": false, "error": "no quorum"}))).await;
+    assert_eq!(body, json!({"ready": false, "code": 503, "message": "no quorum", "error": "no quorum"}));
+}
+
+#[test]
+fn a_body_is_completed_from_whatever_it_says() {
+    let whole = |sentence| json!({"code": 404, "message": sentence, "error": sentence});
+    for told in [json!("gone"), json!({"error": "gone"}), json!({"message": "gone"}), whole("gone")] {
+        assert_eq!(error_body(StatusCode::NOT_FOUND, told), whole("gone"));
+    }
+    assert_eq!(error_body(StatusCode::NOT_FOUND, json!({})), whole("Not Found"));
 }
 
 #[tokio::test]

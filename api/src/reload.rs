@@ -7,7 +7,7 @@
 use crate::admission::{Admin, Client};
 use crate::app::Shared;
 use crate::audit::{self, Actor, Auditor};
-use crate::error::ApiError;
+use crate::error::{ApiError, error_body};
 use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::State;
@@ -74,12 +74,15 @@ pub(crate) async fn post(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
     let reloader = shared.app.reload.clone().ok_or(ApiError::NotOffered(NO_SOURCES))?;
     let started = to_its_end(async move { start(&*reloader, &shared.app.audit, &admin.actor).await }).await?;
     Ok(match started {
-        Ok(()) => answer(
-            StatusCode::ACCEPTED,
-            "accepted",
-            "the key sources are read in the background; GET /reload tells how it went",
-        ),
-        Err(AlreadyRunning) => answer(StatusCode::CONFLICT, "error", "a reload is running already; try again later"),
+        Ok(()) => {
+            let message = "the key sources are read in the background; GET /reload tells how it went";
+            let status = StatusCode::ACCEPTED;
+            (status, Json(json!({"code": status.as_u16(), "status": "accepted", "message": message}))).into_response()
+        }
+        Err(AlreadyRunning) => {
+            let told = json!({"status": "error", "message": "a reload is running already; try again later"});
+            (StatusCode::CONFLICT, Json(error_body(StatusCode::CONFLICT, told))).into_response()
+        }
     })
 }
 
@@ -102,10 +105,6 @@ async fn start(
 pub(crate) async fn get(State(shared): State<Arc<Shared>>, _client: Client) -> Json<Value> {
     let status = shared.app.reload.as_ref().map(|reloader| reloader.status()).unwrap_or_default();
     Json(told(&status))
-}
-
-fn answer(status: StatusCode, word: &str, message: &str) -> Response {
-    (status, Json(json!({"status": word, "message": message}))).into_response()
 }
 
 /// Absent fields are left out, as Web3Signer does.

@@ -25,6 +25,8 @@ async fn node() -> Node {
 
 fn message(answer: &Answer) -> String {
     assert_eq!(answer.content_type(), "application/json; charset=utf-8");
+    assert_eq!(answer.json()["code"], answer.status, "{}", answer.body);
+    assert!(!answer.error().is_empty());
     answer.json()["message"].as_str().expect("errors of this API have a message").to_owned()
 }
 

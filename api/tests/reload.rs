@@ -48,10 +48,12 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
     let accepted = post("/reload", "").by("admin").through(&router).await;
     assert_eq!((accepted.status, &accepted.json()["status"]), (202, &json!("accepted")));
     assert!(accepted.json()["message"].as_str().unwrap().contains("GET /reload"), "{}", accepted.body);
+    assert_eq!(accepted.json()["code"], 202);
     let running = json!({"status": "running", "lastOperationTime": "2025-12-10T10:30:00Z"});
     assert_eq!(status().await, running);
     let again = post("/reload", "").by("admin").through(&router).await;
     assert_eq!((again.status, &again.json()["status"]), (409, &json!("error")));
+    assert_eq!((&again.json()["code"], &again.json()["message"]), (&json!(409), &json!(again.error())));
     *reloader.0.lock().unwrap() = ReloadStatus {
         state: ReloadState::CompletedWithErrors,
         last_operation: Some(UNIX_EPOCH),

@@ -9,7 +9,7 @@ use super::instance;
 use super::path::{Asked, normalised};
 use crate::app::App;
 use crate::audit::{self, Auditor, Flood};
-use crate::error::{self, ApiError};
+use crate::error::ApiError;
 use crate::permission::{Needs, needs};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -25,9 +25,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
-
-/// Below it errors have the shape of the key manager API.
-const KEY_MANAGER: &str = "/eth/v1/";
 
 /// Part of the path of every sign request.
 const SIGN: &str = "/eth2/sign/";
@@ -115,7 +112,6 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
         return admission.health_only(&parts).into_response();
     }
     let (method, version) = (parts.method.clone(), parts.version);
-    let is_key_manager = parts.uri.path().starts_with(KEY_MANAGER);
     let peer = parts.extensions.get::<Peer>().map(|peer| peer.addr);
     parts.extensions.insert(asked.clone());
     // After a panic nothing of the request is used again, and what endpoints share survives one: locks are held over
@@ -128,9 +124,6 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
         tracing::error!(%method, path = asked.0.path(), panic = message(&*panic), "a request handler panicked");
         ApiError::Internal.into_response()
     });
-    if is_key_manager {
-        response = error::for_key_manager(response);
-    }
     if version >= Version::HTTP_2 {
         // RFC 9113, 8.2.2: connections are not managed by headers there.
         response.headers_mut().remove(CONNECTION);

@@ -16,8 +16,10 @@ pub(crate) async fn get(State(shared): State<Arc<Shared>>, RawQuery(query): RawQ
     let node = asked_for(&shared.app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
     let refused = shared.app.reload.as_ref().map_or(0, |sources| sources.failures());
-    let body = report(&node, &protection, ready.is_ok(), held, custody.closed_keys() + refused);
-    if ready.is_ok() { Ok(Json(body)) } else { Err(ApiError::NotServing(body)) }
+    let mut body = report(&node, &protection, ready.is_ok(), held, custody.closed_keys() + refused);
+    let Err(reason) = ready else { return Ok(Json(body)) };
+    body["error"] = json!(reason);
+    Err(ApiError::NotServing(body))
 }
 
 /// Slashing protection is the cluster itself: its "database" is healthy when this node can serve.

@@ -4,9 +4,8 @@
 //! entrance: rate, certificate, token -> body (read once, erased) -> rules/interchange, keys/keystore -> raft
 //! ```
 //! In: keystores, passwords, public keys. Out: one status per item, in the order asked. Any node takes a call; the
-//! cluster decides, and an import or deletion holds on all nodes when it is answered. Errors are `{"message": ".."}`
-//! here, as the specification has them (see [`crate::error::for_key_manager`]). Deliberately absent: fee recipients,
-//! gas limits, graffiti and exits, which are a validator client's; where the token lies (`node`).
+//! cluster decides, and an import or deletion holds on all nodes when it is answered. Deliberately absent: fee
+//! recipients, gas limits, graffiti and exits, which are a validator client's; where the token lies (`node`).
 
 mod entrance;
 pub(crate) mod import;
