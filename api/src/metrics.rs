@@ -10,10 +10,11 @@ use crate::health::{KeyCount, serves};
 use crate::limits::UsedUp;
 
 use consigner_rules::{SigningType, Violation};
-use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
 const SIGNING_DURATION: &str = "signing_bls_signing_duration";
+const AGREEMENT_DURATION: &str = "eth2_slashingprotection_database_duration";
 const MISSING_IDENTIFIER: &str = "signing_bls_missing_identifier_count_total";
 const SIGNERS_LOADED: &str = "signing_signers_loaded_count";
 const MALFORMED: &str = "http_bls_malformed_request_count_total";
@@ -61,7 +62,8 @@ const REASONS: [&str; 9] = [
 pub fn describe() {
     start_at_zero();
     describe_gauge!(READY, "1 while this node can serve, as /ready says");
-    describe_histogram!(SIGNING_DURATION, Unit::Seconds, "Time from permit to signature: queue and BLS");
+    describe_histogram!(SIGNING_DURATION, Unit::Seconds, "Time of a whole sign request, agreement included");
+    describe_histogram!(AGREEMENT_DURATION, Unit::Seconds, "Time until the cluster agreed on a block or attestation");
     describe_counter!(MISSING_IDENTIFIER, "Sign requests for a key that the cluster does not have");
     describe_gauge!(SIGNERS_LOADED, "Keys that this node holds unsealed");
     describe_counter!(MALFORMED, "Sign requests answered 400, 408 or 413");
@@ -89,6 +91,8 @@ fn start_at_zero() {
     for name in [MISSING_IDENTIFIER, MALFORMED, PERMITTED, PREVENTED, AUDIT_NOT_KEPT] {
         counter!(name).increment(0);
     }
+    // To name a summary is enough for it to be exported.
+    let _summaries = [histogram!(SIGNING_DURATION), block_agreements(), attestation_agreements()];
 }
 
 /// Sets the gauge that says what `/ready` says; call before each scrape.
@@ -122,13 +126,26 @@ pub(crate) fn shed(limit: &'static str) {
     counter!(SHED, "limit" => limit).increment(1);
 }
 
-/// A permit became a signature, or not.
-pub(crate) fn bls_signing(took: Duration) {
-    histogram!(SIGNING_DURATION).record(took.as_secs_f64());
+fn block_agreements() -> Histogram {
+    histogram!(AGREEMENT_DURATION, "signingOperation" => "block")
+}
+
+fn attestation_agreements() -> Histogram {
+    histogram!(AGREEMENT_DURATION, "signingOperation" => "attestation")
+}
+
+/// The wait for the cluster's verdict is over. As in Web3Signer, only what can be slashed counts.
+pub(crate) fn agreement(signing_type: SigningType, took: Duration) {
+    if matches!(signing_type, SigningType::Block | SigningType::BlockV2) {
+        block_agreements().record(took);
+    } else if signing_type == SigningType::Attestation {
+        attestation_agreements().record(took);
+    }
 }
 
 /// A sign request was given up before its answer: the client went away, or the deadline passed.
-pub(crate) fn sign_abandoned(signing_type: Option<SigningType>) {
+pub(crate) fn sign_abandoned(signing_type: Option<SigningType>, took: Duration) {
+    histogram!(SIGNING_DURATION).record(took);
     let name = signing_type.map_or("unknown", SigningType::name);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => "abandoned").increment(1);
 }
@@ -144,6 +161,10 @@ pub(crate) fn sign_answered(signing_type: Option<SigningType>, error: Option<&Ap
     let outcome = error.map_or("signed", ApiError::outcome);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(1);
     histogram!(SIGN_DURATION, "type" => name).record(took.as_secs_f64());
+    // A redirected request is timed by the leader; here it would count a second time.
+    if !matches!(error, Some(ApiError::SeeLeader { .. })) {
+        histogram!(SIGNING_DURATION).record(took);
+    }
     match error {
         None => counter!(PERMITTED).increment(1),
         Some(ApiError::Refused { violation, .. }) => {

@@ -48,7 +48,9 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
     let text = exported.render();
     for line in [
         "signing_signers_loaded_count 1",
-        "signing_bls_signing_duration_count 3",
+        "signing_bls_signing_duration_count 7",
+        "eth2_slashingprotection_database_duration_count{signingOperation=\"attestation\"} 3",
+        "eth2_slashingprotection_database_duration_count{signingOperation=\"block\"} 0",
         "signing_bls_missing_identifier_count_total 1",
         "http_bls_malformed_request_count_total 1",
         "eth2_slashingprotection_permitted_signings_total 3",
@@ -68,4 +70,10 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is not in:\n{text}");
     }
+    let seconds = |name: &str| -> f64 {
+        let sums = text.lines().filter(|line| line.starts_with(&format!("{name}_sum")));
+        sums.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    };
+    let agreement = seconds("eth2_slashingprotection_database_duration");
+    assert!(0.0 < agreement && agreement < seconds("signing_bls_signing_duration"), "a part of the whole:\n{text}");
 }

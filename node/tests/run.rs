@@ -191,6 +191,8 @@ async fn metrics_answer(deployment: &consigner_node::client::Deployment) {
     }
     let foreign = get(&[(http::header::HOST, http::HeaderValue::from_static("evil.example"))]).await;
     assert_eq!(foreign.status, StatusCode::FORBIDDEN);
+    let said: serde_json::Value = serde_json::from_slice(&foreign.body).unwrap();
+    assert_eq!((said["code"].as_u64(), said["message"].as_str()), (Some(403), Some("Host not authorized.")));
 }
 
 #[test]

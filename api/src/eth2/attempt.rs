@@ -25,7 +25,8 @@ pub(super) struct Attempt<'a> {
     shared: &'a Shared,
     started: Instant,
     signing_type: Option<SigningType>,
-    permitted: Option<Instant>,
+    /// Since when it waits for the cluster's verdict.
+    asked: Option<Instant>,
     /// Where the cluster's log has what was agreed, or refused.
     log_index: Option<u64>,
     is_answered: bool,
@@ -34,7 +35,7 @@ pub(super) struct Attempt<'a> {
 impl<'a> Attempt<'a> {
     pub(super) fn begin(client: &'a Client, key: PublicKey, shared: &'a Shared) -> Self {
         let started = Instant::now();
-        Self { client, key, shared, started, signing_type: None, permitted: None, log_index: None, is_answered: false }
+        Self { client, key, shared, started, signing_type: None, asked: None, log_index: None, is_answered: false }
     }
 
     /// The body was understood.
@@ -42,9 +43,20 @@ impl<'a> Attempt<'a> {
         self.signing_type = Some(request.signing_type);
     }
 
+    /// The cluster is asked for its verdict.
+    pub(super) fn asks(&mut self) {
+        self.asked = Some(Instant::now());
+    }
+
+    fn time_agreement(&mut self) {
+        if let Some((signing_type, asked)) = self.signing_type.zip(self.asked.take()) {
+            metrics::agreement(signing_type, asked.elapsed());
+        }
+    }
+
     /// The cluster gave leave.
     pub(super) fn permitted(&mut self, permit: &SignPermit) {
-        self.permitted = Some(Instant::now());
+        self.time_agreement();
         self.log_index = permit.log_index();
     }
 
@@ -54,8 +66,9 @@ impl<'a> Attempt<'a> {
         if let Some(ApiError::Refused { log_index, .. }) = error {
             self.log_index = Some(*log_index);
         }
-        if let Some(permitted) = self.permitted.filter(|_| error.is_none()) {
-            metrics::bls_signing(permitted.elapsed());
+        // Other errors are this node's own answer: nothing was put to the cluster.
+        if matches!(error, Some(ApiError::Refused { .. } | ApiError::Unavailable(_))) {
+            self.time_agreement();
         }
         metrics::sign_answered(self.signing_type, error, self.started.elapsed());
         self.log(error);
@@ -172,7 +185,9 @@ const fn is_more_than_a_duty(signing_type: SigningType) -> bool {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if !self.is_answered {
-            metrics::sign_abandoned(self.signing_type);
+            // The slowest requests are those whose client gave up.
+            self.time_agreement();
+            metrics::sign_abandoned(self.signing_type, self.started.elapsed());
         }
     }
 }

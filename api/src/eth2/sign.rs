@@ -80,6 +80,7 @@ async fn sign(
     // Who may not have it signed must not keep others out of the places of what it names.
     let place = if app.cluster.read(|state| admit(state)).is_ok() { tier } else { Tier::Others };
     let _place = found(shared.slots.sign.of(place), place.name())?;
+    attempt.asks();
     let permit = app.cluster.authorize(request, &client.name, routing, &admit).await?;
     attempt.permitted(&permit);
     let signature = app.keyring.sign_with(permit, tier.urgency()).await?;

@@ -1,15 +1,19 @@
 //! Prometheus metrics: the recorder of the process and the plain door on which they are read.
 
+mod process;
+
 use bytes::Bytes;
+use consigner_api::error_body;
 use consigner_gate::{DoorCounters, HostAllowlist};
 use consigner_keys::{CustodyStatus, Keyring};
 use consigner_rules::primitives::ClusterId;
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{ALLOW, CONTENT_TYPE, HOST};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::{Arc, OnceLock};
@@ -20,13 +24,18 @@ use tower::Service;
 /// How often the recorder folds what was recorded; without it an unscraped histogram grows.
 pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Of every summary: Web3Signer's and the exporter's usual ones.
+const QUANTILES: [f64; 9] = [0.0, 0.2, 0.5, 0.8, 0.9, 0.95, 0.99, 0.999, 1.0];
+
 /// The recorder is one per process, also when tests run several nodes in one.
 static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 
 /// Installs the recorder, or finds the one that is installed.
 pub fn recorder() -> PrometheusHandle {
     let install = || {
-        let recorder = PrometheusBuilder::new().build_recorder();
+        process::note_start();
+        // Only an empty list is refused.
+        let recorder = PrometheusBuilder::new().set_quantiles(&QUANTILES).unwrap_or_default().build_recorder();
         let handle = recorder.handle();
         if metrics::set_global_recorder(recorder).is_err() {
             tracing::warn!("another metrics recorder is installed already; metrics of this node are not served");
@@ -125,25 +134,31 @@ impl MetricsService {
         let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
         let host = host.or_else(|| request.uri().authority().map(http::uri::Authority::as_str)).unwrap_or_default();
         if !self.hosts.allows(host) {
-            return text(StatusCode::FORBIDDEN, "Host not authorized.\n".to_owned());
+            return error(StatusCode::FORBIDDEN, json!("Host not authorized."));
         }
         if request.uri().path() != "/metrics" {
-            return text(StatusCode::NOT_FOUND, "metrics are at /metrics\n".to_owned());
+            return error(StatusCode::NOT_FOUND, json!("metrics are at /metrics"));
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
+            let mut response = error(StatusCode::METHOD_NOT_ALLOWED, json!("only GET"));
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return response;
         }
         let more = (self.before)();
         record_process();
-        text(StatusCode::OK, self.handle.render() + &more)
+        let text = self.handle.render() + &more + &process::render();
+        response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
     }
 }
 
-fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {
+fn error(status: StatusCode, told: Value) -> Response<Full<Bytes>> {
+    response(status, "application/json", error_body(status, told).to_string())
+}
+
+fn response(status: StatusCode, kind: &'static str, body: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 

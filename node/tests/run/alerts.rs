@@ -47,4 +47,30 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
     for gauge in ["consigner_ready ", "consigner_cluster_info{cluster_id=\"", "consigner_clock_seconds "] {
         assert!(text.lines().any(|line| line.starts_with(gauge)), "{gauge} is not in\n{text}");
     }
+    web3signers_dashboard_has_data(&text);
+}
+
+fn web3signers_dashboard_has_data(text: &str) {
+    let value = |series: &str| -> f64 {
+        let line = text.lines().find(|line| line.starts_with(series));
+        line.unwrap_or_else(|| panic!("{series} is not in\n{text}")).rsplit(' ').next().unwrap().parse().unwrap()
+    };
+    for series in [
+        "http_bls_malformed_request_count_total ",
+        "eth2_slashingprotection_prevented_signings_total ",
+        "signing_bls_missing_identifier_count_total ",
+        "signing_bls_signing_duration{quantile=\"0.8\"} ",
+        "signing_bls_signing_duration_count ",
+        "eth2_slashingprotection_database_duration{signingOperation=\"block\",quantile=\"0.95\"} ",
+        "eth2_slashingprotection_database_duration{signingOperation=\"attestation\",quantile=\"0.99\"} ",
+        "process_cpu_seconds_total ",
+    ] {
+        assert!(value(series) >= 0.0, "{series}");
+    }
+    assert!(value("signing_signers_loaded_count ") >= 1.0);
+    assert!(value("process_release{version=\"consigner/v") == 1.0);
+    assert!(value("process_threads ") > 1.0);
+    assert!((1e6..value("process_virtual_memory_bytes ")).contains(&value("process_resident_memory_bytes ")));
+    assert!((3.0..value("process_max_fds ")).contains(&value("process_open_fds ")));
+    assert!((1e9..value("consigner_clock_seconds ")).contains(&value("process_start_time_seconds ")));
 }
