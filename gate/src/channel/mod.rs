@@ -138,9 +138,25 @@ impl PeerChannel {
         deadline: Duration,
         max_response_bytes: usize,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
+        self.send(Method::POST, path, headers, body, deadline, max_response_bytes).await
+    }
+
+    /// As [`PeerChannel::call_whole`], with any method.
+    ///
+    /// # Errors
+    /// As [`PeerChannel::call`].
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(HeaderName, HeaderValue)],
+        body: Bytes,
+        deadline: Duration,
+        max_response_bytes: usize,
+    ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
         let until = Instant::now() + deadline;
         let late = |sent| ChannelError::Deadline { addr: self.link.addr().clone(), deadline, sent };
-        let mut request = Some(self.request(path, headers, body)?);
+        let mut request = Some(self.request(method, path, headers, body)?);
         loop {
             let conn = self.link.obtain(until, deadline).await?;
             let Some(taken) = request.take() else { return Err(late(false)) };
@@ -167,6 +183,7 @@ impl PeerChannel {
 
     fn request(
         &self,
+        method: Method,
         path: &str,
         headers: &[(HeaderName, HeaderValue)],
         body: Bytes,
@@ -174,7 +191,7 @@ impl PeerChannel {
         let uri = Uri::builder().scheme(Scheme::HTTPS).authority(self.authority.clone()).path_and_query(path).build();
         let uri = uri.map_err(|why| self.http(why))?;
         let mut request = Request::new(Full::new(body));
-        (*request.method_mut(), *request.uri_mut()) = (Method::POST, uri);
+        (*request.method_mut(), *request.uri_mut()) = (method, uri);
         request.headers_mut().extend(headers.iter().cloned());
         Ok(request)
     }

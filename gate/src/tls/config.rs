@@ -63,7 +63,10 @@ pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig
 
 /// A client configuration that shows no certificate and trusts the given CA bundle only; without one, the roots of the
 /// system. `None`: the system has none.
-pub(crate) fn anonymous_client(ca: Option<&Path>) -> Result<Option<Arc<ClientConfig>>, TlsError> {
+///
+/// # Errors
+/// A CA bundle that cannot be read, parsed or used.
+pub fn anonymous_client(ca: Option<&Path>) -> Result<Option<Arc<ClientConfig>>, TlsError> {
     let roots = match ca {
         Some(ca) => pem::authorities(ca)?.store,
         None => {

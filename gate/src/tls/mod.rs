@@ -29,8 +29,7 @@ mod trust;
 pub(crate) mod verifier;
 mod watch;
 
-pub(crate) use config::anonymous_client;
-pub use config::{client_config, server_config};
+pub use config::{anonymous_client, client_config, server_config};
 pub use error::TlsError;
 pub use expiry::{Expiry, What};
 pub use outgoing::ReloadableClientTls;
