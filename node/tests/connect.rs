@@ -7,13 +7,17 @@ use bytes::Bytes;
 use common::{Dev, END, START, STOP, attestation, consigner, deployment, eventually, free_base_port, mainnet, output};
 use consigner_gate::HttpsClient;
 use consigner_gate::tls::{ALPN_API, client_config};
+use consigner_keys::development::interop_secret;
+use consigner_keys::keystore::Kdf;
+use consigner_keys::{Keystore, Password};
 use consigner_node::client::signing::{Chain, Duty, public_keys};
 use consigner_node::client::{Deployment, faults};
 use consigner_node::dev::signal_pid;
 use consigner_rules::{PublicKey, Signature};
-use http::header::CONTENT_TYPE;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use rustix::process::Signal;
+use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -31,23 +35,29 @@ const CLIENT_DEADLINE: Duration = Duration::from_secs(90);
 struct Sidecar {
     child: Child,
     url: String,
+    key_manager: Option<String>,
 }
 
 impl Sidecar {
     fn start(dir: &Path) -> Self {
-        Self::with(DEADLINE, &["--dir", dir.to_str().unwrap()])
+        Self::with(DEADLINE, &["--dir", dir.to_str().unwrap(), "--keymanager-listen", "127.0.0.1:0"])
     }
 
     fn with(deadline: Duration, nodes: &[&str]) -> Self {
         let deadline = format!("{}s", deadline.as_secs());
         let mut command = consigner();
-        command.args(["connect", "--listen", "127.0.0.1:0", "--deadline", &deadline]).args(nodes);
+        command.args(["connect", "--deadline", &deadline]).args(nodes);
+        if !nodes.contains(&"--listen") {
+            command.args(["--listen", "127.0.0.1:0"]);
+        }
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let line = lines.next().unwrap().unwrap();
         let url = line.strip_prefix("connect: listening on ").and_then(|rest| rest.split_once(", "));
         let url = url.unwrap_or_else(|| panic!("it printed {line:?}")).0.to_owned();
-        Self { child, url }
+        let announced = nodes.contains(&"--keymanager-listen").then(|| lines.next().unwrap().unwrap());
+        let key_manager = announced.map(|line| line.strip_prefix("connect: key manager on ").unwrap().to_owned());
+        Self { child, url, key_manager }
     }
 
     fn ended(&mut self) -> Option<i32> {
@@ -90,6 +100,15 @@ impl Client {
         let url = format!("{}{path}", self.url);
         let answer = self.http.request(Method::GET, &url, &[], Bytes::new(), CLIENT_DEADLINE).await.unwrap();
         (answer.status, answer.body)
+    }
+
+    /// A call of the key manager API, as eth-docker makes it.
+    async fn manage(&self, method: Method, body: &Value) -> (StatusCode, Value) {
+        let url = format!("{}/eth/v1/keystores", self.url);
+        let headers = [(AUTHORIZATION, HeaderValue::from_static("Bearer NIL"))];
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let answer = self.http.request(method, &url, &headers, body.into(), CLIENT_DEADLINE).await.unwrap();
+        (answer.status, serde_json::from_slice(&answer.body).unwrap())
     }
 
     /// Signs a new message and checks the signature, which came as bare text.
@@ -158,6 +177,8 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let admin = cluster.admin().unwrap();
     let keys = public_keys(&admin).await.unwrap();
     surface(&client, &keys).await;
+    let manager = Client::new(&cluster, sidecar.key_manager.as_ref().unwrap());
+    assert_eq!(manager.get("/api/v1/eth2/publicKeys").await.0, StatusCode::NOT_FOUND);
 
     let load = Load::start(client.clone(), keys[1], 0);
     load.goes_on(20).await;
@@ -180,6 +201,8 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
         load.goes_on(20).await;
         signal_pid(pid, Signal::STOP);
         load.goes_on(50).await;
+        let (status, listed) = manager.manage(Method::GET, &Value::Null).await;
+        assert_eq!((status, listed["data"].as_array().map(Vec::len)), (StatusCode::OK, Some(keys.len())), "{listed}");
         signal_pid(pid, Signal::CONT);
         load.goes_on(20).await;
         let (signed, longest) = load.end().await;
@@ -251,6 +274,58 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{body}");
 }
 
+/// As SSV's signer works: one base URL for everything. The node has a listener for the key manager, which takes a token
+/// and one call a second.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
+    let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    // The ports of a second node are for the two listeners.
+    let port = free_base_port(2);
+    let (own, plain) = (format!("127.0.0.1:{}", port + 10), format!("127.0.0.1:{}", port + 11));
+    let (token, overlay) = (files.path().join("token"), files.path().join("overlay.yaml"));
+    consigner_node::files::create(&token, b"0123456789abcdef0123456789abcdef\n", 0o600).unwrap();
+    let settings = json!({
+        "listen": own, "token-file": token, "tls": {"client-certificate": "optional"}, "rate": {"per-second": 1, "burst": 2},
+    });
+    std::fs::write(&overlay, format!("keymanager: {settings}\n")).unwrap();
+    let (port, overlay) = (port.to_string(), overlay.to_str().unwrap());
+    let flags = ["--nodes", "1", "--base-port", &port, "--validators", "1", "--config-overlay", overlay];
+    let mut dev = Dev::start(dir.path(), &flags);
+    dev.until_ready();
+    let own = format!("https://{own}");
+    let flags = [
+        ["--dir", dir.path().to_str().unwrap()],
+        ["--listen", &plain],
+        ["--keymanager-listen", &plain],
+        ["--keymanager-endpoint", &own],
+        ["--keymanager-token-file", token.to_str().unwrap()],
+    ];
+    let sidecar = Sidecar::with(DEADLINE, flags.as_flattened());
+    assert_eq!(sidecar.key_manager.as_ref(), Some(&sidecar.url));
+    let client = Client::new(&deployment(dir.path()), &sidecar.url);
+
+    let secret = interop_secret(7);
+    let key = secret.public_key();
+    let keystore = Keystore::encrypt(&secret, &Password::new("secret"), "", Kdf::Pbkdf2 { c: 2 }).unwrap().to_json();
+    let import = json!({"keystores": [keystore], "passwords": ["secret"]});
+    let (status, told) = client.manage(Method::POST, &import).await;
+    assert_eq!((status, &told["data"][0]["status"]), (StatusCode::OK, &json!("imported")), "{told}");
+    assert_eq!(client.manage(Method::GET, &Value::Null).await.1["data"].as_array().map(Vec::len), Some(2));
+    client.sign(key, 0).await;
+
+    let mut histories = Vec::new();
+    for expected in ["deleted", "not_active"] {
+        let (status, told) = client.manage(Method::DELETE, &json!({"pubkeys": [key]})).await;
+        assert_eq!((status, &told["data"][0]["status"]), (StatusCode::OK, &json!(expected)), "{told}");
+        histories.push(serde_json::from_str::<Value>(told["slashing_protection"].as_str().unwrap()).unwrap());
+    }
+    assert_eq!(histories[0]["data"][0]["signed_attestations"].as_array().map(Vec::len), Some(1), "{histories:?}");
+    assert_eq!(histories[0], histories[1]);
+    assert_eq!(client.post(&attestation(&client.chain, key, 1, 1)).await.0, StatusCode::NOT_FOUND);
+    let (status, told) = client.manage(Method::DELETE, &json!({"pubkeys": ["0x12"]})).await;
+    assert_eq!((status, &told["code"]), (StatusCode::BAD_REQUEST, &json!(400)), "{told}");
+}
+
 /// What passes and what does not, before a real node.
 async fn surface(client: &Client, keys: &[PublicKey]) {
     assert_eq!(client.get("/upcheck").await, (StatusCode::OK, Bytes::from("OK")));
@@ -278,6 +353,10 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
         (&["--endpoint", "https://127.0.0.1:1"], "--ca"),
         (&["--listen", "0.0.0.0:9900"], "can be reached from other machines"),
         (&["--metrics-listen", "0.0.0.0:9901"], "can be reached from other machines"),
+        (&["--keymanager-listen", "127.0.0.1:0"], "needs a credential of its own"),
+        (&["--keymanager-listen", "0.0.0.0:9900", "--keymanager-token-file", "token"], "imports and deletes keys"),
+        (&["--keymanager-listen", "127.0.0.1:0", "--keymanager-cert", "admin.pem"], "--keymanager-key"),
+        (&["--keymanager-token-file", "token"], "--keymanager-listen"),
         (&["--listen", "9900"], "neither IP:PORT nor unix:PATH"),
         (&["--try-timeout", "3s"], "--try-timeout must be shorter"),
         (&["--deadline", "3"], "not a time with a unit"),

@@ -4,7 +4,7 @@ use super::access::{AccessArgs, AccessError};
 use super::{Exit, fail, output};
 use crate::client::Deployment;
 use crate::config::{LogConfig, LogFormat, values};
-use crate::connect::{self, ConnectError, ConnectOptions, Listen};
+use crate::connect::{self, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen};
 use crate::serve::logging;
 use clap::Args;
 use consigner_gate::{ClientTls, HostAllowlist};
@@ -58,6 +58,33 @@ pub struct ConnectArgs {
     /// Least severity that is logged: error, warn, info, debug, trace
     #[arg(long, value_name = "LEVEL", default_value = "info", env = "CONSIGNER_LOG_LEVEL", value_parser = level)]
     log_level: String,
+    #[command(flatten)]
+    keymanager: KeyManagerArgs,
+}
+
+/// None of these is read from the environment or a profile: nobody opens the key manager by accident.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Key manager")]
+struct KeyManagerArgs {
+    /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be that of --listen. Whoever connects there
+    /// imports and deletes keys
+    #[arg(long, value_name = "ADDRESS", value_parser = listen)]
+    keymanager_listen: Option<Listen>,
+    /// A certificate that may manage keys, PEM; shown for these calls only [default with --dir: the administrator's]
+    #[arg(long, value_name = "FILE", requires_all = ["keymanager_listen", "keymanager_key"])]
+    keymanager_cert: Option<PathBuf>,
+    /// Its private key, PEM
+    #[arg(long, value_name = "FILE", requires = "keymanager_cert")]
+    keymanager_key: Option<PathBuf>,
+    /// A bearer token for these calls, with the certificate or in its place
+    #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
+    keymanager_token_file: Option<PathBuf>,
+    /// URLs of the nodes' keymanager.listen, if they have one, with commas [default: those of --endpoint]
+    #[arg(long, value_name = "URL", value_delimiter = ',', requires = "keymanager_listen")]
+    keymanager_endpoint: Vec<String>,
+    /// CA certificates that issued the certificates of those listeners, PEM [default: --ca]
+    #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
+    keymanager_ca: Option<PathBuf>,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -65,6 +92,7 @@ const EXAMPLES: &str = "Examples:
     --ca ca.pem --cert vc.pem --key vc-key.pem
   consigner connect --dir ./consigner-dev
   consigner connect --listen unix:/run/consigner/connect.sock --dir ./consigner-dev
+  consigner connect --dir ./consigner-dev --keymanager-listen 127.0.0.1:9900
 
 Then, on the same machine:
   Prysm      --validators-external-signer-url=http://127.0.0.1:9900
@@ -77,7 +105,7 @@ Then, on the same machine:
              --validators-external-signer-public-keys=external-signer
   Lighthouse url: http://127.0.0.1:9900 in validator_definitions.yml
 
-SIGHUP reads the certificates again; SIGTERM lets requests finish.
+SIGHUP reads certificates and the token again; SIGTERM lets requests finish.
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
 
 /// The hosts that every client on this machine uses.
@@ -105,6 +133,7 @@ impl ConnectArgs {
         let (endpoints, tls) = self.cluster().map_err(|error| error.report())?;
         Ok(ConnectOptions {
             hosts: self.hosts()?,
+            key_manager: self.key_manager(&endpoints, &tls)?,
             listen: self.listen,
             metrics: self.metrics_listen,
             allow_non_loopback: self.allow_non_loopback,
@@ -133,17 +162,40 @@ impl ConnectArgs {
         Ok((endpoints, ClientTls { cert, key, ca }))
     }
 
+    fn key_manager(&self, endpoints: &[String], signing: &ClientTls) -> Result<Option<KeyManagerOptions>, Exit> {
+        let args = &self.keymanager;
+        let Some(listen) = args.keymanager_listen.clone() else { return Ok(None) };
+        let token = args.keymanager_token_file.clone();
+        let mut identity = args.keymanager_cert.clone().zip(args.keymanager_key.clone());
+        if identity.is_none() && token.is_none() {
+            let Some(dir) = &self.dir else {
+                output::complain(
+                    "--keymanager-listen needs a credential of its own: --keymanager-cert with --keymanager-key, \
+                     --keymanager-token-file, or both; the certificate of --cert is for signing only",
+                );
+                return Err(Exit::Usage);
+            };
+            let deployment = Deployment::read(dir).map_err(|error| AccessError::from(error).report())?;
+            identity = Some((deployment.admin_cert, deployment.admin_key));
+        }
+        let ca = args.keymanager_ca.clone().unwrap_or_else(|| signing.ca.clone());
+        let endpoints = if args.keymanager_endpoint.is_empty() { endpoints } else { &args.keymanager_endpoint };
+        let credential = CredentialFiles { ca, identity, token };
+        Ok(Some(KeyManagerOptions { listen, endpoints: endpoints.to_vec(), credential }))
+    }
+
     /// Ours, the address itself, and what was added; `*` stands alone.
     fn hosts(&self) -> Result<HostAllowlist, Exit> {
         let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
         let mut hosts = self.host_allowlist.clone();
         if !wildcard {
             hosts.extend(OWN_HOSTS.map(str::to_owned));
-            let addresses = match &self.listen {
+            let listeners = [Some(&self.listen), self.keymanager.keymanager_listen.as_ref()].into_iter().flatten();
+            let addresses = listeners.filter_map(|listen| match listen {
                 Listen::Tcp(addr) => Some(*addr),
                 Listen::Unix(_) => None,
-            };
-            let addresses = addresses.into_iter().chain(self.metrics_listen);
+            });
+            let addresses = addresses.chain(self.metrics_listen);
             // Bare, an IPv6 address is understood, too.
             hosts.extend(addresses.map(|addr| addr.ip().to_string()));
         }
@@ -169,6 +221,7 @@ pub async fn main(args: ConnectArgs) -> Exit {
     let announce = |sidecar: &connect::Sidecar| {
         let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen(), sidecar.node_count());
         text.extend(sidecar.metrics().map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
+        text.extend(sidecar.key_manager().map(|listen| format!("\nconnect: key manager on {listen}")));
         // Standard output may be the stalled pipe of the log, and this task must go on to hear signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
             tracing::warn!(%error, "the address is not announced on standard output");

@@ -27,6 +27,11 @@ impl Listen {
         }
     }
 
+    /// Whether the two are one listener. Port 0 takes another port each time.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self == other && !matches!(self, Self::Tcp(addr) if addr.port() == 0)
+    }
+
     /// Whether only processes of this machine can connect.
     #[must_use]
     pub fn is_private(&self) -> bool {

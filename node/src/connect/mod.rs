@@ -13,14 +13,17 @@
 //! | `service` | HTTP towards the client, limits |
 //! | `plan` | whom to ask next and when: retries, hedges, redirects; pure |
 //! | `dispatch` | asking, and what answers mean |
+//! | `keymanager`, `credential` | calls of the key manager API, which are never repeated, and what they show |
 //! | `nodes`, `ping` | who answers and who leads |
 //! | `pin` | which cluster is asked, and no other |
 //! | `unix`, `telemetry` | the socket file, the counters |
 //!
-//! Repeating a request is safe: the cluster repeats the signature of a root that it has signed, and refuses another.
+//! Repeating a request to sign is safe: the cluster repeats the signature of a root that it has signed, and refuses another.
 //! Deliberately absent: keys, signatures, any judgement of a message; slashing protection is the cluster's alone.
 
+mod credential;
 mod dispatch;
+mod keymanager;
 pub mod listen;
 mod nodes;
 mod pin;
@@ -33,12 +36,14 @@ mod telemetry;
 mod tests;
 mod unix;
 
+pub use credential::{CredentialError, CredentialFiles};
 pub use listen::Listen;
 
 use crate::serve::telemetry::{self as exporter, MetricsService};
-use consigner_gate::door::{Door, DoorConfig, DoorLimits};
+use consigner_gate::door::{CONNECTIONS_MAX, Door, DoorConfig, DoorLimits};
 use consigner_gate::{ClientTls, DoorError, HostAllowlist, TlsError};
 use dispatch::Dispatcher;
+use keymanager::KeyManager;
 use nodes::Nodes;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -68,7 +73,9 @@ pub struct ConnectOptions {
     pub listen: Listen,
     /// Where metrics are read, if anywhere.
     pub metrics: Option<SocketAddr>,
-    /// May the two be reached from other machines.
+    /// The key manager API, if it is served.
+    pub key_manager: Option<KeyManagerOptions>,
+    /// May these be reached from other machines.
     pub allow_non_loopback: bool,
     /// Which `Host` a client may name.
     pub hosts: HostAllowlist,
@@ -84,6 +91,17 @@ pub struct ConnectOptions {
     pub follow_any: bool,
 }
 
+/// The key manager API on the plain side.
+#[derive(Debug, Clone)]
+pub struct KeyManagerOptions {
+    /// A listener of its own, or that of the signing side.
+    pub listen: Listen,
+    /// `https://HOST[:PORT]` where each node serves it.
+    pub endpoints: Vec<String>,
+    /// Towards the nodes, for these calls only.
+    pub credential: CredentialFiles,
+}
+
 /// Why a sidecar does not run.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
@@ -93,6 +111,12 @@ pub enum ConnectError {
          127.0.0.1, or say --allow-non-loopback if a firewall or the container's network keeps others out"
     )]
     NotLoopback(String),
+    /// Whoever reaches the key manager imports and deletes keys.
+    #[error(
+        "{0} can be reached from other machines, and whoever reaches it imports and deletes keys; listen on \
+         127.0.0.1, or say --allow-non-loopback if a firewall or the container's network keeps others out"
+    )]
+    KeyManagerNotLoopback(String),
     /// No endpoint, or one that is no URL of a node.
     #[error("endpoint \"{0}\" is not https://HOST[:PORT]")]
     Endpoint(String),
@@ -102,6 +126,9 @@ pub enum ConnectError {
     /// The certificates cannot be used.
     #[error("cannot use the client certificate")]
     Tls(#[from] TlsError),
+    /// The key manager's credential cannot be used.
+    #[error(transparent)]
+    Credential(#[from] CredentialError),
     /// The address is taken or not ours.
     #[error(transparent)]
     Door(#[from] DoorError),
@@ -126,8 +153,10 @@ impl ConnectError {
     #[must_use]
     pub const fn is_usage(&self) -> bool {
         match self {
-            Self::NotLoopback(_) | Self::Endpoint(_) | Self::Deadlines => true,
-            Self::Tls(_) | Self::Door(_) | Self::Unix { .. } | Self::Signals(_) | Self::Ended => false,
+            Self::NotLoopback(_) | Self::KeyManagerNotLoopback(_) | Self::Endpoint(_) | Self::Deadlines => true,
+            Self::Tls(_) | Self::Credential(_) | Self::Door(_) | Self::Unix { .. } | Self::Signals(_) | Self::Ended => {
+                false
+            }
         }
     }
 }
@@ -136,6 +165,7 @@ impl ConnectError {
 pub struct Sidecar {
     dispatcher: Arc<Dispatcher>,
     listen: Listen,
+    key_manager: Option<(Listen, Arc<KeyManager>)>,
     metrics: Option<SocketAddr>,
     stop: CancellationToken,
     /// Doors, which end after `stop`.
@@ -151,31 +181,37 @@ impl Sidecar {
     /// See [`ConnectError`].
     pub async fn start(options: ConnectOptions) -> Result<Self, ConnectError> {
         let nodes = check(&options)?;
-        let ConnectOptions { listen, metrics, hosts, tls, deadline, try_timeout, follow_any, .. } = options;
+        let ConnectOptions { listen, key_manager, metrics, hosts, tls, deadline, try_timeout, follow_any, .. } =
+            options;
         let dispatcher = Dispatcher::new(nodes, tls, try_timeout, follow_any)?;
+        let key_manager = key_manager.map(|options| manager(options, &dispatcher)).transpose()?;
         let stop = CancellationToken::new();
         let (mut doors, mut loops) = (JoinSet::new(), JoinSet::new());
-        let drain = deadline + DRAIN_MARGIN;
-        let service = |hosts| service::Sidecar::new(dispatcher.clone(), hosts, deadline);
-        // Both are bound before the first one serves.
+        let is_shared = key_manager.as_ref().is_some_and(|(own, _)| own.is_same(&listen));
+        // All are bound before the first one serves.
         let metrics_door = match metrics {
-            Some(addr) => Some(bind("metrics", addr, METRICS_CONNECTIONS_MAX, drain).await?),
+            Some(addr) => Some(bind("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
             None => None,
         };
-        let listen = match listen {
-            Listen::Tcp(addr) => {
-                let door = bind("connect", addr, consigner_gate::door::CONNECTIONS_MAX, drain).await?;
-                let addr = door.local_addr();
-                doors.spawn(door.serve(service(Some(hosts.clone())), stop.clone()));
-                Listen::Tcp(addr)
-            }
-            Listen::Unix(path) => {
-                let unix = |source| ConnectError::Unix { path: path.clone(), source };
-                let socket = unix::Socket::bind(&path).map_err(unix)?;
-                doors.spawn(socket.serve(service(None), stop.clone(), drain));
-                Listen::Unix(path)
-            }
+        let longest = deadline.max(keymanager::DEADLINE);
+        let signing_side = Plain::bind("connect", listen, if is_shared { longest } else { deadline }).await?;
+        let own_side = match &key_manager {
+            Some((own, _)) if !is_shared => Some(Plain::bind("keymanager", own.clone(), longest).await?),
+            _ => None,
         };
+        let listen = signing_side.listen();
+        let managed_at = own_side.as_ref().unwrap_or(&signing_side).listen();
+        let key_manager = key_manager.map(|(_, manager)| manager);
+        let mut serve = |side: Plain, signing, key_manager| {
+            let hosts = matches!(side, Plain::Tcp(_)).then(|| hosts.clone());
+            let service = service::Sidecar::new(dispatcher.clone(), signing, key_manager, hosts, deadline);
+            doors.spawn(side.serve(service, stop.clone()));
+        };
+        serve(signing_side, true, key_manager.clone().filter(|_| is_shared));
+        if let Some(side) = own_side {
+            serve(side, false, key_manager.clone());
+        }
+        let key_manager = key_manager.map(|manager| (managed_at, manager));
         let metrics = metrics_door.as_ref().map(Door::local_addr);
         if let Some(door) = metrics_door {
             doors.spawn(door.serve(metrics_service(hosts, dispatcher.clone(), &mut loops), stop.clone()));
@@ -183,13 +219,19 @@ impl Sidecar {
         for node in 0..dispatcher.nodes().len() {
             loops.spawn(ping::keep_warm(dispatcher.clone(), node));
         }
-        Ok(Self { dispatcher, listen, metrics, stop, doors, _loops: loops })
+        Ok(Self { dispatcher, listen, key_manager, metrics, stop, doors, _loops: loops })
     }
 
     /// Where it listens, with the port that was taken.
     #[must_use]
     pub const fn listen(&self) -> &Listen {
         &self.listen
+    }
+
+    /// Where the key manager API is served, with the port that was taken.
+    #[must_use]
+    pub fn key_manager(&self) -> Option<&Listen> {
+        self.key_manager.as_ref().map(|(listen, _)| listen)
     }
 
     /// Where metrics are read, with the port that was taken.
@@ -204,12 +246,14 @@ impl Sidecar {
         self.dispatcher.nodes().len()
     }
 
-    /// Reads the certificate files again. Requests under way keep their connections, later ones use new ones.
+    /// Reads certificates and the token again. Requests under way keep their connections, later ones use new ones.
     ///
     /// # Errors
-    /// A bad file; the old certificates stay in use.
-    pub fn reload(&self) -> Result<(), TlsError> {
-        let reloaded = self.dispatcher.reload();
+    /// A bad file; its side keeps what it had.
+    pub fn reload(&self) -> Result<(), ConnectError> {
+        let signing = self.dispatcher.reload().map_err(ConnectError::from);
+        let managing = self.key_manager.as_ref().map_or(Ok(()), |(_, manager)| manager.reload());
+        let reloaded = signing.and(managing.map_err(ConnectError::from));
         telemetry::reloaded(reloaded.is_ok());
         reloaded
     }
@@ -266,6 +310,10 @@ fn check(options: &ConnectOptions) -> Result<Nodes, ConnectError> {
     if let Some(listen) = exposed.filter(|_| !options.allow_non_loopback) {
         return Err(ConnectError::NotLoopback(listen.to_string()));
     }
+    let exposed = options.key_manager.as_ref().filter(|manager| !manager.listen.is_private());
+    if let Some(manager) = exposed.filter(|_| !options.allow_non_loopback) {
+        return Err(ConnectError::KeyManagerNotLoopback(manager.listen.to_string()));
+    }
     if options.try_timeout >= options.deadline {
         return Err(ConnectError::Deadlines);
     }
@@ -275,8 +323,49 @@ fn check(options: &ConnectOptions) -> Result<Nodes, ConnectError> {
     Nodes::new(&options.endpoints).map_err(ConnectError::Endpoint)
 }
 
-async fn bind(name: &str, addr: SocketAddr, connections_max: usize, drain: Duration) -> Result<Door, DoorError> {
-    let limits = DoorLimits { connections_max, drain_timeout: drain, ..DoorLimits::default() };
+fn manager(options: KeyManagerOptions, signing: &Arc<Dispatcher>) -> Result<(Listen, Arc<KeyManager>), ConnectError> {
+    let nodes = Nodes::new(&options.endpoints).map_err(ConnectError::Endpoint)?;
+    Ok((options.listen, Arc::new(KeyManager::new(nodes, signing.clone(), options.credential)?)))
+}
+
+/// A bound listener of the plain side.
+enum Plain {
+    Tcp(Box<Door>),
+    Unix { socket: unix::Socket, path: PathBuf, drain: Duration },
+}
+
+impl Plain {
+    async fn bind(name: &str, listen: Listen, deadline: Duration) -> Result<Self, ConnectError> {
+        match listen {
+            Listen::Tcp(addr) => Ok(Self::Tcp(Box::new(bind(name, addr, CONNECTIONS_MAX, deadline).await?))),
+            Listen::Unix(path) => match unix::Socket::bind(&path) {
+                Ok(socket) => Ok(Self::Unix { socket, path, drain: deadline + DRAIN_MARGIN }),
+                Err(source) => Err(ConnectError::Unix { path, source }),
+            },
+        }
+    }
+
+    fn listen(&self) -> Listen {
+        match self {
+            Self::Tcp(door) => Listen::Tcp(door.local_addr()),
+            Self::Unix { path, .. } => Listen::Unix(path.clone()),
+        }
+    }
+
+    async fn serve(self, service: service::Sidecar, stop: CancellationToken) -> usize {
+        match self {
+            Self::Tcp(door) => door.serve(service, stop).await,
+            Self::Unix { socket, drain, .. } => socket.serve(service, stop, drain).await,
+        }
+    }
+}
+
+/// A door that lets a request take until its `deadline`, also at a stop.
+async fn bind(name: &str, addr: SocketAddr, connections_max: usize, deadline: Duration) -> Result<Door, DoorError> {
+    let usual = DoorLimits::default();
+    let drain_timeout = deadline + DRAIN_MARGIN;
+    let stall_timeout = usual.stall_timeout.max(drain_timeout);
+    let limits = DoorLimits { connections_max, drain_timeout, stall_timeout, ..usual };
     Door::bind(DoorConfig { name: name.to_owned(), addr, tls: None, admit: None, limits }).await
 }
 

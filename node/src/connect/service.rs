@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! head -> surface -> room -> body -> slot -> dispatch -> answer
-//!          403/404/405  503    413/408   503     (a node's, unchanged)
+//!          403/404/405  503    413/408   503     (a node's)
 //! ```
 //!
 //! In: requests of a door. Out: answers. Of a request pass method, path, body, `Accept` and `Content-Type`; of an
@@ -10,15 +10,18 @@
 //! (`gate`, `unix`).
 
 use super::dispatch::{Dispatcher, Ending, Request};
-use super::surface::{self, Patience, Refusal};
+use super::keymanager::{self, KeyManager, Unanswered};
+use super::surface::{self, Offer, Passage, Patience, Refusal};
 use super::telemetry::{self, Outcome};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use consigner_api::error_body;
 use consigner_gate::{HostAllowlist, LogBudget, Response};
 use futures::future::BoxFuture;
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
+use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -26,9 +29,19 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout_at;
 use tower::Service;
+use zeroize::Zeroizing;
 
 /// What a node reads as a body; more would only be refused there.
 const BODY_BYTES_MAX: usize = 16 << 20;
+
+/// The same for keystores.
+const KEY_BODY_BYTES_MAX: usize = 32 << 20;
+
+/// How long a call of the key manager API may wait for its turn and send its body.
+const KEY_BODY_TIME: Duration = Duration::from_secs(60);
+
+/// Calls of the key manager API at one time. Their bodies take half of the memory at most, so duties find room.
+const KEY_CALLS_MAX: usize = 4;
 
 /// Memory of all bodies together: many small ones, a few blocks.
 const BODIES_KIB_MAX: usize = 256 << 10;
@@ -39,7 +52,7 @@ const ADMITTED_MAX: usize = 2048;
 /// Requests that nodes are being asked for at one time; the rest waits its turn within its own deadline.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// Of a request pass these headers. Not `Authorization`: the sidecar's certificate speaks. Not `User-Agent`, by which a
+/// Of a request pass these headers. Not `Authorization`: the sidecar's credential speaks. Not `User-Agent`, by which a
 /// follower would choose to redirect: it should hold the request through an election instead.
 const PASSED_ON: [HeaderName; 2] = [ACCEPT, CONTENT_TYPE];
 
@@ -54,6 +67,9 @@ pub(super) struct Sidecar(Arc<Shared>);
 
 struct Shared {
     dispatcher: Arc<Dispatcher>,
+    offer: Offer,
+    key_manager: Option<Arc<KeyManager>>,
+    key_calls: Semaphore,
     hosts: Option<HostAllowlist>,
     deadline: Duration,
     admitted: Semaphore,
@@ -67,8 +83,8 @@ struct Shared {
 enum Denied {
     #[error(transparent)]
     Surface(#[from] Refusal),
-    #[error("the body exceeds the limit of {BODY_BYTES_MAX} bytes")]
-    TooLarge,
+    #[error("the body exceeds the limit of {0} bytes")]
+    TooLarge(usize),
     #[error("the body did not arrive in time")]
     Slow,
     #[error("the body broke off")]
@@ -77,13 +93,24 @@ enum Denied {
     Overloaded,
     #[error("no node answered within {deadline:?}: {reasons}; try again")]
     NoAnswer { deadline: Duration, reasons: String },
+    #[error(transparent)]
+    KeyManager(#[from] Unanswered),
 }
 
 impl Sidecar {
-    /// `hosts` is `None` on a Unix socket. `deadline` is for each request as a whole.
-    pub(super) fn new(dispatcher: Arc<Dispatcher>, hosts: Option<HostAllowlist>, deadline: Duration) -> Self {
+    /// `hosts` is `None` on a Unix socket. `deadline` is for each request of the signing side as a whole.
+    pub(super) fn new(
+        dispatcher: Arc<Dispatcher>,
+        signing: bool,
+        key_manager: Option<Arc<KeyManager>>,
+        hosts: Option<HostAllowlist>,
+        deadline: Duration,
+    ) -> Self {
         Self(Arc::new(Shared {
             dispatcher,
+            offer: Offer { signing, key_manager: key_manager.is_some() },
+            key_manager,
+            key_calls: Semaphore::new(KEY_CALLS_MAX),
             hosts,
             deadline,
             admitted: Semaphore::new(ADMITTED_MAX),
@@ -128,10 +155,15 @@ impl Shared {
         let begun = Instant::now();
         let deadline = begun + self.deadline;
         let (head, body) = request.into_parts();
-        let passage = surface::judge(&head, self.hosts.as_ref())?;
+        let passage = surface::judge(&head, self.hosts.as_ref(), self.offer)?;
+        if passage.manages_keys {
+            return self.manage_keys(passage, &head.headers, body).await;
+        }
         let _admitted = self.admitted.try_acquire().map_err(|_full| Denied::Overloaded)?;
-        let (body, _room) = self.read(&head.headers, body, deadline).await?;
-        let request = Request { headers: passed_on(&head.headers), passage, body };
+        announced(&head.headers, BODY_BYTES_MAX)?;
+        let mut whole = Vec::new();
+        let _room = self.read(body, &mut whole, BODY_BYTES_MAX, deadline).await?;
+        let request = Request { headers: passed_on(&head.headers), passage, body: whole.into() };
         // Looks do not queue behind duties: the client's health check must not fail because it signs a lot.
         let _slot = match request.passage.patience {
             Patience::OneRound => None,
@@ -148,23 +180,34 @@ impl Shared {
         }
     }
 
+    async fn manage_keys(&self, passage: Passage, headers: &HeaderMap, body: Incoming) -> Result<Response, Denied> {
+        let key_manager = self.key_manager.as_ref().ok_or(Refusal::NoKeyManager)?;
+        let length = announced(headers, KEY_BODY_BYTES_MAX)?;
+        let begun = Instant::now();
+        let turn = timeout_at((begun + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
+        let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
+        // It holds passwords, and a buffer that grows leaves copies behind.
+        let mut whole = Zeroizing::new(Vec::with_capacity(length));
+        let _room = self.read(body, &mut whole, KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME).await?;
+        let request = Request { headers: passed_on(headers), passage, body: Bytes::from_owner(whole) };
+        Ok(key_manager.ask(&request, begun + keymanager::DEADLINE).await?)
+    }
+
+    /// Reads a body into `whole`, and returns the room that it takes.
     async fn read(
         &self,
-        headers: &HeaderMap,
         mut body: Incoming,
+        whole: &mut Vec<u8>,
+        bytes_max: usize,
         deadline: Instant,
-    ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Denied> {
-        let announced = headers.get(http::header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        if announced.is_some_and(|length: u64| length > BODY_BYTES_MAX as u64) {
-            return Err(Denied::TooLarge);
-        }
-        let (mut whole, mut room) = (BytesMut::new(), None::<OwnedSemaphorePermit>);
+    ) -> Result<Option<OwnedSemaphorePermit>, Denied> {
+        let mut room = None::<OwnedSemaphorePermit>;
         loop {
             let frame = timeout_at(deadline.into(), body.frame()).await.map_err(|_elapsed| Denied::Slow)?;
-            let Some(frame) = frame else { return Ok((whole.freeze(), room)) };
+            let Some(frame) = frame else { return Ok(room) };
             let Ok(data) = frame.map_err(|_broken| Denied::Broken)?.into_data() else { continue };
-            if whole.len() + data.len() > BODY_BYTES_MAX {
-                return Err(Denied::TooLarge);
+            if whole.len() + data.len() > bytes_max {
+                return Err(Denied::TooLarge(bytes_max));
             }
             let kib = u32::try_from(data.len().div_ceil(1 << 10)).unwrap_or(u32::MAX);
             let more = self.bodies_kib.clone().try_acquire_many_owned(kib).map_err(|_full| Denied::Overloaded)?;
@@ -178,7 +221,7 @@ impl Shared {
 
     /// A few lines per second, whatever happens. A path that does not exist here is the caller's slip and told to it.
     fn complain(&self, denied: &Denied) {
-        if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::Method(_))) {
+        if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
             tracing::debug!(reason = %denied, "not passed");
         } else if self.complaints.may_write(Instant::now()) {
             let (status, unsaid) = (denied.status().as_u16(), self.complaints.take_suppressed());
@@ -191,24 +234,24 @@ impl Denied {
     const fn status(&self) -> StatusCode {
         match self {
             Self::Surface(refusal) => refusal.status(),
-            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Slow => StatusCode::REQUEST_TIMEOUT,
             Self::Broken => StatusCode::BAD_REQUEST,
-            Self::Overloaded | Self::NoAnswer { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
     const fn outcome(&self) -> Outcome {
         match self {
-            Self::Surface(_) | Self::TooLarge | Self::Slow | Self::Broken => Outcome::NotPassed,
+            Self::Surface(_) | Self::TooLarge(_) | Self::Slow | Self::Broken => Outcome::NotPassed,
             Self::Overloaded => Outcome::Overloaded,
-            Self::NoAnswer { .. } => Outcome::NoAnswer,
+            Self::NoAnswer { .. } | Self::KeyManager(_) => Outcome::NoAnswer,
         }
     }
 
     /// In the shape of a node's errors.
     fn response(&self) -> http::Response<Full<Bytes>> {
-        let body = serde_json::json!({"error": self.to_string()}).to_string();
+        let body = error_body(self.status(), json!(self.to_string())).to_string();
         let mut response = http::Response::new(Full::from(body));
         *response.status_mut() = self.status();
         let headers = response.headers_mut();
@@ -217,13 +260,20 @@ impl Denied {
             Self::Surface(Refusal::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));
             }
-            Self::Overloaded | Self::NoAnswer { .. } => {
+            Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
-            Self::Surface(_) | Self::TooLarge | Self::Slow | Self::Broken => {}
+            Self::Surface(_) | Self::TooLarge(_) | Self::Slow | Self::Broken => {}
         }
         response
     }
+}
+
+/// The length that a request announces, if it is within the limit; 0 if it announces none.
+fn announced(headers: &HeaderMap, bytes_max: usize) -> Result<usize, Denied> {
+    let length = headers.get(http::header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let length = length.unwrap_or(0);
+    if length > bytes_max { Err(Denied::TooLarge(bytes_max)) } else { Ok(length) }
 }
 
 fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
@@ -231,8 +281,17 @@ fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
     PASSED_ON.into_iter().flat_map(of).chain([(USER_AGENT, AGENT)]).collect()
 }
 
+/// The error of a node with all of its fields: a node of an older release leaves some out.
+fn completed_error(answer: &Response) -> Option<Bytes> {
+    if answer.status.is_success() {
+        return None;
+    }
+    let told = serde_json::from_slice(&answer.body).ok().filter(Value::is_object)?;
+    Some(error_body(answer.status, told).to_string().into())
+}
+
 fn passed_back(answer: Response) -> http::Response<Full<Bytes>> {
-    let mut response = http::Response::new(Full::new(answer.body));
+    let mut response = http::Response::new(Full::new(completed_error(&answer).unwrap_or(answer.body)));
     *response.status_mut() = answer.status;
     for name in PASSED_BACK {
         for value in answer.headers.get_all(&name) {

@@ -1,9 +1,9 @@
-//! What passes from the plain side to the cluster: Web3Signer's signing surface, and nothing that administers.
+//! What passes from the plain side to the cluster: Web3Signer's signing surface, the key manager API where it is
+//! offered, and nothing that administers.
 //!
 //! In: a request head. Out: a [`Passage`], or the [`Refusal`] that is answered here. Pure. Whoever reaches the plain
 //! socket speaks with the sidecar's certificate, so this list is a permission, not a convenience: neither `/admin`, nor
-//! the key manager API, nor a way to spell them differently. Deliberately absent: what the cluster allows this
-//! certificate (its policy).
+//! a way to spell it differently. Deliberately absent: what the cluster allows this certificate (its policy).
 
 use consigner_gate::HostAllowlist;
 use http::header::{HOST, ORIGIN};
@@ -13,8 +13,18 @@ use http::{HeaderMap, Method, StatusCode, Uri};
 /// Below this every path passes; the nodes know which ones there are.
 const SIGNER: &str = "/api/v1/eth2/";
 
+/// The paths of the key manager API.
+const KEY_MANAGER: [&str; 2] = ["/eth/v1/keystores", "/eth/v1/remotekeys"];
+
 /// Set by every browser of the last years and by no validator client.
 const FETCHED_BY_A_PAGE: &str = "sec-fetch-site";
+
+/// What one listener serves, besides health checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Offer {
+    pub(crate) signing: bool,
+    pub(crate) key_manager: bool,
+}
 
 /// How long to go on asking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +44,8 @@ pub(crate) struct Passage {
     pub(crate) path: String,
     /// How long to go on.
     pub(crate) patience: Patience,
+    /// It goes with the key manager's credential, not with the signing certificate.
+    pub(crate) manages_keys: bool,
 }
 
 /// Why a request does not pass.
@@ -44,6 +56,12 @@ pub(crate) enum Refusal {
         "consigner connect passes /api/v1/eth2/*, /upcheck, /healthcheck and /reload only; ask a node for the rest"
     )]
     NoSuchPath,
+    /// Part of it, but not on this listener.
+    #[error("the key manager API is not served here: consigner connect serves it on --keymanager-listen")]
+    NoKeyManager,
+    /// Part of it, but not on this listener.
+    #[error("only the key manager API is served here; to sign here too, give --listen the same address")]
+    OnlyKeyManager,
     /// Part of it, but not with this method.
     #[error("method not allowed; allowed: {0}")]
     Method(&'static str),
@@ -62,7 +80,7 @@ impl Refusal {
     /// How it is answered.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
-            Self::NoSuchPath => StatusCode::NOT_FOUND,
+            Self::NoSuchPath | Self::NoKeyManager | Self::OnlyKeyManager => StatusCode::NOT_FOUND,
             Self::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoHost => StatusCode::BAD_REQUEST,
             Self::Host | Self::WebPage => StatusCode::FORBIDDEN,
@@ -71,7 +89,7 @@ impl Refusal {
 }
 
 /// Judges a request head. `hosts` is `None` on a Unix socket, which no name leads to.
-pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>) -> Result<Passage, Refusal> {
+pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>, offer: Offer) -> Result<Passage, Refusal> {
     if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(FETCHED_BY_A_PAGE) {
         return Err(Refusal::WebPage);
     }
@@ -79,30 +97,37 @@ pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>) -> Result<Pass
         check_host(&parts.headers, &parts.uri, hosts)?;
     }
     let path = normalised(parts.uri.path()).ok_or(Refusal::NoSuchPath)?;
-    let (methods, patience) = route(&path).ok_or(Refusal::NoSuchPath)?;
+    let (methods, patience) = route(&path, offer)?;
+    let manages_keys = methods == GET_POST_AND_DELETE;
     let method = match parts.method {
         // The answer's body is left away on its way back.
         Method::GET | Method::HEAD => Method::GET,
-        Method::POST if methods == GET_AND_POST => Method::POST,
+        Method::POST if methods == GET_AND_POST || manages_keys => Method::POST,
+        Method::DELETE if manages_keys => Method::DELETE,
         _ => return Err(Refusal::Method(methods)),
     };
     let path = match parts.uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path,
     };
-    Ok(Passage { method, path, patience })
+    Ok(Passage { method, path, patience, manages_keys })
 }
 
 const GET_ONLY: &str = "GET, HEAD";
 const GET_AND_POST: &str = "GET, HEAD, POST";
+const GET_POST_AND_DELETE: &str = "GET, HEAD, POST, DELETE";
 
-fn route(path: &str) -> Option<(&'static str, Patience)> {
+fn route(path: &str, offer: Offer) -> Result<(&'static str, Patience), Refusal> {
+    let is_key_manager = KEY_MANAGER.contains(&path);
     match path {
-        "/upcheck" | "/healthcheck" => Some((GET_ONLY, Patience::OneRound)),
+        "/upcheck" | "/healthcheck" => Ok((GET_ONLY, Patience::OneRound)),
+        _ if is_key_manager && offer.key_manager => Ok((GET_POST_AND_DELETE, Patience::OneRound)),
+        _ if is_key_manager => Err(Refusal::NoKeyManager),
+        _ if !offer.signing => Err(Refusal::OnlyKeyManager),
         // `GET` tells of the last reload; `POST` would start one.
-        "/reload" => Some((GET_ONLY, Patience::OneRound)),
-        _ if path.starts_with(SIGNER) => Some((GET_AND_POST, Patience::UntilDeadline)),
-        _ => None,
+        "/reload" => Ok((GET_ONLY, Patience::OneRound)),
+        _ if path.starts_with(SIGNER) => Ok((GET_AND_POST, Patience::UntilDeadline)),
+        _ => Err(Refusal::NoSuchPath),
     }
 }
 
@@ -139,6 +164,8 @@ mod tests {
     use super::*;
     use http::Request;
 
+    const SIGNING: Offer = Offer { signing: true, key_manager: false };
+
     fn parts(method: &str, path: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
@@ -170,8 +197,8 @@ mod tests {
             ("GET", "/", Err(Refusal::NoSuchPath)),
             ("GET", "/api/v1/eth2", Err(Refusal::NoSuchPath)),
             ("GET", "/admin/v1/keys", Err(Refusal::NoSuchPath)),
-            ("GET", "/eth/v1/keystores", Err(Refusal::NoSuchPath)),
-            ("POST", "/eth/v1/remotekeys", Err(Refusal::NoSuchPath)),
+            ("GET", "/eth/v1/keystores", Err(Refusal::NoKeyManager)),
+            ("POST", "/eth/v1/remotekeys", Err(Refusal::NoKeyManager)),
             ("GET", "/leader", Err(Refusal::NoSuchPath)),
             ("GET", "/metrics", Err(Refusal::NoSuchPath)),
             ("GET", "/api/v1/eth2/../../admin/v1/keys", Err(Refusal::NoSuchPath)),
@@ -183,11 +210,31 @@ mod tests {
             ("GET", "/API/v1/eth2/publicKeys", Err(Refusal::NoSuchPath)),
         ];
         for (method, path, expected) in cases {
-            let judged = judge(&parts(method, path, &[("host", "localhost:9900")]), Some(&hosts()));
+            let judged = judge(&parts(method, path, &[("host", "localhost:9900")]), Some(&hosts()), SIGNING);
             let expected = expected
                 .map(|(method, path, patience): (&str, &str, _)| (method.to_owned(), path.to_owned(), patience));
             let judged = judged.map(|passage| (passage.method.to_string(), passage.path, passage.patience));
             assert_eq!(judged, expected, "{method} {path}");
+        }
+    }
+
+    #[test]
+    fn the_key_managers_credential_goes_to_its_paths_only() {
+        let (both, alone) = (Offer { key_manager: true, ..SIGNING }, Offer { signing: false, key_manager: true });
+        let cases = [
+            ("DELETE", "//eth/v1/keystores/", both, Ok(true)),
+            ("POST", "/eth/v1/remotekeys", alone, Ok(true)),
+            ("PUT", "/eth/v1/keystores", both, Err(Refusal::Method(GET_POST_AND_DELETE))),
+            ("POST", "/api/v1/eth2/sign/0xab", both, Ok(false)),
+            ("POST", "/api/v1/eth2/sign/0xab", alone, Err(Refusal::OnlyKeyManager)),
+            ("GET", "/upcheck", alone, Ok(false)),
+            ("POST", "/reload", both, Err(Refusal::Method(GET_ONLY))),
+            ("GET", "/admin/v1/keys", both, Err(Refusal::NoSuchPath)),
+            ("GET", "/eth/v1/keystores/../../../admin/v1/keys", both, Err(Refusal::NoSuchPath)),
+        ];
+        for (method, path, offer, expected) in cases {
+            let judged = judge(&parts(method, path, &[]), None, offer);
+            assert_eq!(judged.map(|passage| passage.manages_keys), expected, "{method} {path}");
         }
     }
 
@@ -207,15 +254,15 @@ mod tests {
             (&[("host", "localhost"), ("sec-fetch-site", "cross-site")], Err(Refusal::WebPage)),
         ];
         for (headers, expected) in cases {
-            let judged = judge(&parts("GET", "/upcheck", headers), Some(&hosts()));
+            let judged = judge(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
             assert_eq!(judged.map(|_| ()), *expected, "{headers:?}");
         }
     }
 
     #[test]
     fn a_unix_socket_has_no_host_but_pages_stay_out() {
-        assert!(judge(&parts("GET", "/upcheck", &[]), None).is_ok());
+        assert!(judge(&parts("GET", "/upcheck", &[]), None, SIGNING).is_ok());
         let page = parts("GET", "/upcheck", &[("origin", "https://evil.example")]);
-        assert_eq!(judge(&page, None), Err(Refusal::WebPage));
+        assert_eq!(judge(&page, None, SIGNING), Err(Refusal::WebPage));
     }
 }

@@ -37,6 +37,8 @@ pub enum Manner {
     Frozen,
     /// As a balancer one of whose machines is frozen: connections that were used before lead to that one.
     FrozenBehind,
+    /// Takes the request and breaks the connection.
+    Dies,
     /// Answers `signed` once it is told to.
     Held(Arc<Notify>),
 }
@@ -51,6 +53,8 @@ pub struct Seen {
     pub path: String,
     pub headers: HeaderMap,
     pub body: Bytes,
+    /// The common name of the caller's certificate.
+    pub caller: Option<String>,
 }
 
 #[derive(Clone)]
@@ -79,7 +83,7 @@ impl FakeNode {
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
             admit: None,
-            limits: DoorLimits::default(),
+            limits: DoorLimits { drain_timeout: Duration::ZERO, ..DoorLimits::default() },
         });
         let door = door.await.unwrap();
         let node = Self {
@@ -110,16 +114,24 @@ impl FakeNode {
         let (head, body) = request.into_parts();
         let path = head.uri.path_and_query().unwrap().to_string();
         match path.as_str() {
-            "/upcheck" => return response(200, "text/plain", "OK"),
+            "/upcheck" | "/ready" => return response(200, "text/plain", "OK"),
             "/leader" => {
                 let status = if self.leads.load(Ordering::Relaxed) { 200 } else { 503 };
                 return response(status, "application/json", "{}");
             }
             _ => {}
         }
-        let from = head.extensions.get::<Peer>().unwrap().addr;
+        let peer = head.extensions.get::<Peer>().unwrap();
+        let from = peer.addr;
+        let caller = peer.certificate.as_ref().and_then(|certificate| certificate.common_name.clone());
         let body = body.collect().await.unwrap().to_bytes();
-        self.seen.lock().unwrap().push(Seen { method: head.method, path: path.clone(), headers: head.headers, body });
+        self.seen.lock().unwrap().push(Seen {
+            method: head.method,
+            path: path.clone(),
+            headers: head.headers,
+            body,
+            caller,
+        });
         self.arrived.notify_one();
         let manner = self.manner.lock().unwrap().clone();
         let is_known = self.known.lock().unwrap().contains(&from);
@@ -131,6 +143,10 @@ impl FakeNode {
             Manner::FrozenBehind => return response(200, "application/json", r#"{"signature":"0x01"}"#),
             Manner::Answer(status, kind, body) => return response(status, kind, body),
             Manner::Frozen => std::future::pending().await,
+            Manner::Dies => {
+                self.stop.cancel();
+                std::future::pending().await
+            }
             Manner::Held(go) => {
                 go.notified().await;
                 return response(200, "text/plain", "signed");
@@ -199,6 +215,7 @@ impl World {
         ConnectOptions {
             listen: Listen::parse("127.0.0.1:0").unwrap(),
             metrics: None,
+            key_manager: None,
             allow_non_loopback: false,
             hosts: HostAllowlist::parse(&["127.0.0.1", "localhost"]).unwrap(),
             endpoints: endpoints.iter().map(|url| (*url).to_owned()).collect(),
@@ -240,7 +257,12 @@ impl World {
 
     /// The text at a URL.
     pub async fn absolute(&self, url: &str) -> String {
-        let answer = self.client.request(Method::GET, url, &[], Bytes::new(), PATIENCE).await.unwrap();
+        self.call(Method::GET, url).await
+    }
+
+    /// The text of the answer to a request without a body.
+    pub async fn call(&self, method: Method, url: &str) -> String {
+        let answer = self.client.request(method, url, &[], Bytes::new(), PATIENCE).await.unwrap();
         String::from_utf8(answer.body.to_vec()).unwrap()
     }
 
@@ -255,6 +277,7 @@ fn tls(certs: &CertificateDir) -> ClientTls {
 
 pub fn error_of(response: &Response) -> String {
     let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
+    assert_eq!((body["code"].as_u64(), &body["message"]), (Some(response.status.as_u16().into()), &body["error"]));
     body["error"].as_str().unwrap().to_owned()
 }
 

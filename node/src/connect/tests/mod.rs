@@ -3,6 +3,7 @@
 
 mod harness;
 mod instances;
+mod keymanager;
 mod limits;
 mod routing;
 mod unix;

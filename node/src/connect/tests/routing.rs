@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use std::time::Duration;
 
 /// A URL behind which nobody listens.
-fn nobody() -> String {
+pub(super) fn nobody() -> String {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("https://{}", free.local_addr().unwrap())
 }
