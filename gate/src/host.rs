@@ -69,6 +69,8 @@ impl Host {
             // Brackets hold an IPv6 address and nothing else (RFC 3986, 3.2.2).
             return inner.strip_suffix(']')?.parse().ok().map(|address| Self::Address(IpAddr::V6(address)));
         }
+        // A final dot only keeps the resolver from trying its search domains.
+        let text = text.strip_suffix('.').filter(|name| !name.is_empty()).unwrap_or(text);
         if let Ok(address) = text.parse() {
             return Some(Self::Address(address));
         }

@@ -13,6 +13,9 @@ fn compares_exactly_without_port_and_case() {
         "localhost",
         "localhost:9000",
         "LOCALHOST:1",
+        "localhost.",
+        "signer.example.org.:9000",
+        "127.0.0.1.",
         "localhost:",
         "127.0.0.1:9000",
         "signer.example.ORG",
@@ -31,7 +34,9 @@ fn compares_exactly_without_port_and_case() {
         " ",
         ":9000",
         "evil.example.org",
-        "localhost.",
+        "localhost..",
+        ".",
+        "[::1].",
         "localhost.evil.org",
         "xlocalhost",
         "user@localhost",
@@ -50,6 +55,11 @@ fn compares_exactly_without_port_and_case() {
     for host in refused {
         assert!(!list.allows(host), "{host:?} should be refused");
     }
+}
+
+#[test]
+fn an_entry_with_a_final_dot_is_the_same_host() {
+    assert_eq!(list(&["signer.ns.svc.cluster.local."]), list(&["signer.ns.svc.cluster.local"]));
 }
 
 #[test]
