@@ -20,6 +20,7 @@ fn routes() -> Router {
         .route("/echo/{word}", get(async |axum::extract::Path(word): axum::extract::Path<String>| word))
         .route("/panic", get(async || -> &'static str { panic!("the handler's own message") }))
         .route("/large", get(async || ApiError::Body(admission::BodyError::TooLarge { bytes_max: 1 })))
+        .route("/ready", get(async || "ready"))
         .merge(never)
         .fallback(async || ApiError::NoSuchPath)
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed);
@@ -63,6 +64,15 @@ async fn a_foreign_or_missing_host_stops_even_unknown_paths() {
         assert_eq!(serde_json::from_str::<Value>(&body).unwrap()["message"], "Host not authorized.");
         assert_eq!(ask(Method::GET, path, None).await.0, 400, "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_health_check_needs_no_host_but_must_not_name_a_foreign_one() {
+    for (method, path) in [(Method::GET, "/ready"), (Method::HEAD, "/ready"), (Method::GET, "//ready/?full")] {
+        assert_eq!(ask(method.clone(), path, None).await.0, 200, "{path}");
+        assert_eq!(ask(method, path, Some("evil.example")).await.0, 403, "{path}");
+    }
+    assert_eq!(ask(Method::POST, "/ready", None).await.0, 400);
 }
 
 #[tokio::test]

@@ -55,7 +55,11 @@ impl Admission {
     }
 
     fn check_host(&self, parts: &Parts) -> Result<(), HostProblem> {
-        host::check(parts, &self.hosts)?;
+        match host::check(parts, &self.hosts) {
+            // Balancers check health with HTTP/1.0, which has no Host. The lists are against browsers, which send one.
+            Err(HostProblem::Missing) if is_health_check(parts) => return Ok(()),
+            checked => checked?,
+        }
         let bounds = self.policy.as_ref().map(|policy| policy.now());
         bounds.as_ref().and_then(|bounds| bounds.hosts()).map_or(Ok(()), |hosts| host::check(parts, hosts))
     }
@@ -107,8 +111,7 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     if let Some(uri) = normalised(&parts.uri) {
         parts.uri = uri;
     }
-    if parts.extensions.get::<HealthOnly>().is_some() && needs(&parts.method, parts.uri.path()) != Some(Needs::Nothing)
-    {
+    if parts.extensions.get::<HealthOnly>().is_some() && !is_health_check(&parts) {
         return admission.health_only(&parts).into_response();
     }
     let (method, version) = (parts.method.clone(), parts.version);
@@ -137,6 +140,11 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
         "answered"
     );
     response
+}
+
+fn is_health_check(parts: &Parts) -> bool {
+    let uri = normalised(&parts.uri);
+    needs(&parts.method, uri.as_ref().unwrap_or(&parts.uri).path()) == Some(Needs::Nothing)
 }
 
 /// Gives an endpoint up when it has not answered in time.
