@@ -182,6 +182,7 @@ async fn a_balancer_names_its_client() {
 async fn headers_are_required_of_balancers_and_refused_from_others() {
     let pki = Pki::new();
     let mut config = config("headers", pki.server());
+    config.limits.first_byte_timeout = SHORT;
     config.limits.handshake_timeout = SHORT;
     let (door, told) = open(config, rules(&["*"]), &["127.0.0.9"]).await;
     let mut twice = header([192, 0, 2, 7]);

@@ -43,7 +43,11 @@ async fn get(client: &HttpsClient, door: &Open) -> Result<StatusCode, consigner_
 #[tokio::test]
 async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
     let pki = Pki::new();
-    let door = open(limited("silent", Some(&pki), |limits| limits.handshake_timeout = SHORT)).await;
+    let door = open(limited("silent", Some(&pki), |limits| {
+        limits.first_byte_timeout = SHORT;
+        limits.handshake_timeout = SHORT;
+    }))
+    .await;
     let mut silent = TcpStream::connect(door.addr).await.unwrap();
     assert!(read_to_end(&mut silent).await.is_empty());
     let mut halfway = TcpStream::connect(door.addr).await.unwrap();
@@ -54,6 +58,17 @@ async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
     assert!(lines[0].contains("no byte within 200ms"), "{}", lines[0]);
     assert!(lines[1].contains("handshake not finished within 200ms"), "{}", lines[1]);
     until("both slots to be free", || door.counters.open() == 0).await;
+}
+
+#[tokio::test]
+async fn a_caller_that_is_slow_to_send_its_first_byte_is_served() {
+    let pki = Pki::new();
+    let door = open(config("slow", pki.server())).await;
+    let client = pki.raw_client(Some(&pki.issue("slow")), &[&rustls::version::TLS13]);
+    let stream = TcpStream::connect(door.addr).await.unwrap();
+    timeout(Duration::from_millis(1500), stream.peek(&mut [0])).await.expect_err("the door waits");
+    let (answer, ..) = support::visit_over(stream, client).await.unwrap();
+    assert!(answer.contains("peer: slow"), "{answer}");
 }
 
 #[tokio::test]

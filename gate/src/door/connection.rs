@@ -256,10 +256,9 @@ impl Gatekeeper {
     /// that of the client once a balancer named it.
     async fn let_in(&self, mut stream: TcpStream, addr: &mut SocketAddr, waiting: Place) -> Result<Entered, Refused> {
         let DoorLimits { first_byte_timeout, handshake_timeout, .. } = self.limits;
-        let until = tokio::time::Instant::now() + handshake_timeout;
         let arriving = async {
             let standing = self.arrive(&mut stream, addr).await?;
-            first_byte(&stream, first_byte_timeout.min(handshake_timeout)).await?;
+            first_byte(&stream, first_byte_timeout).await?;
             Ok(standing)
         };
         let mut standing = tokio::select! {
@@ -274,6 +273,7 @@ impl Gatekeeper {
             let seat = self.caps.connection(&peer)?;
             return Ok(Entered { io: Transport::Plain(stream), caller: Caller::new(peer), seat, standing });
         };
+        let until = tokio::time::Instant::now() + handshake_timeout;
         let shaking = tokio::select! {
             shaking = self.caps.shaking.enter(addr.ip()) => shaking,
             () = waiting.evicted() => return Err(Refused::crowded("waited for a handshake, and others did, too")),

@@ -33,8 +33,9 @@ pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 /// millisecond.
 pub const WAITING_MAX: usize = 1024;
 
-/// A client sends its first byte right after it connected; 1 s covers one that was lost and sent again.
-pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A client on a busy machine may take seconds from connecting to its first byte. Silent callers keep nobody out
+/// meanwhile: beyond [`WAITING_MAX`] the oldest is cut.
+pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limits of one door. `Default` suits validator clients and operators, [`DoorLimits::peer`] other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub struct DoorLimits {
     pub waiting_max: usize,
     /// From accept to the first byte.
     pub first_byte_timeout: Duration,
-    /// From accept to the end of the TLS handshake.
+    /// From the first byte to the end of the TLS handshake.
     pub handshake_timeout: Duration,
     /// From the first byte of an HTTP/1.1 request head to its last.
     pub head_timeout: Duration,

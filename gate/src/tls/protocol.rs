@@ -118,8 +118,7 @@ impl CipherSuites {
 /// The cryptography of a connection, with only the suites that were chosen.
 pub(super) fn provider(versions: TlsVersions, suites: &CipherSuites) -> Result<Arc<CryptoProvider>, ProtocolError> {
     let mut provider = aws_lc_rs::default_provider();
-    // The first random bytes of a process cost some 40 ms of CPU. Drawn in the first handshake on a busy machine,
-    // they come later than a listener waits for the first byte.
+    // The first random bytes of a process cost some 40 ms of CPU: better now than in the first handshake.
     let _fails_again_in_the_handshake = provider.secure_random.fill(&mut [0]);
     if let Some(chosen) = &suites.chosen {
         let has = |version| chosen.iter().any(|suite| suite.version().version == version);
