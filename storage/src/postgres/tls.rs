@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use consigner_base::file;
+use consigner_base::pem::{self, PemError};
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::ConnectFault;
 
@@ -14,7 +14,7 @@ use super::ConnectFault;
 pub(super) fn config(ca: &Path, identity: Option<(&Path, &Path)>) -> Result<ClientConfig, ConnectFault> {
     let bad = |path: &Path, problem: String| ConnectFault::File { path: path.to_owned(), problem };
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(ca)? {
+    for certificate in read(ca, pem::certificates_in)? {
         roots.add(certificate).map_err(|error| bad(ca, error.to_string()))?;
     }
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
@@ -22,22 +22,31 @@ pub(super) fn config(ca: &Path, identity: Option<(&Path, &Path)>) -> Result<Clie
         .map_err(|error| bad(ca, error.to_string()))?
         .with_root_certificates(roots);
     let Some((cert, key)) = identity else { return Ok(builder.with_no_client_auth()) };
-    let chain = certificates(cert)?;
-    let private = PrivateKeyDer::from_pem_file(key).map_err(|error| bad(key, error.to_string()))?;
+    let chain = read(cert, pem::certificates_in)?;
+    let private = read(key, pem::private_key_in)?;
     builder.with_client_auth_cert(chain, private).map_err(|error| bad(cert, error.to_string()))
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, ConnectFault> {
+fn read<T>(path: &Path, parse: fn(&Path, &[u8]) -> Result<T, PemError>) -> Result<T, ConnectFault> {
     let bad = |problem: String| ConnectFault::File { path: path.to_owned(), problem };
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let found = read.map_err(|error| bad(error.to_string()))?;
-    if found.is_empty() { Err(bad("no certificate in it".to_owned())) } else { Ok(found) }
+    let bytes = file::read(path, pem::FILE_BYTES_MAX).map_err(|error| bad(error.to_string()))?;
+    // The fault has the path already.
+    parse(Path::new("the file"), &bytes).map_err(|error| bad(error.to_string()))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
     use super::*;
+
+    #[test]
+    fn one_file_of_joined_parts_is_ca_certificate_and_key() {
+        let made = rcgen::generate_simple_self_signed(["db".to_owned()]).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = format!("\u{feff}{}\u{feff}{}", made.cert.pem().trim_end(), made.signing_key.serialize_pem());
+        std::fs::write(&file, text).unwrap();
+        assert!(config(file.path(), Some((file.path(), file.path()))).is_ok());
+    }
 
     #[test]
     fn a_ca_that_is_none_is_named() {
