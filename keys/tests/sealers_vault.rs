@@ -303,6 +303,12 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
     let sealer = connect(&bao, auth(None, &key), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     connect(&bao, auth(Some("signer"), &key), "signer").unwrap(&data_key, &CLUSTER).await.unwrap();
+    // As Windows saves them.
+    for file in [&cert, &key] {
+        let text = format!("\u{feff}{}", fs::read_to_string(file).unwrap().replace('\n', "\r\n"));
+        fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    }
+    connect(&bao, auth(None, &key), "signer").unwrap(&data_key, &CLUSTER).await.unwrap();
     let error = connect(&bao, auth(Some("nobody"), &key), "signer").generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
     let error = connect(&bao, auth(None, &stranger_key), "signer").generate(&CLUSTER).await.unwrap_err();

@@ -7,10 +7,14 @@ use super::super::config::{self, ConfigError};
 use super::super::guard::retry_after;
 use super::errors::{Refusal, VaultError};
 use super::{Pins, VaultAuth, VaultConfig};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use consigner_base::pem::{self, PemError};
 use reqwest::header::RETRY_AFTER;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Identity, Url};
 use rustify::Endpoint;
+use rustls::pki_types::PrivateKeyDer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::error::Error as _;
@@ -151,24 +155,38 @@ fn http_client(
 
 fn authorities(path: &Path) -> Result<Vec<Certificate>, ConfigError> {
     let what = "CA file of the Vault server";
-    let content = config::bytes(what, path)?;
-    let problem = "no PEM certificate in it";
-    let failed = || ConfigError::Content { what, path: path.to_path_buf(), problem };
-    let certificates = Certificate::from_pem_bundle(&content).map_err(|_| failed())?;
-    if certificates.is_empty() { Err(failed()) } else { Ok(certificates) }
+    let bundle = pem::certificates(path).map_err(|error| unusable(what, error))?;
+    let bad = |_| ConfigError::Content { what, path: path.to_path_buf(), problem: "a certificate is malformed" };
+    bundle.iter().map(|der| Certificate::from_der(der).map_err(bad)).collect()
 }
 
+/// reqwest takes an identity as PEM only, so it gets what was read in the plainest form.
 fn identity(cert: &Path, key: &Path) -> Result<Identity, ConfigError> {
-    let chain = config::bytes("client certificate for Vault", cert)?;
-    let private = config::bytes("private key for Vault", key)?;
-    let mut pem = Zeroizing::new(Vec::with_capacity(chain.len() + 1 + private.len()));
-    pem.extend_from_slice(&chain);
-    pem.push(b'\n');
-    pem.extend_from_slice(&private);
+    let what = "private key for Vault";
+    let private = pem::private_key_in(key, &config::bytes(what, key)?).map_err(|error| unusable(what, error))?;
+    let private = Zeroizing::new(private);
+    let what = "client certificate for Vault";
+    let chain = pem::certificates_in(cert, &config::bytes(what, cert)?).map_err(|error| unusable(what, error))?;
+    let label = match &*private {
+        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+        PrivateKeyDer::Pkcs8(_) | _ => "PRIVATE KEY",
+    };
+    let mut sections: Vec<_> = chain.iter().map(|der| section("CERTIFICATE", der)).collect();
+    sections.push(section(label, private.secret_der()));
+    let text = Zeroizing::new(sections.iter().map(|section| section.as_str()).collect::<Vec<_>>().concat());
     let problem = "certificate and key are not a PEM pair";
-    Identity::from_pem(&pem).map_err(|_| ConfigError::Content {
-        what: "client certificate for Vault",
-        path: cert.to_path_buf(),
-        problem,
-    })
+    Identity::from_pem(text.as_bytes()).map_err(|_| ConfigError::Content { what, path: cert.to_path_buf(), problem })
+}
+
+fn section(label: &str, der: &[u8]) -> Zeroizing<String> {
+    let body = Zeroizing::new(STANDARD.encode(der));
+    Zeroizing::new(["-----BEGIN ", label, "-----\n", &body, "\n-----END ", label, "-----\n"].concat())
+}
+
+fn unusable(what: &'static str, error: PemError) -> ConfigError {
+    if let PemError::Read { path, source } = error {
+        return ConfigError::Read { what, path, source };
+    }
+    ConfigError::Value { what, problem: error.to_string() }
 }

@@ -6,6 +6,7 @@
 //! the first connection.
 
 use super::super::config::{self, ConfigError};
+use consigner_base::text;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -23,29 +24,28 @@ impl Pins {
     pub(crate) fn read(path: &Path, server: &str) -> Result<Self, ConfigError> {
         let what = "file of known servers";
         let content = config::bytes(what, path)?;
-        let failed = |problem| ConfigError::Content { what, path: path.to_path_buf(), problem };
-        let text = std::str::from_utf8(&content).map_err(|_| failed("not text"))?;
-        Self::parse(text, server).map_err(failed)
+        let failed = |problem| ConfigError::Value { what, problem: format!("{}: {problem}", path.display()) };
+        let text = text::decode(&content).map_err(|error| failed(error.to_string()))?;
+        Self::parse(&text, server).map_err(failed)
     }
 
-    fn parse(text: &str, server: &str) -> Result<Self, &'static str> {
+    fn parse(text: &str, server: &str) -> Result<Self, String> {
+        let comparable = |server: &str| server.to_ascii_lowercase().replace(".:", ":");
         let mut pins = Vec::new();
-        for line in text.lines().map(|line| line.split('#').next().unwrap_or_default().trim()) {
+        for (number, line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
+            // Files that were joined have byte-order marks in the middle.
+            let line = line.trim_start_matches('\u{feff}').split('#').next().unwrap_or_default();
             let mut words = line.split_whitespace();
-            let (Some(name), Some(fingerprint)) = (words.next(), words.next()) else {
-                if line.is_empty() {
-                    continue;
-                }
-                return Err("a line is not of the form host:port fingerprint");
-            };
+            let Some(name) = words.next() else { continue };
             let mut pin = [0_u8; 32];
-            hex::decode_to_slice(fingerprint.replace(':', ""), &mut pin)
-                .map_err(|_| "a fingerprint is not 32 bytes in hexadecimal")?;
-            if name.eq_ignore_ascii_case(server) {
+            hex::decode_to_slice(words.next().unwrap_or_default().replace(':', ""), &mut pin).map_err(|_| {
+                format!("line {number}: expected HOST:PORT AA:BB:.. (SHA-256, 32 bytes in hexadecimal)")
+            })?;
+            if comparable(name) == comparable(server) {
                 pins.push(pin);
             }
         }
-        if pins.is_empty() { Err("it does not name this server") } else { Ok(Self(pins)) }
+        if pins.is_empty() { Err(format!("it does not name this server: add {server}")) } else { Ok(Self(pins)) }
     }
 
     /// For the HTTP client.
@@ -116,6 +116,9 @@ mod tests {
         for bad in ["vault:8200", &format!("vault:8200 {}", "AB".repeat(31)), "vault:8200 nonsense", "", "x:1 00"] {
             assert!(Pins::parse(bad, "vault:8200").is_err(), "{bad}");
         }
-        assert_eq!(Pins::parse(&text, "vault:8201"), Err("it does not name this server"));
+        assert_eq!(Pins::parse(&text, "vault:8201"), Err("it does not name this server: add vault:8201".to_owned()));
+        assert!(Pins::parse("# known\r\nvault:8200", "vault:8200").is_err_and(|why| why.starts_with("line 2: ")));
+        let joined = format!("other:8200 {two}\r\u{feff}vault.:8200 {one}");
+        assert_eq!(Pins::parse(&joined, "vault:8200"), Ok(Pins(vec![[0xAB; 32]])));
     }
 }
