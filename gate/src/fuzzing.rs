@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consigner_base::pem;
 use rustls::crypto::aws_lc_rs;
 use rustls_pki_types::UnixTime;
 
@@ -13,7 +14,7 @@ use crate::oauth::{Expected, Keys};
 use crate::peer::{PeerCertificate, describe};
 use crate::tls::StaleCrl;
 use crate::tls::known_clients::KnownClients;
-use crate::tls::{crl, pem, pkcs12};
+use crate::tls::{certificates, crl, pkcs12};
 
 /// 2030-01-01, when the certificates of the corpus are valid.
 const NOW: u64 = 1_893_456_000;
@@ -21,13 +22,15 @@ const NOW: u64 = 1_893_456_000;
 /// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are judged by the bundle.
 pub fn pem_and_crl(text: &[u8]) {
     let (path, provider) = (Path::new("fuzz.pem"), Arc::new(aws_lc_rs::default_provider()));
-    let certificates = pem::certificates_in(path, text).unwrap_or_default();
-    for certificate in &certificates {
+    let _key = pem::private_key_in(path, text);
+    let chain = pem::certificates_in(path, text).unwrap_or_default();
+    for certificate in &chain {
         let _names = PeerCertificate::parse(certificate);
         assert!(!describe(certificate).contains(char::is_control), "a certificate could forge log lines");
     }
-    let _expiries = pem::chain_expiries(path, &certificates);
-    let (Ok(authorities), Ok(lists)) = (pem::authorities_in(path, certificates), crl::lists_in(path, text)) else {
+    let _expiries = certificates::chain_expiries(path, &chain);
+    let authorities = certificates::authorities_in(path, chain);
+    let (Ok(authorities), Ok(lists)) = (authorities, pem::revocation_lists_in(path, text)) else {
         return;
     };
     for list in &lists {

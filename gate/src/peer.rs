@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
+use x509_parser::x509::AttributeTypeAndValue;
 
 /// The caller of a request. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,13 +112,26 @@ fn fingerprint(leaf: &CertificateDer<'_>) -> [u8; 32] {
     Sha256::digest(leaf).into()
 }
 
-fn common_name(parsed: &X509Certificate<'_>) -> Result<Option<String>, PeerCertificateError> {
+pub(crate) fn common_name(parsed: &X509Certificate<'_>) -> Result<Option<String>, PeerCertificateError> {
     let mut names = parsed.subject().iter_common_name();
     let first = names.next();
     if names.next().is_some() {
         return Err(PeerCertificateError::SeveralCommonNames);
     }
-    first.map(|name| name.as_str().map(str::to_owned).map_err(|why| malformed(&why))).transpose()
+    first.map(text_of).transpose()
+}
+
+/// Older CAs, and Windows, write names beyond plain letters as Latin-1 or UTF-16.
+fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, PeerCertificateError> {
+    let bytes = name.as_slice();
+    match (name.attr_value().tag(), bytes.as_chunks::<2>()) {
+        (Tag::TeletexString, _) => Ok(bytes.iter().copied().map(char::from).collect()),
+        (Tag::BmpString, (pairs, [])) => {
+            let units = pairs.iter().copied().map(u16::from_be_bytes);
+            char::decode_utf16(units).collect::<Result<_, _>>().map_err(|why| malformed(&why))
+        }
+        _ => name.as_str().map(str::to_owned).map_err(|why| malformed(&why)),
+    }
 }
 
 fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<String>), PeerCertificateError> {

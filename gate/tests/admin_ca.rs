@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use consigner_base::pem::PemError;
 use consigner_gate::tls::{ALPN_API, ALPN_PEER, ClientAuth, ClientTrust, DoorTls, client_config};
 use consigner_gate::{ClientTls, HttpsClient, Peer, PeerChannel, ReloadableTls, TlsError};
 use http::{Method, Request, Response};
@@ -221,7 +222,7 @@ fn the_bundle_is_checked_watched_and_its_ends_are_known() {
     assert_eq!(ends, 2);
     std::fs::write(&cas.admins.ca_file, "").unwrap();
     let error = loaded.reload().unwrap_err();
-    assert!(matches!(&error, TlsError::NoCertificate { path } if *path == cas.admins.ca_file), "{error}");
+    assert!(matches!(&error, TlsError::Pem(PemError::Missing { path, .. }) if *path == cas.admins.ca_file), "{error}");
     let leaf = cas.clients.issue("leaf").cert;
     let error = ReloadableTls::load_door(DoorTls { admin_ca: Some(leaf), ..tls }, ALPN_API).unwrap_err();
     assert!(matches!(error, TlsError::NotACa { .. }), "{error}");

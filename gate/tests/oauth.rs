@@ -316,9 +316,13 @@ fn a_file_that_cannot_be_used_is_named_at_the_start() {
     let file = dir.path().join("keys.json");
     let error = TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err();
     assert!(matches!(error, OAuthError::Read { .. }) && error.to_string().contains("keys.json"), "{error}");
-    for (text, words) in [("{".to_owned(), "not JSON"), ("x".repeat(300_000), "longer than 262144 bytes")] {
+    for (text, words) in [("{".to_owned(), "not JSON"), ("x".repeat(300_000), "larger than 256 KiB")] {
         std::fs::write(&file, text).unwrap();
-        let error = TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err().to_string();
+        let error = consigner_gate::with_causes(&TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err());
         assert!(error.contains(words), "{words:?} is missing in {error:?}");
+    }
+    for saved in support::encodings("{\"keys\": []}\r\n") {
+        std::fs::write(&file, saved).unwrap();
+        TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap();
     }
 }

@@ -58,3 +58,13 @@ fn names_that_could_deceive_are_refused() {
     let malformed = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
     assert!(matches!(PeerCertificate::parse(&malformed), Err(PeerCertificateError::Malformed(_))));
 }
+
+#[test]
+fn a_common_name_in_an_older_encoding_is_read() {
+    let bmp = rcgen::DnValue::BmpString("Zoë's client".try_into().unwrap());
+    let teletex = rcgen::DnValue::TeletexString("vc_1 @home".try_into().unwrap());
+    for (value, text) in [(bmp, "Zoë's client"), (teletex, "vc_1 @home")] {
+        let der = leaf(|params| params.distinguished_name.push(DnType::CommonName, value));
+        assert_eq!(name(PeerCertificate::parse(&der).unwrap()), text);
+    }
+}

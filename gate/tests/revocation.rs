@@ -130,7 +130,7 @@ fn bad_lists_are_named_with_the_reason() {
         (pki.dir.path().join("missing.pem"), "cannot read "),
         (file("cut.pem", &good[..good.len() / 2]), "cut.pem is not valid PEM"),
         (binary, "list.crl is DER, not PEM: convert it"),
-        (file("garbage.pem", garbage), "garbage.pem cannot be used"),
+        (file("garbage.pem", garbage), "garbage.pem is not valid PEM: line 1: the section of X509 CRL is damaged"),
         (file("forged.pem", &namesake.crl_pem(&List::of(&[]))), "the signature is not that of CN=test ca"),
     ] {
         let error = load(door_tls(&pki, vec![path])).expect_err("should be refused").to_string();

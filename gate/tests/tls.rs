@@ -7,6 +7,7 @@ mod support;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use consigner_base::pem::PemError;
 use consigner_gate::tls::{ALPN_API, ClientAuth, server_config};
 use consigner_gate::{ClientError, HttpsClient, ReloadableTls, ServerTls, TlsError};
 use http::Method;
@@ -145,7 +146,7 @@ async fn a_reload_counts_for_the_next_connection_and_a_bad_file_changes_nothing(
     get(&old.https("before"), &door).await.unwrap();
 
     std::fs::write(&files.key, "nonsense").unwrap();
-    assert!(matches!(tls.reload(), Err(TlsError::NoKey { .. })));
+    assert!(matches!(tls.reload(), Err(TlsError::Pem(PemError::Missing { what: "private key", .. }))));
     get(&old.https("still"), &door).await.unwrap();
 
     let ServerTls { cert, key, client_ca } = new.server_files();
@@ -197,18 +198,20 @@ fn bad_files_are_named_with_the_reason() {
           -----END RSA PRIVATE KEY-----\n",
     );
     let der = file("cert.der", &[0x30, 0x82, 1, 0, 0xff]);
-    let long = file("long.pem", &vec![b'\n'; (1 << 20) + 1]);
+    let long = file("long.pem", &vec![b'\n'; (16 << 20) + 1]);
     let late = pki.expired("late");
     let early = pki.issue_with("early", |params| {
         params.not_before = rcgen::date_time_ymd(2400, 1, 1);
         params.not_after = rcgen::date_time_ymd(2401, 1, 1);
     });
+    let reversed = [&pki.ca_file, &good.cert].map(|path| std::fs::read(path).unwrap()).concat();
+    let reversed = file("reversed.pem", &reversed);
     let missing = pki.dir.path().join("missing.pem");
     let foreign_key = other.issue("foreign").key;
     let with = |change: &dyn Fn(&mut ServerTls)| {
         let mut files = good.clone();
         change(&mut files);
-        server_config(&files, ALPN_API).expect_err("should be refused").to_string()
+        consigner_gate::with_causes(&server_config(&files, ALPN_API).expect_err("should be refused"))
     };
     for (error, words) in [
         (with(&|f| f.cert = missing.clone()), "cannot read "),
@@ -218,11 +221,15 @@ fn bad_files_are_named_with_the_reason() {
         (with(&|f| f.cert = der.clone()), "cert.der is DER, not PEM: convert it"),
         (with(&|f| f.key = der.clone()), "cert.der is DER, not PEM: convert it"),
         (with(&|f| f.key = sealed_as_before.clone()), "is encrypted: decrypt it first"),
-        (with(&|f| f.cert = garbage.clone()), "garbage.pem cannot be used"),
-        (with(&|f| f.cert = long.clone()), "long.pem is longer than 1048576 bytes"),
+        (
+            with(&|f| f.cert = garbage.clone()),
+            "garbage.pem is not valid PEM: line 1: the section of CERTIFICATE is damaged",
+        ),
+        (with(&|f| f.cert = long.clone()), "long.pem: larger than 16 MiB"),
         (with(&|f| f.key = empty.clone()), "no private key in "),
         (with(&|f| f.key = good.cert.clone()), "no private key in "),
         (with(&|f| f.key = sealed.clone()), "is encrypted"),
+        (with(&|f| f.cert = reversed.clone()), "wrong order: number 2 belongs to the key"),
         (with(&|f| f.key = foreign_key.clone()), "does not match the certificate"),
         (with(&|f| (f.cert, f.key) = (late.cert.clone(), late.key.clone())), "certificate CN=late in "),
         (with(&|f| (f.cert, f.key) = (late.cert.clone(), late.key.clone())), "expired on Jan  1"),

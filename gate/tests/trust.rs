@@ -249,6 +249,7 @@ fn a_bad_line_is_named_with_its_number() {
     let digits = "AA:".repeat(31) + "AA";
     for (text, words) in [
         ("# fine\nalone\n".to_owned(), "line 2: a common name and a fingerprint are needed"),
+        (format!("a {digits}b {digits}\n"), "line 1: two clients on one line"),
         ("a xyz\n".to_owned(), "line 1: the fingerprint is not hexadecimal"),
         (format!("a {digits}\nb {}\n", &digits[..59]), "line 2: the fingerprint is not SHA-256 (32 bytes)"),
         ("a \u{fffd}".replace('\u{fffd}', "\u{e4}"), "line 1: the fingerprint is not hexadecimal"),
@@ -352,5 +353,83 @@ fn bad_pkcs12_files_are_named_with_the_reason() {
     ] {
         let error = load(&pki, pkcs12(&file, &password)).unwrap_err().to_string();
         assert!(error.contains(words), "{words:?} is missing in {error:?}");
+    }
+}
+
+#[tokio::test]
+async fn known_clients_are_read_as_people_write_them() {
+    let pki = Pki::new();
+    let client = self_signed(&pki, "Zoë's Teku #1");
+    let digits = line("", &client).trim().to_owned();
+    let plain = digits.replace(':', "").to_lowercase();
+    let other = format!("other {}", "00".repeat(32));
+    let known = write(&pki, "known.txt", "");
+    let tls = load(&pki, |tls| tls.trust = ClientTrust::KnownClients(known.clone())).unwrap();
+    let door = open(config("known-forms", Some(tls.clone()))).await;
+    for text in [
+        format!("Zoë's Teku #1 {digits}\r\n"),
+        format!("# ours\r\"ZOË's teku #1\"\t{plain}\r"),
+        format!("{other} # old\n\u{feff}Zoë's Teku #1   0x{plain}"),
+    ] {
+        for saved in support::encodings(&text) {
+            std::fs::write(&known, saved).unwrap();
+            tls.reload().unwrap();
+            visit(door.addr, pki.raw_client(Some(&client), &[&TLS13])).await.expect(&text);
+        }
+    }
+}
+
+#[test]
+fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
+    let pki = Pki::new();
+    let Identity { cert, key } = pki.issue("server");
+    let file = pki.dir.path().join("server.p12");
+    let password = pki.dir.path().join("password.txt");
+    let [cert, key, out] = [&cert, &key, &file].map(|path| path.to_str().unwrap());
+    let pack = |password: &str| {
+        tool("openssl", &["pkcs12", "-export", "-passout", password, "-in", cert, "-inkey", key, "-out", out])
+    };
+    let opens = |saved: &[u8]| {
+        std::fs::write(&password, saved).unwrap();
+        load(&pki, pkcs12(&file, &password)).is_ok()
+    };
+    let Some(()) = pack("pass:change it") else { return };
+    for saved in ["change it", "change it\r\nfor the signer\r\n"].into_iter().flat_map(support::encodings) {
+        assert!(opens(&saved), "{saved:?}");
+    }
+    assert!(!opens(b"\nchange it"));
+    for (literal, end) in [("\u{feff}change it", "\r\n"), ("change it\r", "\n")] {
+        pack(&format!("pass:{literal}")).unwrap();
+        assert!(opens(format!("{literal}{end}").as_bytes()), "{literal:?}");
+        assert!(!opens(b"change it\n"));
+    }
+}
+
+#[test]
+fn flaws_of_a_chain_are_named() {
+    let root = Pki::new();
+    let upper = root.below("upper");
+    let lower = upper.below("lower");
+    let leaf = lower.issue("leaf");
+    let [own, of_lower, of_upper, of_root] =
+        [&leaf.cert, &lower.ca_file, &upper.ca_file, &root.ca_file].map(|path| std::fs::read_to_string(path).unwrap());
+    let own = own.replace(&of_lower, "");
+    let flaws = |Identity { cert, key }| {
+        load(&root, |tls| tls.identity = ServerIdentity::Pem { cert, key }).unwrap().certificate().flaws.join("\n")
+    };
+    let chain = |parts: &[&str]| Identity { cert: write(&root, "chain.pem", &parts.concat()), key: leaf.key.clone() };
+    assert_eq!(flaws(chain(&[&own, &of_lower, &of_upper, &of_root])), "");
+    assert_eq!(flaws(chain(&[&own, &of_lower])), "");
+    let late = std::fs::read_to_string(root.expired("late").cert).unwrap();
+    let enciphers = |params: &mut CertificateParams| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment];
+    for (found, words) in [
+        (flaws(chain(&[&own, &of_upper, &of_lower])), "CN=leaf is not followed by its issuer CN=lower"),
+        (flaws(chain(&[&own, &of_root])), "missing intermediate"),
+        (flaws(chain(&[&own, &of_lower, &late])), "CN=late of the chain is valid only from"),
+        (flaws(chain(&[&own, &of_lower, &late])), "CN=late stands in the chain, but is no CA"),
+        (flaws(self_signed(&root, "own")), "CN=own is a CA"),
+        (flaws(root.issue_with("old", enciphers)), "lacks digitalSignature"),
+    ] {
+        assert!(found.contains(words), "{words:?} is missing in {found:?}");
     }
 }

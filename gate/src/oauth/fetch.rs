@@ -1,10 +1,11 @@
 //! Gets the bytes of a key set, from a file or over HTTPS, and trusts neither to be short or quick.
 
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use consigner_base::text;
 use http::header::{ACCEPT, USER_AGENT};
 use http::{HeaderValue, Method, StatusCode};
 
@@ -44,14 +45,8 @@ pub(super) async fn fetch(source: &KeySet) -> Result<Keys, OAuthError> {
 
 /// The key set in a file.
 pub(super) fn read(path: &Path) -> Result<Keys, OAuthError> {
-    let unreadable = |source| OAuthError::Read { path: path.into(), source };
-    let mut bytes = Vec::new();
-    let file = std::fs::File::open(path).map_err(unreadable)?;
-    file.take(KEY_SET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
-    if bytes.len() > KEY_SET_BYTES_MAX {
-        return Err(OAuthError::KeySet { reason: format!("longer than {KEY_SET_BYTES_MAX} bytes") });
-    }
-    Keys::parse(&bytes)
+    let text = text::read(path, KEY_SET_BYTES_MAX as u64);
+    Keys::parse(text.map_err(|source| OAuthError::Read { path: path.into(), source })?.as_bytes())
 }
 
 /// Whether a connection to the issuer's server could be made, as far as files say.

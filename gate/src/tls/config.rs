@@ -16,8 +16,8 @@ use super::protocol::provider;
 use super::trust::Clients;
 use super::verifier::RecordingVerifier;
 use super::{
-    CipherSuites, ClientTls, DoorTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl, TlsError, TlsVersions, crl,
-    pem, pkcs12,
+    CipherSuites, ClientTls, DoorTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl, TlsError, TlsVersions,
+    certificates, crl, pkcs12,
 };
 
 /// What a door needs, all from one reading of its files.
@@ -53,10 +53,10 @@ pub fn server_config(tls: &ServerTls, alpn: &[&[u8]]) -> Result<Arc<ServerConfig
 pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig>, TlsError> {
     let versions = TlsVersions::default();
     let provider = provider(versions, &CipherSuites::default())?;
-    let own = pem::certified_key(&tls.cert, &tls.key, &provider)?;
+    let own = certificates::certified_key(&tls.cert, &tls.key, &provider)?;
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions.supported())?
-        .with_root_certificates(pem::authorities(&tls.ca)?.store)
+        .with_root_certificates(certificates::authorities(&tls.ca)?.store)
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     Ok(finish_client(config, alpn))
 }
@@ -68,7 +68,7 @@ pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig
 /// A CA bundle that cannot be read, parsed or used.
 pub fn anonymous_client(ca: Option<&Path>) -> Result<Option<Arc<ClientConfig>>, TlsError> {
     let roots = match ca {
-        Some(ca) => pem::authorities(ca)?.store,
+        Some(ca) => certificates::authorities(ca)?.store,
         None => {
             let mut roots = RootCertStore::empty();
             let (_usable, _exotic) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -110,10 +110,10 @@ pub(super) fn server_side(door: &DoorTls, alpn: &[&[u8]]) -> Result<ServerSide, 
 pub(super) fn client_side(tls: &OutgoingTls) -> Result<ClientSide, TlsError> {
     let provider = provider(tls.versions, &tls.suites)?;
     let ClientTls { cert, key, ca } = &tls.files;
-    let own = pem::certified_key(cert, key, &provider)?;
+    let own = certificates::certified_key(cert, key, &provider)?;
     let certificate = OwnCertificate::of(cert, &own, &provider.cipher_suites)?;
-    let mut expiries = pem::chain_expiries(cert, &own.cert)?;
-    let authorities = pem::authorities(ca)?;
+    let mut expiries = certificates::chain_expiries(cert, &own.cert)?;
+    let authorities = certificates::authorities(ca)?;
     let crls = crl::load(&tls.crls, tls.stale_crl, &authorities, &provider)?;
     let mut verifiers = Vec::with_capacity(crls.choices.len());
     for lists in crls.choices {
@@ -145,11 +145,11 @@ struct Identity {
 
 fn identity(identity: &ServerIdentity, provider: &CryptoProvider) -> Result<Identity, TlsError> {
     let (key, path): (_, &Path) = match identity {
-        ServerIdentity::Pem { cert, key } => (pem::certified_key(cert, key, provider)?, cert),
+        ServerIdentity::Pem { cert, key } => (certificates::certified_key(cert, key, provider)?, cert),
         ServerIdentity::Pkcs12 { file, password_file } => (pkcs12::certified_key(file, password_file, provider)?, file),
     };
     let certificate = OwnCertificate::of(path, &key, &provider.cipher_suites)?;
-    let expiries = pem::chain_expiries(path, &key.cert)?;
+    let expiries = certificates::chain_expiries(path, &key.cert)?;
     Ok(Identity { key: Arc::new(key), expiries, certificate })
 }
 

@@ -11,9 +11,9 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use consigner_base::pem;
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
-use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};
@@ -22,12 +22,9 @@ use x509_parser::oid_registry::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::revocation_list::CertificateRevocationList;
 
+use super::certificates::Authorities;
 use super::expiry::{Expiry, What};
-use super::pem::{self, Authorities};
 use super::{StaleCrl, TlsError};
-
-/// Longest file: 2^16 revoked certificates take about 3 MiB of PEM.
-const CRL_FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// By how much the clock of a CA may be ahead, in seconds.
 const CLOCK_SKEW_MAX_S: i64 = 300;
@@ -120,7 +117,7 @@ pub(super) fn load(
 ) -> Result<Crls, TlsError> {
     let mut found = Vec::new();
     for path in files {
-        for der in lists(path)? {
+        for der in pem::revocation_lists(path)? {
             found.push(check(path, &der, stale, authorities, provider)?);
         }
     }
@@ -206,24 +203,6 @@ fn voices<'l>(lists: &'l [List], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)>
         }
     }
     voices
-}
-
-fn lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    lists_in(path, &pem::read(path, CRL_FILE_BYTES_MAX)?)
-}
-
-/// The lists in the text of this file.
-pub(crate) fn lists_in(path: &Path, text: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    if pem::has_der_at_its_end(text) {
-        return Err(TlsError::Der { path: path.into() });
-    }
-    let found = CertificateRevocationListDer::pem_slice_iter(&pem::on_lines(text))
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|why| pem::malformed(path, &why))?;
-    if found.is_empty() {
-        return Err(pem::no_pem(path, text, TlsError::NoCrl { path: path.into() }));
-    }
-    Ok(found)
 }
 
 /// Checks everything about one list but whether it is the newest.

@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
+use consigner_base::pem::PemError;
+
 use super::ProtocolError;
+use super::flaws::GOOD_KEYS;
 
 /// Why certificates, keys or CA bundles cannot be used. Never contains key material.
 #[derive(Debug, thiserror::Error)]
@@ -15,48 +18,11 @@ pub enum TlsError {
         /// What the system said.
         source: std::io::Error,
     },
-    /// The file is longer than any sensible PEM file.
-    #[error("{} is longer than {limit} bytes: not a PEM file", path.display())]
-    TooLong {
-        /// The file.
-        path: PathBuf,
-        /// The limit, in bytes.
-        limit: u64,
-    },
-    /// The file has a PEM section that is not well formed.
-    #[error("{} is not valid PEM: {reason}", path.display())]
-    Pem {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// The file is what PEM wraps, without PEM around it.
-    #[error("{} is DER, not PEM: convert it (openssl x509, pkey or crl with -inform DER)", path.display())]
-    Der {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The file has no `BEGIN CERTIFICATE` section.
-    #[error("no certificate in {}", path.display())]
-    NoCertificate {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The file has no `BEGIN ... PRIVATE KEY` section.
-    #[error("no private key in {}", path.display())]
-    NoKey {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The private key is encrypted with a password.
-    #[error("the private key in {} is encrypted: decrypt it first (openssl pkey)", path.display())]
-    EncryptedKey {
-        /// The file.
-        path: PathBuf,
-    },
+    /// A PEM file cannot be read, or does not hold what it should.
+    #[error(transparent)]
+    Pem(#[from] PemError),
     /// The private key is of a kind or shape that cannot sign TLS handshakes.
-    #[error("the private key in {} cannot be used", path.display())]
+    #[error("the private key in {} cannot be used: it must be {GOOD_KEYS}", path.display())]
     BadKey {
         /// The file.
         path: PathBuf,
@@ -128,12 +94,6 @@ pub enum TlsError {
         path: PathBuf,
         /// What is wrong with it.
         reason: String,
-    },
-    /// The file has no `BEGIN X509 CRL` section.
-    #[error("no revocation list in {}", path.display())]
-    NoCrl {
-        /// The file.
-        path: PathBuf,
     },
     /// A revocation list is malformed, of a kind that is not supported, or not signed by its issuer.
     #[error("revocation list in {} cannot be used: {reason}", path.display())]

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consigner_base::text;
 use rustls::{CertificateError, Error, OtherError};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest as _, Sha256};
@@ -18,7 +19,8 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::time::ASN1Time;
 
-use super::{TlsError, pem};
+use super::{TlsError, certificates};
+use crate::peer::common_name;
 
 /// Longest file: more than 10,000 clients.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -46,7 +48,7 @@ impl KnownClients {
     /// # Errors
     /// Unreadable, or a line that is not as described above, with its number.
     pub(super) fn load(path: &Path) -> Result<Self, TlsError> {
-        Self::parse(path, &pem::read(path, FILE_BYTES_MAX)?)
+        Self::parse(path, &certificates::read(path, FILE_BYTES_MAX)?)
     }
 
     /// The clients in the text of this file.
@@ -56,14 +58,18 @@ impl KnownClients {
             line: line + 1,
             reason: reason.to_owned(),
         };
-        let text = std::str::from_utf8(bytes).map_err(|_| bad(0, "the file is not UTF-8 text"))?;
+        let text = text::decode(bytes).map_err(|why| bad(why.line - 1, "not text: save the file as UTF-8"))?;
         let mut pinned = Vec::new();
-        for (number, line) in text.lines().enumerate() {
-            let line = line.trim();
+        for (number, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
+            // Files that were joined have byte-order marks in the middle.
+            let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            pinned.push(Pinned::parse(line).map_err(|reason| bad(number, reason))?);
+            // A name may hold a `#`, so a comment is the second guess.
+            let uncommented =
+                |reason| line.split_once(" #").map_or(Err(reason), |(line, _)| Pinned::parse(line.trim_end()));
+            pinned.push(Pinned::parse(line).or_else(uncommented).map_err(|reason| bad(number, reason))?);
         }
         if pinned.is_empty() {
             tracing::warn!(file = %path.display(), "the known-clients file names no client");
@@ -79,8 +85,8 @@ impl KnownClients {
             return Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure));
         }
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
-        let own = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-        if !own.is_some_and(|own| same.any(|pinned| pinned.common_name.eq_ignore_ascii_case(own))) {
+        let own = common_name(&parsed).ok().flatten();
+        if !own.is_some_and(|own| same.any(|pinned| pinned.common_name == comparable(&own))) {
             return Err(unusable("listed under another common name"));
         }
         let validity = parsed.validity();
@@ -104,13 +110,28 @@ impl Pinned {
     fn parse(line: &str) -> Result<Self, &'static str> {
         let (name, fingerprint) =
             line.rsplit_once(char::is_whitespace).ok_or("a common name and a fingerprint are needed")?;
-        let digits = fingerprint.replace(':', "");
-        let fingerprint: [u8; 32] = hex::decode(digits)
+        if name
+            .split_whitespace()
+            .skip(1)
+            .any(|word| digits(word).get(..64).is_some_and(|start| hex::decode(start).is_ok()))
+        {
+            return Err("two clients on one line");
+        }
+        let fingerprint: [u8; 32] = hex::decode(digits(fingerprint))
             .map_err(|_| "the fingerprint is not hexadecimal")?
             .try_into()
             .map_err(|_| "the fingerprint is not SHA-256 (32 bytes)")?;
-        Ok(Self { common_name: name.trim_end().to_owned(), fingerprint })
+        Ok(Self { common_name: comparable(name), fingerprint })
     }
+}
+
+fn digits(fingerprint: &str) -> String {
+    fingerprint.strip_prefix("0x").unwrap_or(fingerprint).replace(':', "")
+}
+
+/// People put a name with spaces in quotes.
+fn comparable(name: &str) -> String {
+    name.trim().trim_matches(['"', '\'']).to_lowercase()
 }
 
 /// Nothing was valid before 1970.

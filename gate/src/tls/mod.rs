@@ -11,15 +11,16 @@
 //! Deliberately absent: **session resumption**, on both sides. rustls copies the client chain of the first handshake
 //! into a resumed session without verifying it again, so a resumed session would outlive a certificate check.
 
+pub(crate) mod certificates;
 mod config;
 pub(crate) mod crl;
 mod error;
 mod expiry;
+mod flaws;
 pub(crate) mod known_clients;
 pub(crate) mod newest;
 mod outgoing;
 mod own;
-pub(crate) mod pem;
 pub(crate) mod pkcs12;
 mod protocol;
 mod reload;

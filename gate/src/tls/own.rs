@@ -11,7 +11,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
-use super::TlsError;
+use super::{TlsError, flaws};
 use crate::peer::PeerCertificate;
 
 /// What other sides judge our certificate by.
@@ -27,6 +27,10 @@ pub struct OwnCertificate {
     pub may_call: bool,
     /// Whether cipher suites of TLS 1.2 are offered, and none of them works with its key.
     pub lacks_tls12_suite: bool,
+    /// What else clients may refuse it for, one sentence each.
+    pub flaws: Vec<String>,
+    /// The name of its issuer, if that is another and no certificate follows it.
+    pub absent_issuer: Option<String>,
     pub(super) not_after_unix: i64,
     /// Leaf first.
     pub(super) chain: Vec<CertificateDer<'static>>,
@@ -49,12 +53,17 @@ impl OwnCertificate {
         let addresses = names.iter().flat_map(|names| &names.value.general_names).filter_map(address);
         let old: Vec<_> = suites.iter().filter(|suite| suite.tls13().is_none()).collect();
         let fits = old.iter().any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
+        let chain = key.cert.iter().filter_map(|der| X509Certificate::from_der(der).ok());
+        let chain: Vec<_> = chain.map(|(_, parsed)| parsed).collect();
+        let is_alone = chain.len() == 1 && !flaws::is_self_issued(&parsed);
         Ok(Self {
             name: seen.name(),
             hosts: seen.dns_names.into_iter().chain(addresses.map(|address| address.to_string())).collect(),
             may_serve: usage.is_none_or(|usage| usage.server_auth),
             may_call: usage.is_none_or(|usage| usage.client_auth),
             lacks_tls12_suite: !old.is_empty() && !fits,
+            flaws: flaws::of_chain(&chain),
+            absent_issuer: is_alone.then(|| parsed.issuer().to_string()),
             not_after_unix: seen.not_after_unix,
             chain: key.cert.clone(),
         })

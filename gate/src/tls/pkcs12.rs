@@ -6,14 +6,16 @@
 
 use std::path::Path;
 
+use consigner_base::text;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy, PrivateKeyChain};
 use rustls::crypto::CryptoProvider;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
-use zeroize::Zeroizing;
 
-use super::TlsError;
-use super::pem::{self, PEM_FILE_BYTES_MAX};
+use super::{TlsError, certificates};
+
+/// A key and its chain take a few KiB.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Longest password file.
 const PASSWORD_FILE_BYTES_MAX: u64 = 64 << 10;
@@ -24,8 +26,25 @@ pub(super) fn certified_key(
     password_file: &Path,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
-    let bytes = pem::read(file, PEM_FILE_BYTES_MAX)?;
-    certified_key_in(file, &bytes, &password(password_file)?, provider)
+    let bytes = certificates::read(file, FILE_BYTES_MAX)?;
+    let saved = certificates::read(password_file, PASSWORD_FILE_BYTES_MAX)?;
+    let text = text::decode(&saved).map_err(|why| TlsError::Read { path: password_file.into(), source: why.into() })?;
+    let typed = text.split(['\r', '\n']).next().unwrap_or_default();
+    let opened = certified_key_in(file, &bytes, typed, provider);
+    if !matches!(opened, Err(TlsError::Pkcs12 { .. })) {
+        return opened;
+    }
+    // A tool that was given this very file, such as openssl, took its byte-order mark or carriage return as letters.
+    let raw = std::str::from_utf8(&saved).unwrap_or(typed);
+    for literal in [raw.lines().next(), raw.split('\n').next()].into_iter().flatten().filter(|line| *line != typed) {
+        let opened = certified_key_in(file, &bytes, literal, provider);
+        if !matches!(opened, Err(TlsError::Pkcs12 { .. })) {
+            let file = password_file.display();
+            tracing::warn!(%file, "the byte-order mark or carriage return of this file is part of the password: keep it");
+            return opened;
+        }
+    }
+    opened
 }
 
 /// The same in the bytes of this file.
@@ -38,7 +57,7 @@ pub(crate) fn certified_key_in(
     let bad = |reason: &str| TlsError::Pkcs12 { path: file.into(), reason: reason.to_owned() };
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|why| {
         if matches!(why, p12_keystore::error::Error::MacError(_)) {
-            return bad("wrong password, or the file is damaged");
+            return bad("wrong password (the first line of its file counts, with any spaces), or the file is damaged");
         }
         bad(&why.to_string())
     })?;
@@ -46,7 +65,7 @@ pub(crate) fn certified_key_in(
     let certificates: Vec<CertificateDer<'static>> =
         chain.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
     let key = PrivatePkcs8KeyDer::from(chain.key().as_der().to_vec());
-    pem::checked_key(file, file, certificates, key.into(), provider)
+    certificates::checked_key(file, file, certificates, key.into(), provider)
 }
 
 fn only_key(store: &KeyStore) -> Result<&PrivateKeyChain, &'static str> {
@@ -60,11 +79,4 @@ fn only_key(store: &KeyStore) -> Result<&PrivateKeyChain, &'static str> {
         }
     }
     only.ok_or("no private key with its certificate")
-}
-
-fn password(path: &Path) -> Result<Zeroizing<String>, TlsError> {
-    let bytes = pem::read(path, PASSWORD_FILE_BYTES_MAX)?;
-    let bad = || TlsError::Pkcs12 { path: path.into(), reason: "the password is not UTF-8 text".to_owned() };
-    let text = std::str::from_utf8(&bytes).map_err(|_| bad())?;
-    Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }

@@ -95,6 +95,11 @@ impl ReloadableTls {
         self.verify_again(&self.certificate().chain).err().map(|why| why.to_string())
     }
 
+    /// Whether a revocation list of this door names the certificate.
+    pub fn revokes(&self, certificate: &OwnCertificate) -> bool {
+        certificate.chain.first().is_some_and(|leaf| self.current.load().clients.revoked.has(leaf))
+    }
+
     /// When everything in use expires.
     pub fn expiries(&self) -> Vec<Expiry> {
         self.current.load().expiries.clone()
@@ -110,6 +115,9 @@ impl ReloadableTls {
         let next = generation(&self.settings, &self.alpn)?;
         if self.current.load().certificate.may_serve && !next.certificate.may_serve {
             return Err(TlsError::UsageLost { subject: next.certificate.name, usage: "serverAuth" });
+        }
+        for flaw in &next.certificate.flaws {
+            tracing::warn!("{flaw}");
         }
         self.current.store(Arc::new(next));
         self.renewals.send_modify(|count| *count += 1);

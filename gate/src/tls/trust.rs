@@ -22,10 +22,10 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 
+use super::certificates::{self, Authorities};
 use super::crl::{self, Crls, Named};
 use super::expiry::Expiry;
 use super::known_clients::KnownClients;
-use super::pem::{self, Authorities};
 use super::{ClientAuth, DoorTls, StaleCrl, TlsError};
 
 /// Which client certificates a door accepts, out of one reading of its files.
@@ -36,13 +36,15 @@ pub(super) struct Clients {
     admins: Vec<Arc<dyn ClientCertVerifier>>,
     /// Of CAs and revocation lists.
     pub(super) expiries: Vec<Expiry>,
+    /// Whom the revocation lists name.
+    pub(super) revoked: Arc<Named>,
 }
 
 impl Clients {
     /// Reads CA bundles, revocation lists and known clients.
     pub(super) fn load(door: &DoorTls, provider: &Arc<CryptoProvider>) -> Result<Self, TlsError> {
-        let by_ca = door.trust.ca().map(|ca| pem::authorities(ca)).transpose()?;
-        let admins = door.admin_ca.as_deref().map(pem::authorities).transpose()?;
+        let by_ca = door.trust.ca().map(|ca| certificates::authorities(ca)).transpose()?;
+        let admins = door.admin_ca.as_deref().map(certificates::authorities).transpose()?;
         let all = match (&by_ca, &admins) {
             (Some(by_ca), Some(admins)) => {
                 warn_of_shared(by_ca, admins);
@@ -61,16 +63,17 @@ impl Clients {
         let admins = admins.as_ref().map(verifiers).transpose()?.unwrap_or_default();
         let known = door.trust.known_clients().map(|path| KnownClients::load(path)).transpose()?;
         let names = all.as_ref().map(|all| all.store.subjects()).unwrap_or_default();
+        let revoked = Arc::new(crls.named());
         let verifier = JoiningVerifier {
             by_ca: by_ca.into_iter().chain(admins.iter().cloned()).collect(),
-            revoked: if known.is_some() { crls.named() } else { Named::default() },
+            revoked: if known.is_some() { revoked.clone() } else { Arc::default() },
             hints: if known.is_some() { Vec::new() } else { names },
             known: known.unwrap_or_default(),
             client_auth: door.client_auth,
             algorithms: provider.signature_verification_algorithms,
         };
         let expiries = all.into_iter().flat_map(|all| all.expiries).chain(crls.expiries).collect();
-        Ok(Self { verifier: Arc::new(verifier), admins, expiries })
+        Ok(Self { verifier: Arc::new(verifier), admins, expiries, revoked })
     }
 
     /// Whether a CA of the administrators issued this chain, and has not revoked it.
@@ -115,7 +118,7 @@ fn warn_of_shared(clients: &Authorities, admins: &Authorities) {
 struct JoiningVerifier {
     by_ca: Vec<Arc<dyn ClientCertVerifier>>,
     /// Of all lists; empty where nothing is pinned.
-    revoked: Named,
+    revoked: Arc<Named>,
     known: KnownClients,
     /// Empty where certificates are pinned: a client that sees names of CAs shows no certificate of another issuer
     /// (Java does so).

@@ -160,3 +160,9 @@ pub fn resident_mib() -> usize {
     let resident: usize = pages.split(' ').nth(1).unwrap().parse().unwrap();
     resident * 4096 / (1 << 20)
 }
+
+/// A text as editors save it: UTF-8 without and with a byte-order mark, and UTF-16.
+pub fn encodings(text: &str) -> [Vec<u8>; 3] {
+    let marked = format!("\u{feff}{text}");
+    [text.into(), marked.clone().into(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect()]
+}

@@ -1,0 +1,147 @@
+//! Loads identities and CA bundles, and checks what can be checked before the first handshake.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use consigner_base::{file, pem};
+use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer as _;
+use x509_parser::x509::X509Version;
+use zeroize::Zeroizing;
+
+use super::TlsError;
+use super::expiry::{Expiry, What};
+use super::flaws::{GOOD_KEYS, has_good_key};
+
+/// The trust anchors of a bundle.
+#[derive(Clone)]
+pub(crate) struct Authorities {
+    pub(super) store: Arc<RootCertStore>,
+    /// The same, as they were read.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) expiries: Vec<Expiry>,
+}
+
+impl Authorities {
+    /// The trust anchors of two bundles.
+    pub(super) fn and(mut self, other: &Self) -> Self {
+        Arc::make_mut(&mut self.store).roots.extend(other.store.roots.iter().cloned());
+        self.certificates.extend(other.certificates.iter().cloned());
+        self.expiries.extend(other.expiries.iter().cloned());
+        self
+    }
+}
+
+/// A certificate chain with its key, checked: they belong together and the leaf is valid now.
+pub(super) fn certified_key(cert: &Path, key: &Path, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
+    checked_key(cert, key, pem::certificates(cert)?, pem::private_key(key)?, provider)
+}
+
+/// The same of a chain and a key that were read already, from the files that an error should name.
+pub(super) fn checked_key(
+    cert: &Path,
+    key: &Path,
+    chain: Vec<CertificateDer<'static>>,
+    der: PrivateKeyDer<'static>,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, TlsError> {
+    // First, since this wipes the bytes of the key.
+    let signer = provider.key_provider.load_private_key(der);
+    let signer = signer.map_err(|source| TlsError::BadKey { path: key.into(), source })?;
+    let public = signer.public_key();
+    let is_own = |der| parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref());
+    if let Some(position @ 1..) = chain.iter().position(is_own) {
+        let why =
+            format!("the chain is in the wrong order: number {} belongs to the key and must be first", position + 1);
+        return Err(bad_certificate(cert, &why));
+    }
+    check_leaf(cert, &chain)?;
+    let certified = CertifiedKey::new(chain, signer);
+    match certified.keys_match() {
+        Ok(()) => Ok(certified),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(TlsError::KeyMismatch { cert: cert.into(), key: key.into() }),
+        Err(why) => Err(bad_certificate(cert, &why)),
+    }
+}
+
+/// The trust anchors in a bundle. Expired ones are left out with a warning (webpki does not look at the dates of an
+/// anchor), and a bundle that holds nothing else is refused.
+pub(super) fn authorities(path: &Path) -> Result<Authorities, TlsError> {
+    authorities_in(path, pem::certificates(path)?)
+}
+
+/// The same of certificates that were read already.
+pub(crate) fn authorities_in(path: &Path, bundle: Vec<CertificateDer<'static>>) -> Result<Authorities, TlsError> {
+    let mut store = RootCertStore::empty();
+    let mut kept = Vec::new();
+    let mut expiries = Vec::new();
+    for der in bundle {
+        let parsed = parse(path, &der)?;
+        let subject = parsed.subject().to_string();
+        if !parsed.is_ca() {
+            return Err(TlsError::NotACa { path: path.into(), subject });
+        }
+        if !parsed.validity().is_valid() {
+            let until = parsed.validity().not_after.to_string();
+            tracing::warn!(bundle = %path.display(), subject, until, "CA certificate is outside its validity: left out");
+            continue;
+        }
+        if !has_good_key(&parsed) {
+            let bundle = path.display();
+            tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {GOOD_KEYS}");
+        }
+        expiries.push(Expiry { what: What::Ca, subject, unix: parsed.validity().not_after.timestamp() });
+        store.add(der.clone()).map_err(|why| bad_certificate(path, &why))?;
+        kept.push(der);
+    }
+    if store.is_empty() {
+        return Err(TlsError::AllCasExpired { path: path.into() });
+    }
+    Ok(Authorities { store: Arc::new(store), certificates: kept, expiries })
+}
+
+/// When each certificate of a chain of our own ends.
+pub(crate) fn chain_expiries(path: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<Expiry>, TlsError> {
+    let expiry = |der| {
+        let parsed = parse(path, der)?;
+        let unix = parsed.validity().not_after.timestamp();
+        Ok(Expiry { what: What::Certificate, subject: parsed.subject().to_string(), unix })
+    };
+    chain.iter().map(expiry).collect()
+}
+
+fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
+    let Some(leaf) = chain.first() else { return Err(bad_certificate(path, &"the key has none")) };
+    let parsed = parse(path, leaf)?;
+    if parsed.version() != X509Version::V3 {
+        let why = "it is of X.509 version 1, which has no subjectAltName: issue one of version 3 \
+                   (openssl x509 -req -extfile FILE)";
+        return Err(bad_certificate(path, &why));
+    }
+    let (subject, validity) = (parsed.subject().to_string(), parsed.validity());
+    let now = x509_parser::time::ASN1Time::now();
+    if now > validity.not_after {
+        return Err(TlsError::Expired { path: path.into(), subject, not_after: validity.not_after.to_string() });
+    }
+    if now < validity.not_before {
+        return Err(TlsError::NotYetValid { path: path.into(), subject, not_before: validity.not_before.to_string() });
+    }
+    Ok(())
+}
+
+fn parse<'der>(path: &Path, der: &'der CertificateDer<'_>) -> Result<X509Certificate<'der>, TlsError> {
+    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|why| bad_certificate(path, &why))
+}
+
+fn bad_certificate(path: &Path, why: &dyn std::fmt::Display) -> TlsError {
+    TlsError::BadCertificate { path: path.into(), reason: why.to_string() }
+}
+
+/// A file that is not PEM.
+pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, TlsError> {
+    file::read(path, bytes_max).map_err(|source| TlsError::Read { path: path.into(), source })
+}

@@ -1,0 +1,124 @@
+//! What is wrong with a certificate that loads, but that the other side refuses.
+
+use x509_parser::certificate::X509Certificate;
+use x509_parser::public_key::PublicKey;
+
+/// What both rustls and the validator clients' libraries verify: RSA-PSS, RSA and ECDSA with SHA-256 to SHA-512, Ed25519.
+const SIGNATURES: &[&str] = &[
+    "1.2.840.113549.1.1.10",
+    "1.2.840.113549.1.1.11",
+    "1.2.840.113549.1.1.12",
+    "1.2.840.113549.1.1.13",
+    "1.2.840.10045.4.3.2",
+    "1.2.840.10045.4.3.3",
+    "1.2.840.10045.4.3.4",
+    ED25519,
+];
+const ED25519: &str = "1.3.101.112";
+/// P-256, P-384, P-521.
+const CURVES: &[&str] = &["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"];
+
+/// The keys that work, for messages.
+pub(super) const GOOD_KEYS: &str = "RSA of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
+
+/// One sentence for each flaw of a chain that a listener shows, leaf first.
+pub(super) fn of_chain(chain: &[X509Certificate<'_>]) -> Vec<String> {
+    let mut flaws = Vec::new();
+    for (position, certificate) in chain.iter().enumerate() {
+        let mut found = match position {
+            0 => of_leaf(certificate),
+            // Clients use their own copy of a root.
+            _ if is_self_issued(certificate) => continue,
+            _ => of_intermediate(certificate),
+        };
+        if !is_self_issued(certificate) {
+            found.extend(of_signature(certificate));
+            found.extend(of_order(chain, position));
+        }
+        flaws.extend(found.iter().map(|flaw| format!("the certificate {} {flaw}", subject(certificate))));
+    }
+    flaws
+}
+
+pub(super) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
+    certificate.subject().as_raw() == certificate.issuer().as_raw()
+}
+
+/// Whether signatures of its key can be verified.
+pub(super) fn has_good_key(certificate: &X509Certificate<'_>) -> bool {
+    let key = certificate.public_key();
+    let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+    if let Ok(PublicKey::RSA(rsa)) = key.parsed() {
+        let bytes = rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
+        return (2048..=8192).contains(&(bytes * 8));
+    }
+    key.algorithm.algorithm.to_id_string() == ED25519
+        || curve.is_some_and(|curve| CURVES.contains(&curve.to_id_string().as_str()))
+}
+
+fn subject(certificate: &X509Certificate<'_>) -> String {
+    certificate.subject().to_string().escape_debug().to_string()
+}
+
+fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
+    let mut flaws = Vec::new();
+    if leaf.is_ca() {
+        flaws.push(
+            "is a CA, which nodes, consigner's commands and clients built on rustls refuse as a server's own: issue one \
+             with basicConstraints=CA:FALSE",
+        );
+    }
+    if leaf.key_usage().ok().flatten().is_some_and(|usage| !usage.value.digital_signature()) {
+        flaws.push(
+            "lacks digitalSignature in its key usage, so clients such as Teku refuse it: issue it with \
+             keyUsage=digitalSignature",
+        );
+    }
+    flaws.into_iter().map(str::to_owned).collect()
+}
+
+fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
+    let mut flaws = Vec::new();
+    if !ca.is_ca() {
+        flaws.push("stands in the chain, but is no CA: remove it, or have it issued with CA:TRUE".to_owned());
+    }
+    if !ca.validity().is_valid() {
+        let validity = ca.validity();
+        let period = format!("from {} to {}", validity.not_before, validity.not_after);
+        flaws.push(format!("of the chain is valid only {period}: replace it with the CA's current one"));
+    }
+    if ca.extended_key_usage().ok().flatten().is_some_and(|usage| !usage.value.server_auth) {
+        flaws.push("of the chain lacks serverAuth in its extended key usage: use a CA for servers".to_owned());
+    }
+    if !has_good_key(ca) {
+        flaws.push(format!("of the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"));
+    }
+    flaws
+}
+
+fn of_signature(certificate: &X509Certificate<'_>) -> Option<String> {
+    let algorithm = certificate.signature_algorithm.algorithm.to_id_string();
+    (!SIGNATURES.contains(&algorithm.as_str())).then(|| {
+        format!("has a weak or unsupported signature ({algorithm}), such as SHA-1: have it signed with SHA-256")
+    })
+}
+
+fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
+    let issuer = chain[position].issuer();
+    let is_issuer = |other: &X509Certificate<'_>| other.subject().as_raw() == issuer.as_raw();
+    let next = chain.get(position + 1);
+    let name = issuer.to_string().escape_debug().to_string();
+    if next.is_some_and(is_issuer) {
+        None
+    } else if chain.iter().any(|other| is_issuer(other) && !is_self_issued(other)) {
+        Some(format!(
+            "is not followed by its issuer {name}, and strict clients refuse a chain in the wrong order: sort it"
+        ))
+    } else if next.is_some() && !chain.iter().any(is_issuer) {
+        Some(format!(
+            "is followed by another certificate than its issuer {name}: put the missing intermediate CA there"
+        ))
+    } else {
+        None
+    }
+}
