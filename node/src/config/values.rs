@@ -21,7 +21,7 @@ pub fn date(text: &str) -> Option<u64> {
     number(text, 1).or_else(|| Some(consigner_storage::audit::parse_time(text)? / 1000).filter(|seconds| *seconds > 0))
 }
 
-/// A common name.
+/// The name of a node.
 pub fn name(text: &str) -> Option<String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let fits = !text.is_empty() && text.len() <= NAME_LENGTH_MAX && text.chars().all(plain);
@@ -153,7 +153,15 @@ pub fn word(text: &str, words: &'static [&'static str]) -> Option<&'static str> 
 
 /// Common names; `*` stands alone.
 pub fn names(texts: &[String]) -> Option<Vec<String>> {
-    if texts == ["*"] { Some(texts.to_vec()) } else { texts.iter().map(|text| name(text)).collect() }
+    if texts == ["*"] { Some(texts.to_vec()) } else { texts.iter().map(|text| common_name(text)).collect() }
+}
+
+/// Whatever a CA may have written, but no pattern and nothing that cannot be seen.
+fn common_name(text: &str) -> Option<String> {
+    let visible = |c: char| c != '*' && (c.is_ascii_graphic() || c.escape_debug().len() == 1);
+    let fits =
+        (1..=NAME_LENGTH_MAX).contains(&text.chars().count()) && text.trim() == text && text.chars().all(visible);
+    fits.then(|| text.to_owned())
 }
 
 /// The sentence about a value that does not fit.

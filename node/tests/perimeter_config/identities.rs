@@ -98,3 +98,14 @@ async fn administrators_have_a_ca_of_their_own_and_clients_speak_tls_1_3_only() 
     };
     assert!(speaks("-tls1_3") && !speaks("-tls1_2"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_common_name_with_spaces_is_listed_like_any_other() {
+    let mut site = Site::new();
+    let authority = Authority::of_dev(&site);
+    let admin = authority.client("zoe", "Zoë Miller (ops), Inc.", 1);
+    let other = authority.client("other", "Zoë Miller", 2);
+    site.start("api: {clients: [dev-client, Zoë Miller], admins: [dev-admin, \"Zoë Miller (ops), Inc.\"]}\n");
+    assert_eq!(status_of_cluster(&site, &admin).await, Some(StatusCode::OK));
+    assert_eq!(status_of_cluster(&site, &other).await, Some(StatusCode::FORBIDDEN));
+}
