@@ -4,11 +4,13 @@
 //! those come from the operator's own CA.
 
 use crate::files;
+use consigner_base::pem::{self, PemError};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
 use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
 
 /// Common name of the certificate that may sign.
 pub const CLIENT_NAME: &str = "dev-client";
@@ -33,7 +35,10 @@ pub enum CertificateError {
         /// What the system said.
         source: std::io::Error,
     },
-    /// A certificate cannot be made, or a kept key cannot be read.
+    /// The kept key of the CA cannot be read.
+    #[error(transparent)]
+    Key(#[from] PemError),
+    /// A certificate cannot be made, or a kept key cannot sign.
     #[error("certificate for {name}")]
     Make {
         /// Common name.
@@ -94,9 +99,8 @@ impl CertificateDir {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let (cert_file, key_file) = (self.cert("ca"), self.key("ca"));
         if cert_file.exists() && key_file.exists() {
-            let pem = std::fs::read_to_string(&key_file)
-                .map_err(|source| CertificateError::File { path: key_file, source })?;
-            return Ok(Issuer::new(params, KeyPair::from_pem(&pem).map_err(made)?));
+            let key = Zeroizing::new(pem::private_key(&key_file)?);
+            return Ok(Issuer::new(params, KeyPair::try_from(&*key).map_err(made)?));
         }
         let key = KeyPair::generate().map_err(made)?;
         let cert = params.self_signed(&key).map_err(made)?;

@@ -3,10 +3,9 @@
 //! In: PEM or DER. Out: [`Certificate`]s. Reads the few fields that it needs (RFC 5280, 4.1) and verifies nothing: whether
 //! certificates are good is decided by the TLS stack of `gate`, which `doctor` asks too. Deliberately absent: trust.
 
+use consigner_base::pem;
 use std::net::IpAddr;
-
-/// Certificates of one file that are looked at: no chain and no bundle has more.
-const CERTIFICATES_MAX: usize = 256;
+use std::path::Path;
 
 // Tags of X.690.
 const SEQUENCE: u8 = 0x30;
@@ -47,7 +46,7 @@ impl Certificate {
     /// Whether it is made out for a host, by RFC 9525: alternative names only, one label for a leading `*`.
     #[must_use]
     pub fn names(&self, host: &str) -> bool {
-        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let host = host.trim_start_matches('[').trim_end_matches([']', '.']);
         if let Ok(address) = host.parse::<IpAddr>() {
             return self.addresses.contains(&address);
         }
@@ -88,34 +87,10 @@ impl Certificate {
     }
 }
 
-/// Reads every certificate of a PEM text, in its order; what is no certificate is left out.
+/// The certificates of a PEM file, in its order. A file that cannot be used has none: loading it says why.
 #[must_use]
-pub fn from_pem(text: &str) -> Vec<Certificate> {
-    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-    const END: &str = "-----END CERTIFICATE-----";
-    let sections = text.split(BEGIN).skip(1).filter_map(|rest| rest.split_once(END)).take(CERTIFICATES_MAX);
-    sections.filter_map(|(body, _)| Certificate::parse(&base64(body)?)).collect()
-}
-
-/// RFC 4648, 4, with white space anywhere.
-fn base64(text: &str) -> Option<Vec<u8>> {
-    let (mut bytes, mut bits, mut count) = (Vec::with_capacity(text.len() / 4 * 3), 0_u32, 0_u32);
-    for c in text.bytes().filter(|c| !c.is_ascii_whitespace() && *c != b'=') {
-        let value = match c {
-            b'A'..=b'Z' => c - b'A',
-            b'a'..=b'z' => c - b'a' + 26,
-            b'0'..=b'9' => c - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        (bits, count) = ((bits << 6 | u32::from(value)) & 0xff_ffff, count + 6);
-        if count >= 8 {
-            count -= 8;
-            bytes.push(u8::try_from(bits >> count & 0xff).unwrap_or_default());
-        }
-    }
-    Some(bytes)
+pub fn certificates_in(path: &Path) -> Vec<Certificate> {
+    pem::certificates(path).unwrap_or_default().iter().filter_map(|der| Certificate::parse(der)).collect()
 }
 
 /// What is left of a run of DER elements.
@@ -218,6 +193,12 @@ mod tests {
     use super::*;
     use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 
+    fn from_pem(text: &str) -> Vec<Certificate> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        certificates_in(file.path())
+    }
+
     fn made(subjects: &[&str]) -> String {
         let subjects: Vec<String> = subjects.iter().map(|subject| (*subject).to_owned()).collect();
         let mut params = CertificateParams::new(subjects).unwrap();
@@ -238,6 +219,7 @@ mod tests {
         for (host, named) in [
             ("node1.example", true),
             ("NODE1.example", true),
+            ("node1.example.", true),
             ("a.nodes.example", true),
             ("a.b.nodes.example", false),
             ("nodes.example", false),

@@ -104,6 +104,10 @@ fn what_others_will_refuse_is_a_warning() {
     issue(site, &authority, "server", |params| params.extended_key_usages = vec![ServerAuth]);
     issue(site, &authority, "caller", |params| params.extended_key_usages = vec![ClientAuth]);
     issue(site, &Authority::new(site, "other"), "foreign", |_| {});
+    issue(site, &authority, "nameless", |params| params.subject_alt_names.clear());
+    issue(site, &authority, "enciphers", |params| params.key_usages = vec![rcgen::KeyUsagePurpose::KeyEncipherment]);
+    issue(site, &authority, "revoked", |params| params.serial_number = Some(7.into()));
+    site.write("own.crl", authority.revoked(&[7]));
     site.write("other.crl", Authority::new(site, "third").revoked(&[]));
     site.write("join-token", "");
     let suites = "cipher-suites: [TLS_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384]";
@@ -114,6 +118,10 @@ fn what_others_will_refuse_is_a_warning() {
         (showing(PEER, "server"), ":8: peer.tls.cert: the certificate of node1 lacks clientAuth"),
         (showing(PEER, "caller"), ":8: peer.tls.cert: the certificate of node1 lacks serverAuth"),
         (showing(API, "caller"), ":5: api.tls.cert: the certificate of node1 lacks serverAuth"),
+        (showing(API, "nameless"), ":5: api.tls.cert: the certificate of node1 has no subjectAltName"),
+        (showing(API, "foreign"), ":5: api.tls.cert: the certificate of node1 comes without its issuer CN=other"),
+        (showing(PEER, "enciphers"), ":8: peer.tls.cert: the certificate CN=node1 lacks digitalSignature"),
+        (showing(API, "revoked").replace("client-ca:", "crl: [own.crl], client-ca:"), "node1 is revoked"),
         (showing(PEER, "foreign"), "ca.pem refuse the certificate of node1"),
         (
             CONFIG.replace("name: node1", "name: one"),

@@ -12,6 +12,7 @@ use super::finding::{Finding, Verdict};
 use super::plan::Plan;
 use super::points;
 use super::secrets;
+use super::x509::certificates_in;
 use consigner_keys::source::{KeyConfigSource, Material, RemoteSecret, SourceError, VaultSecretAuth};
 use std::path::Path;
 use std::time::SystemTime;
@@ -134,8 +135,8 @@ fn together(looks: impl IntoIterator<Item = Verdict>) -> Verdict {
 
 fn access_of(plan: &Plan, doors: &[DoorPlan], policy: Option<u64>) -> Vec<Finding> {
     let names = ["api.clients", "api.admins"].map(|key| access::clients(key, &plan.texts(key), policy));
-    let admin_ca = plan.path("api.tls.admin-ca").map(|path| wire::certificates_in(&path));
-    let client_ca = plan.path("api.tls.client-ca").map(|path| wire::certificates_in(&path)).unwrap_or_default();
+    let admin_ca = plan.path("api.tls.admin-ca").map(|path| certificates_in(&path));
+    let client_ca = plan.path("api.tls.client-ca").map(|path| certificates_in(&path)).unwrap_or_default();
     let shared = admin_ca.iter().flatten().any(|ca| client_ca.iter().any(|other| other.der == ca.der));
     let switch = |key: &str| plan.text(key).map(|_| plan.switch(key));
     let mut findings = vec![

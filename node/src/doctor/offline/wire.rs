@@ -6,11 +6,10 @@ use crate::doctor::doors::{self, DoorPlan, Proof};
 use crate::doctor::finding::{Finding, Verdict};
 use crate::doctor::plan::Plan;
 use crate::doctor::points;
-use crate::doctor::x509::{self, Certificate};
+use crate::doctor::x509::{Certificate, certificates_in};
 use crate::serve::preflight::usage_flaws;
 use consigner_gate::ReloadableTls;
 use consigner_gate::tls::{DoorTls, ServerIdentity};
-use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(super) fn examine(plan: &Plan, doors: &[DoorPlan]) -> Vec<Finding> {
@@ -80,9 +79,18 @@ fn certificates_of(plan: &Plan, door: &DoorPlan) -> (Verdict, Vec<Verdict>) {
         Ok(loaded) => {
             let ends = loaded.expiries();
             lengths.extend(ends.iter().map(|expiry| certificates::ends(section, expiry, now)));
-            let flaws = usage_flaws(&loaded.certificate(), section == "peer").into_iter();
+            let certificate = loaded.certificate();
+            let doubts = certificate.flaws.iter();
+            let doubts = doubts.map(|flaw| Verdict::warn(format!("{section}: {flaw}"), "replace the certificate"));
+            let flaws = usage_flaws(&certificate, section == "peer").into_iter();
             let flaws = flaws.map(|flaw| Verdict::fail(format!("{section}: {flaw}"), "replace the certificate"));
-            (Verdict::worst(flaws, format!("{section}: key and certificate fit, CAs and lists can be used")), lengths)
+            (
+                Verdict::worst(
+                    flaws.chain(doubts),
+                    format!("{section}: key and certificate fit, CAs and lists can be used"),
+                ),
+                lengths,
+            )
         }
         Err(error) => {
             let reason = format!("{section}: {}", crate::report::one_line(&error));
@@ -97,10 +105,6 @@ fn own_certificate(tls: &DoorTls) -> Option<Certificate> {
         // Encrypted; when it ends is seen when it is loaded.
         ServerIdentity::Pkcs12 { .. } => None,
     }
-}
-
-pub(super) fn certificates_in(path: &Path) -> Vec<Certificate> {
-    std::fs::read_to_string(path).map(|text| x509::from_pem(&text)).unwrap_or_default()
 }
 
 fn names_of(plan: &Plan) -> Verdict {

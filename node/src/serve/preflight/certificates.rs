@@ -3,7 +3,7 @@
 use super::logged;
 use crate::config::{Config, Findings, TlsConfig};
 use crate::report::one_line;
-use consigner_gate::tls::{ALPN_API, ALPN_PEER, OwnCertificate};
+use consigner_gate::tls::{ALPN_API, ALPN_PEER, OwnCertificate, ServerIdentity, What};
 use consigner_gate::{ReloadableClientTls, ReloadableTls, TlsError};
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ impl Certificates {
         }
         let (peer, outgoing) = peers(config, findings)?;
         doors.push(("peer", Some(peer)));
-        let doors = doors.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<_>>()?;
+        let doors = doors.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<Vec<_>>>()?;
+        check_chains(&doors, findings);
         Some(Self { doors, outgoing })
     }
 }
@@ -82,6 +83,43 @@ fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<Reloadable
     }
     check_host("peer.advertise", &config.peer.advertise, &certificate, "other nodes cannot connect", findings);
     Some((door, outgoing))
+}
+
+/// Warns of what is wrong with each listener's chain, by itself and by the CAs and lists of all listeners.
+fn check_chains(doors: &[(&'static str, Arc<ReloadableTls>)], findings: &mut Findings<'_>) {
+    let ends = doors.iter().flat_map(|(_, door)| door.expiries());
+    let authorities: Vec<String> = ends.filter(|end| end.what == What::Ca).map(|end| end.subject).collect();
+    for (position, (section, door)) in doors.iter().enumerate() {
+        let identity = &door.settings().identity;
+        if doors[..position].iter().any(|(_, earlier)| earlier.settings().identity == *identity) {
+            continue;
+        }
+        let word = if matches!(identity, ServerIdentity::Pem { .. }) { "cert" } else { "pkcs12" };
+        let mut warn = |what: String| findings.warn(&format!("{section}.tls.{word}"), what);
+        let certificate = door.certificate();
+        let name = &certificate.name;
+        certificate.flaws.iter().cloned().for_each(&mut warn);
+        if doors.iter().any(|(_, door)| door.revokes(&certificate)) {
+            warn(format!("the certificate of {name} is revoked by a list of this node: have a new one issued"));
+        }
+        // The checks of the peers' certificate say the rest more exactly.
+        if *section == "peer" {
+            continue;
+        }
+        if certificate.hosts.is_empty() {
+            warn(format!(
+                "the certificate of {name} has no subjectAltName, and most clients do not look at the common name: issue \
+                 it with the names and addresses that they call"
+            ));
+        }
+        if let Some(issuer) = certificate.absent_issuer.filter(|issuer| !authorities.contains(issuer)) {
+            warn(format!(
+                "the certificate of {name} comes without its issuer {}, which is in no CA file of this node: if that is \
+                 an intermediate CA, clients refuse it; append the issuer's certificate",
+                issuer.escape_debug()
+            ));
+        }
+    }
 }
 
 /// The uses that a listener's certificate does not allow; that of the peers' listener is a client's, too.
