@@ -6,7 +6,7 @@ use super::lines::{self, SECRETS_MAX};
 use crate::remote::CallError;
 use crate::remote::cloud::http;
 use futures::stream::{self, StreamExt as _};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 /// Requests under way at once: far below the quotas of both vendors.
@@ -40,8 +40,10 @@ pub(super) trait Store: Sync {
 pub(super) async fn read<S: Store>(store: &S, filter: &S::Filter) -> Result<Vec<Candidate>, SourceError> {
     let too_slow = |_| SourceError::Unsupported(format!("the list of secrets takes more than {LIST_DEADLINE:?}"));
     let names = tokio::time::timeout(LIST_DEADLINE, list(store, filter)).await.map_err(too_slow)??;
-    let fetched = stream::iter(names).map(|name: String| async move { fetch(store, &name).await });
-    Ok(fetched.buffered(CONCURRENCY).concat().await)
+    let numbered = |(place, name): (usize, String)| async move { (place, fetch(store, &name).await) };
+    // Unordered: a failing secret must not hold up the rest, or its retries alone would open the circuit for all.
+    let fetched = stream::iter(names).enumerate().map(numbered).buffer_unordered(CONCURRENCY);
+    Ok(fetched.collect::<BTreeMap<_, _>>().await.into_values().flatten().collect())
 }
 
 async fn list<S: Store>(store: &S, filter: &S::Filter) -> Result<Vec<String>, SourceError> {

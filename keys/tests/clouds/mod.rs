@@ -229,6 +229,21 @@ async fn throttling_an_outage_and_a_revoked_token_are_outlasted() {
 }
 
 #[tokio::test]
+async fn a_secret_that_is_slow_to_come_holds_up_no_other() {
+    let is_last_read = AtomicBool::new(false);
+    let mock = Fake::start(move |_, request| {
+        is_last_read.fetch_or(request.path.contains("/damaged"), Ordering::SeqCst);
+        let is_held_back = request.path.contains("/one") && !is_last_read.load(Ordering::SeqCst);
+        if is_held_back { reply(429, &json!({})) } else { mock::answer(request, &[]) }
+    });
+    let Some(address) = child("a_secret_that_is_slow_to_come_holds_up_no_other", &mock, &[]) else {
+        return assert_eq!(logins(&mock).len(), 1);
+    };
+    let candidates = GcpSecretsSource { filter: None, ..gcp(&address) }.read().await.unwrap();
+    assert_eq!(candidates[0].public_key, Some(interop_secret(1).public_key()));
+}
+
+#[tokio::test]
 async fn a_token_at_its_end_is_not_used_again() {
     let mock = Fake::start(|_, request| match is_login(request) {
         true => reply(200, &json!({"access_token": TOKEN, "expires_in": "0"})),
