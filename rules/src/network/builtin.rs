@@ -1,8 +1,8 @@
 //! The networks that the binary knows.
 //!
-//! Source: the networks' own configuration files as Teku ships them (2026-11). Genesis validators roots and genesis times
-//! are not in those files: they are known facts, each found alike in several independent public sources; where one was
-//! not found it is `None`. Deliberately absent: genesis of `minimal`, which every test network makes anew.
+//! Schedules are those of the networks' own configuration files as Teku ships them (2026-11); a newer row names its
+//! source. Genesis validators roots and genesis times are not in those files: each was found alike in several public
+//! sources, or is `None`. `minimal` has neither, since every test network makes its own.
 
 use super::fork::{Fork, ForkEntry, Version};
 use super::preset::Preset;
@@ -21,7 +21,8 @@ struct Builtin {
 }
 
 /// The names, for error messages.
-pub(super) const NAMES: &[&str] = &["mainnet", "hoodi", "sepolia", "holesky", "gnosis", "chiado", "lukso", "minimal"];
+pub(super) const NAMES: &[&str] =
+    &["mainnet", "hoodi", "sepolia", "plataberget", "holesky", "gnosis", "chiado", "lukso", "minimal"];
 
 pub(super) fn by_name(name: &str) -> Option<Network> {
     let builtin = BUILTIN.iter().find(|known| known.name.eq_ignore_ascii_case(name))?;
@@ -73,6 +74,8 @@ static BUILTIN: &[Builtin] = &[
             (0x5000_0910, 0),
             (0x6000_0910, 2_048),
             (0x7000_0910, 50_688),
+            // Lighthouse's built-in configuration; eth-clients/hoodi#33 withdrew the date.
+            (0x8000_0910, NEVER),
         ],
         slot_duration_ms: 12_000,
         genesis_validators_root: Some("212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f"),
@@ -89,10 +92,31 @@ static BUILTIN: &[Builtin] = &[
             (0x9000_0073, 132_608),
             (0x9000_0074, 222_464),
             (0x9000_0075, 272_640),
+            // eth-clients/sepolia, metadata/config.yaml; ethereum/pm#2205.
+            (0x9000_0076, 353_024),
         ],
         slot_duration_ms: 12_000,
         genesis_validators_root: Some("d8ea171f3c94aea21ebc42a1ed61052acf3f9209c00e4efbaaddac09ed9b8078"),
         genesis_time: Some(1_655_733_600),
+    },
+    // ethpandaops/glamsterdam-devnets, network-configs/devnet-8/metadata/config.yaml; genesis from ChainSafe/lodestar#9822.
+    Builtin {
+        name: "plataberget",
+        preset: Preset::MAINNET,
+        forks: &[
+            (0x1073_3183, 0),
+            (0x2073_3183, 0),
+            (0x3073_3183, 0),
+            (0x4073_3183, 0),
+            (0x5073_3183, 0),
+            (0x6073_3183, 0),
+            (0x7073_3183, 0),
+            (0x8073_3183, 1_536),
+            (0x9000_0000, NEVER),
+        ],
+        slot_duration_ms: 12_000,
+        genesis_validators_root: Some("bb4a1a9e3f7f4e10edcd734e4acc3b5ffd4f830efe0af2748fa458cfee5d2658"),
+        genesis_time: Some(1_786_622_400),
     },
     Builtin {
         name: "holesky",
@@ -154,6 +178,8 @@ static BUILTIN: &[Builtin] = &[
             (0x4200_0004, 8_100),
             (0x4200_0005, 123_075),
             (0x4200_0006, 190_800),
+            // lukso-network/network-configs, mainnet/shared/config.yaml (2026-08).
+            (0x4200_0007, NEVER),
         ],
         slot_duration_ms: 12_000,
         genesis_validators_root: Some("a27edd68cde5c396f499157945d062a010308ce5ed5719a6b1e12ad2a51b97e6"),

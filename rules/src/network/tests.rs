@@ -19,6 +19,40 @@ fn every_known_network_is_whole() {
     assert_eq!(Network::by_name("goerli"), None);
 }
 
+/// The fork that each public network runs in December 2026: its version and epoch, and the next version if announced.
+const LIVE: &[(&str, Fork, u32, Epoch, Option<u32>)] = &[
+    ("mainnet", Fork::Fulu, 0x0600_0000, 411_392, Some(0x0700_0000)),
+    ("hoodi", Fork::Fulu, 0x7000_0910, 50_688, Some(0x8000_0910)),
+    ("sepolia", Fork::Gloas, 0x9000_0076, 353_024, None),
+    ("plataberget", Fork::Gloas, 0x8073_3183, 1_536, Some(0x9000_0000)),
+    ("holesky", Fork::Fulu, 0x0701_7000, 165_120, None),
+    ("gnosis", Fork::Fulu, 0x0600_0064, 1_714_688, Some(0x0700_0064)),
+    ("chiado", Fork::Fulu, 0x0600_006f, 1_353_216, Some(0x0700_006f)),
+    ("lukso", Fork::Electra, 0x4200_0006, 190_800, Some(0x4200_0007)),
+];
+
+#[test]
+fn every_public_network_reaches_the_fork_that_is_live_there() {
+    const DECEMBER_2026_MS: u64 = 1_797_552_000_000;
+    let version = |number: u32| Version(number.to_be_bytes());
+    for name in Network::NAMES.iter().filter(|name| **name != "minimal") {
+        let network = Network::by_name(name).unwrap();
+        let (_, fork, number, epoch, next) = *LIVE.iter().find(|live| live.0 == *name).unwrap();
+        let now = network.epoch_at_time(DECEMBER_2026_MS).unwrap_or(epoch);
+        assert_eq!(network.fork_at_epoch(now), fork, "{name}");
+        assert_eq!((network.fork_version(fork), network.fork_epoch(fork)), (Some(version(number)), epoch), "{name}");
+        let following = Fork::ALL[fork as usize + 1];
+        assert_eq!(network.fork_version(following), next.map(version), "{name}");
+        assert!(!network.is_scheduled(following), "{name}");
+    }
+    let gloas_ms = |name| {
+        let network = Network::by_name(name).unwrap();
+        network.epoch_start_ms(network.fork_epoch(Fork::Gloas))
+    };
+    assert_eq!(gloas_ms("sepolia"), Some(1_791_294_816_000), "2026-10-06 13:53:36 UTC");
+    assert_eq!(gloas_ms("plataberget"), Some(1_787_212_224_000), "the execution layer's amsterdamTime");
+}
+
 #[test]
 fn mainnet_by_its_well_known_numbers() {
     let mainnet = Network::by_name("mainnet").unwrap();
