@@ -147,15 +147,18 @@ impl Cluster {
             // An older version does not say, and has no objection.
             let theirs = status.description.network.as_ref().unwrap_or(own);
             let differences = own.differences(theirs).join(", ");
-            if let Err(other) = network.check_newcomer(Some(theirs)) {
+            let fits = own.check(theirs, now_ms());
+            if let Err(other) = &fits {
                 differing.insert(node, format!("node {node} has another network than this node: {other}"));
             } else if !differences.is_empty() {
                 let cure = "give all nodes the same version and network settings";
                 differing.insert(node, format!("the network of node {node} differs: {differences}; {cure}"));
             }
-            match own.check(theirs, now_ms()) {
+            match fits {
                 _ if !voters.contains(&node) => {}
-                Ok(()) => agreeing += 1,
+                // A member that lacks a past fork has no objection, but does not share it: while most lack it, the note
+                // stays one that their version can start with.
+                Ok(()) => agreeing += usize::from(theirs.check(own, now_ms()).is_ok()),
                 Err(other) => against.push(other),
             }
         }

@@ -3,6 +3,7 @@
 use crate::common::{Dev, START, STOP, attestation, consigner, deployment, eventually, free_base_port, output};
 use crate::common::{mainnet, patiently};
 use consigner_node::client::signing::{Signed, public_keys};
+use consigner_rules::network::Fork;
 use std::path::PathBuf;
 use std::process::Child;
 
@@ -172,4 +173,40 @@ fn a_node_joins_with_one_more_fork_to_come_and_with_no_other_difference() {
     let warning = "the network of node 1 differs: fork ALTAIR is unscheduled there";
     eventually("the warning", START, || newer.log().contains(warning).then_some(()));
     site.cluster("status", 0, warning);
+}
+
+/// Sepolia up to Fulu, as releases before its Gloas row know it.
+fn sepolia_without_gloas(site: &Site) -> String {
+    let sepolia = consigner_rules::Network::by_name("sepolia").unwrap();
+    let mut lines =
+        ["CONFIG_NAME: sepolia", "SECONDS_PER_SLOT: 12", "GENESIS_FORK_VERSION: 0x90000069"].map(String::from).to_vec();
+    for fork in Fork::ALL.iter().copied().filter(|fork| (Fork::Altair..Fork::Gloas).contains(fork)) {
+        lines.push(format!("{fork}_FORK_VERSION: {}", sepolia.fork_version(fork).unwrap()));
+        lines.push(format!("{fork}_FORK_EPOCH: {}", sepolia.fork_epoch(fork)));
+    }
+    let file = site.dir.path().join("sepolia.yaml");
+    std::fs::write(&file, lines.join("\n")).unwrap();
+    format!("network: {}\ngenesis-validators-root: \"{}\"", file.display(), sepolia.genesis_validators_root().unwrap())
+}
+
+#[test]
+fn a_cluster_learns_a_past_fork_node_by_node_and_the_first_node_can_go_back() {
+    let site = Site::new();
+    let old = sepolia_without_gloas(&site);
+    let [first, _second, third] = [1, 2, 3].map(|node| site.start(node, &old));
+    site.cluster(&site.init(3), 0, "is initialised");
+    (1..=3).for_each(|node| site.until_noted(node));
+    let notes_gloas = |node| std::fs::read_to_string(site.file(node, "data/network")).unwrap().contains("GLOAS");
+
+    drop(third);
+    let third = site.start(3, "network: sepolia");
+    let warning = "the network of node 1 differs: fork GLOAS is unscheduled there";
+    eventually("the warning", START, || third.log().contains(warning).then_some(()));
+    drop(third);
+    drop(site.start(3, &old));
+
+    drop(first);
+    let _upgraded = [1, 3].map(|node| site.start(node, "network: sepolia"));
+    eventually("the new notes", START, || (notes_gloas(1) && notes_gloas(3)).then_some(()));
+    site.cluster("status", 0, "the network of node 2 differs: fork GLOAS is unscheduled there");
 }
