@@ -5,7 +5,7 @@
 use super::containers::UINT64;
 use super::cursor::Cursor;
 use super::domain::DomainType;
-use super::error::ParseError;
+use super::error::{Fault, ParseError};
 use super::request::{Context, Message};
 use super::schema::{Field, Schema};
 use super::versioned::unwrap;
@@ -20,6 +20,10 @@ pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Messa
     };
     let object = unwrap(&payload, Fork::Gloas)?;
     let object_root = context.hash(&REQUEST_AUTH, &object.data)?;
+    let data = object.data.field("data")?;
+    if data.hex_digits()?.is_empty() {
+        return Err(data.fault(Fault::Empty));
+    }
     let slot = object.data.field("slot")?.uint64()?;
     let version = context.network.genesis_fork_version();
     Ok(Message::without_chain(object_root, DomainType::BUILDER_REQUEST_AUTH, version)
@@ -27,7 +31,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Messa
         .local(UnslashableType::BuilderRequestAuth))
 }
 
-/// Builder specification, June 2026.
+/// Builder specification, `MAX_BUILDER_AUTH_DATA_SIZE`; it allows no empty `data`.
 const MAX_DATA_BYTES: u64 = 4096;
 
 static REQUEST_AUTH: Schema =

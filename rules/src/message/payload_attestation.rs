@@ -10,12 +10,12 @@ use super::versioned::unwrap;
 use crate::network::Fork;
 use crate::permit::UnslashableType;
 
+/// The remote-signing API's name, Lighthouse's, and that of Grandine and earlier Lodestar. The first that is given counts.
+const KEYS: [&str; 3] = ["payload_attestation_message", "payload_attestation_data", "payload_attestation"];
+
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
-    let payload = match body.optional("payload_attestation_data")? {
-        // Lighthouse's name.
-        Some(payload) if body.optional("payload_attestation_message")?.is_none() => payload,
-        Some(_) | None => body.field("payload_attestation_message")?,
-    };
+    let is_given = |key: &&'static str| body.optional(key).is_ok_and(|payload| payload.is_some());
+    let payload = body.field(KEYS.into_iter().find(is_given).unwrap_or(KEYS[0]))?;
     let object = unwrap(&payload, Fork::Gloas)?;
     let slot = object.data.field("slot")?.uint64()?;
     let object_root = context.hash(&PAYLOAD_ATTESTATION_DATA, &object.data)?;
