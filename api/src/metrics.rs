@@ -9,7 +9,7 @@ use crate::error::ApiError;
 use crate::health::{KeyCount, serves};
 use crate::limits::UsedUp;
 
-use consigner_rules::{SigningType, Violation};
+use consigner_rules::{ParseError, SigningType, Violation};
 use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ const PREVENTED: &str = "eth2_slashingprotection_prevented_signings_total";
 const SIGN_REQUESTS: &str = "consigner_sign_requests_total";
 const SIGN_DURATION: &str = "consigner_sign_duration_seconds";
 const REFUSALS: &str = "consigner_refusals_total";
+const UNKNOWN_FORK: &str = "consigner_unknown_fork_requests_total";
 const SHED: &str = "consigner_requests_shed_total";
 const LIMITED: &str = "consigner_requests_limited_total";
 const AUDITED: &str = "consigner_audit_events_total";
@@ -72,6 +73,7 @@ pub fn describe() {
     describe_counter!(SIGN_REQUESTS, "Sign requests by type and outcome");
     describe_histogram!(SIGN_DURATION, Unit::Seconds, "Time from the request head to the answer, by type");
     describe_counter!(REFUSALS, "Sign requests refused for ever, by reason");
+    describe_counter!(UNKNOWN_FORK, "Sign requests answered 400 for a fork version that the network does not have");
     describe_counter!(SHED, "Requests answered 503 at once because a limit was reached, by limit");
     describe_counter!(LIMITED, "Requests answered 429, by what was used up");
     describe_counter!(AUDITED, "Changes, decisions and refused attempts told to the audit, by operation and outcome");
@@ -88,7 +90,7 @@ fn start_at_zero() {
     for reason in REASONS {
         counter!(REFUSALS, "reason" => reason).increment(0);
     }
-    for name in [MISSING_IDENTIFIER, MALFORMED, PERMITTED, PREVENTED, AUDIT_NOT_KEPT] {
+    for name in [MISSING_IDENTIFIER, MALFORMED, PERMITTED, PREVENTED, UNKNOWN_FORK, AUDIT_NOT_KEPT] {
         counter!(name).increment(0);
     }
     // To name a summary is enough for it to be exported.
@@ -119,6 +121,13 @@ pub(crate) fn audit_not_kept() {
 /// Somebody asked too often.
 pub(crate) fn limited(used_up: UsedUp) {
     counter!(LIMITED, "used_up" => used_up.name()).increment(1);
+}
+
+/// A body is no sign request.
+pub(crate) fn not_understood(error: &ParseError) {
+    if matches!(error, ParseError::UnknownFork { .. }) {
+        counter!(UNKNOWN_FORK).increment(1);
+    }
 }
 
 /// A limit was reached.

@@ -100,6 +100,7 @@ async fn another_chain_is_412_with_both_roots() {
     let mut body = attestation(EPOCH, EPOCH + 1, 9);
     let foreign = Root([0xee; 32]);
     body["fork_info"]["genesis_validators_root"] = json!(foreign);
+    body["fork_info"]["fork"]["current_version"] = json!("0x70000910");
     let refused = sign(&key, &body).of(&node).await;
     assert_eq!(refused.status, 412, "{}", refused.body);
     let error = refused.error();
@@ -184,4 +185,31 @@ async fn of_conflicting_requests_at_once_exactly_one_is_signed() {
     let signed = answers.iter().filter(|answer| answer.status == 200).count();
     let refused = answers.iter().filter(|answer| answer.status == 412).count();
     assert_eq!((signed, refused), (1, 31));
+}
+
+// In one thread: the recorder of metrics is that thread's.
+#[tokio::test]
+async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
+    let (node, key) = node().await;
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    consigner_api::describe_metrics();
+    let is_counted = |times: u32| {
+        let line = format!("consigner_unknown_fork_requests_total {times}");
+        recorder.handle().render().lines().any(|found| found == line)
+    };
+    assert_eq!(sign(&key, &json!({"type": "NONSENSE"})).of(&node).await.status, 400);
+    assert!(is_counted(0));
+    let mut body = attestation(EPOCH, EPOCH + 1, 9);
+    body["fork_info"]["fork"]["current_version"] = json!("0x09000000");
+    // A large body is parsed on another thread.
+    for padding in [0, 100_000] {
+        body["padding"] = json!("x".repeat(padding));
+        let refused = sign(&key, &body).of(&node).await;
+        assert_eq!(refused.status, 400, "{}", refused.body);
+        let error = refused.error();
+        assert!(["mainnet", "0x09000000", "upgrade"].iter().all(|word| error.contains(word)), "{error}");
+    }
+    assert!(is_counted(2));
+    assert_eq!(sign(&key, &attestation(EPOCH, EPOCH + 1, 8)).of(&node).await.status, 200, "nothing was recorded");
 }

@@ -75,6 +75,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is asked for what it cannot sign ({{ $labels.outcome }})"
           description: The log names key and client. Import the key, or take it out of the client; after a fork, upgrade.
+      - alert: ConsignerUnknownFork
+        expr: increase(consigner_unknown_fork_requests_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses duties of a fork that it does not know"
+          description: The log names network and fork version. Upgrade, or give the nodes a network file that has the fork.
       - alert: ConsignerValidatorsIdle
         expr: max by (job, cluster_id) (consigner_validators_idle * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
         for: 5m

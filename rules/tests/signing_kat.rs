@@ -134,12 +134,17 @@ fn openapi_examples_have_their_roots() {
     assert_eq!(different, known);
 }
 
-/// Teku's bodies carry mock roots, so only their shape is tested: they fail at the root and nowhere else.
+/// Teku's bodies carry mock roots and fork versions, so only their shape is tested: they fail at the root and nowhere else.
 #[test]
 fn bodies_of_teku_have_a_known_shape() {
     let Some(files) = files("clients/teku") else { return };
     let network = network_file("minimal").expect("vectors are there");
-    for (name, body) in files {
+    for (name, mut body) in files {
+        for place in ["/fork_info/fork/previous_version", "/fork_info/fork/current_version"] {
+            if let Some(version) = body.pointer_mut(place) {
+                *version = json!(network.genesis_fork_version().to_string());
+            }
+        }
         let expected_missing = match name.as_str() {
             // Teku's mocks of these two were stored without their payload.
             "altairSyncCommitteeContributionAndProofExternalSignerMessage" => Some("contribution_and_proof: missing"),

@@ -106,7 +106,7 @@ fn found(place: Option<Place>, limit: &'static str) -> Result<Place, ApiError> {
 async fn understand(shared: &Shared, key: PublicKey, body: HeldBody) -> Result<SignRequest, ApiError> {
     let network = &shared.app.network;
     if body.len() <= LARGE_BODY_BYTES {
-        return Ok(SignRequest::parse(key, &body, network)?);
+        return Ok(SignRequest::parse(key, &body, network).inspect_err(metrics::not_understood)?);
     }
     // Closed never; the deadline of the request bounds the wait.
     let turn = shared.slots.large_parse.clone().acquire_owned().await.map_err(|_| ApiError::Internal)?;
@@ -116,7 +116,7 @@ async fn understand(shared: &Shared, key: PublicKey, body: HeldBody) -> Result<S
         SignRequest::parse(key, &body, &network)
     });
     match parsing.await {
-        Ok(parsed) => Ok(parsed?),
+        Ok(parsed) => Ok(parsed.inspect_err(metrics::not_understood)?),
         Err(panic) => {
             tracing::error!(error = %panic, "understanding a request panicked");
             Err(ApiError::Internal)

@@ -76,6 +76,8 @@ tests:
       - {series: 'consigner_sign_requests_total{instance="good",outcome="abandoned"}', values: 0+2x25}
       - {series: 'consigner_sign_requests_total{instance="bad",outcome="signed"}', values: 0+100x25}
       - {series: 'consigner_sign_requests_total{instance="good",outcome="signed"}', values: 0+100x25}
+      - {series: 'consigner_unknown_fork_requests_total{instance="bad"}', values: 0x4 1x20}
+      - {series: 'consigner_unknown_fork_requests_total{instance="good"}', values: 0x25}
       - {series: 'consigner_validators_idle{instance="bad"}', values: 0x4 2x20}
       - {series: 'consigner_validators_idle{instance="good"}', values: 0x25}
       - {series: 'consigner_cluster_info{instance="bad",cluster_id="a"}', values: 1x25}
@@ -93,4 +95,5 @@ tests:
           - {labels: '{alertname="ConsignerLogLinesDropped", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerDiskRefused", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerDutiesTooSlow", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerUnknownFork", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerValidatorsIdle", cluster_id="a"}', value: 1}

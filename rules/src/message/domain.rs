@@ -7,7 +7,7 @@
 use super::cursor::Cursor;
 use super::error::ParseError;
 use super::merkle::{CHUNK_BYTES, Chunk, hash_pair};
-use crate::network::Version;
+use crate::network::{Network, Version};
 use crate::primitives::{Epoch, Root};
 
 /// What a domain is for.
@@ -69,6 +69,16 @@ impl ForkInfo {
     pub(super) const fn current_version(&self) -> Version {
         self.current_version
     }
+}
+
+/// Refuses a version that the network does not have. A request for another chain passes: it is refused for its root, which
+/// tells the operator more.
+pub(super) fn check_known(version: Version, chain: Root, network: &Network) -> Result<(), ParseError> {
+    let is_other_chain = network.genesis_validators_root().is_some_and(|own| own != chain);
+    if is_other_chain || network.fork_of_version(version).is_some() {
+        return Ok(());
+    }
+    Err(ParseError::UnknownFork { network: network.name().to_owned(), version })
 }
 
 /// Consensus specification `compute_domain`.

@@ -1,6 +1,7 @@
 //! Why a body is not a request, with the path of the field at fault.
 
 use super::signing_type::SigningType;
+use crate::network::Version;
 use crate::primitives::Root;
 
 /// Why a body is not a request. Its text is the answer to the client (status 400).
@@ -29,6 +30,17 @@ pub enum ParseError {
          not supported"
     )]
     BlsToExecutionChange,
+    /// The request is for a fork that the network's table lacks, so its signing root would be a guess.
+    #[error(
+        "fork_info: unknown fork version {version}: network {network} has no such fork in this release or its network \
+         file; upgrade Consigner, or set network to a file that has the fork"
+    )]
+    UnknownFork {
+        /// The network's name.
+        network: String,
+        /// The version in the body.
+        version: Version,
+    },
     /// The client's signing root is not the root of the payload.
     #[error("signingRoot: the request says {claimed}, but the signing root of its payload is {computed}")]
     SigningRootMismatch {
@@ -70,6 +82,9 @@ pub enum Fault {
         /// Bytes found.
         found: u64,
     },
+    /// No bytes where the specification asks for some.
+    #[error("expected at least 1 byte, found none")]
+    Empty,
     /// More bytes, bits or elements than the preset allows.
     #[error("expected at most {limit} {unit}, found {found}")]
     TooLong {

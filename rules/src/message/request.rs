@@ -57,9 +57,18 @@ impl SignRequest {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
         let signing_type = SigningType::parse(body.field("type")?.text()?)?;
-        let message = Context { network }.read(signing_type, &body)?;
+        let context = Context { network };
+        let message =
+            context.read(signing_type, &body).map_err(|error| context.unknown_fork(&body).unwrap_or(error))?;
         let signing_root = domain::signing_root(&message.object_root, &message.domain);
-        compare_with_claim(&body, signing_root)?;
+        let is_confirmed = compare_with_claim(&body, signing_root);
+        // An unknown fork may have changed any container: only the client's own root shows that it has not.
+        if is_confirmed != Ok(true)
+            && let Some((version, chain)) = message.fork_version.zip(message.genesis_validators_root)
+        {
+            domain::check_known(version, chain, network)?;
+        }
+        is_confirmed?;
         let Message { genesis_validators_root, path, particulars, .. } = message;
         Ok(Self { public_key, signing_type, signing_root, genesis_validators_root, path, particulars })
     }
@@ -76,17 +85,19 @@ impl SignRequest {
     }
 }
 
-/// Compares the client's root, under either name that clients give it, with the computed one.
-fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<(), ParseError> {
+/// Compares the client's root, under either name that clients give it, with the computed one. `false` if it sent none.
+fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
+    let mut is_confirmed = false;
     for name in ["signingRoot", "signing_root"] {
         if let Some(claim) = body.optional(name)? {
             let claimed = Root(claim.bytes()?);
             if claimed != computed {
                 return Err(ParseError::SigningRootMismatch { claimed, computed });
             }
+            is_confirmed = true;
         }
     }
-    Ok(())
+    Ok(is_confirmed)
 }
 
 /// What the readers of all message kinds need besides the body.
@@ -120,6 +131,12 @@ impl Context<'_> {
         }
     }
 
+    /// The likely cause of a body that cannot be read: it is written for a fork that the network does not have.
+    fn unknown_fork(&self, body: &Cursor<'_, '_>) -> Option<ParseError> {
+        let fork_info = ForkInfo::read(body).ok()?;
+        domain::check_known(fork_info.current_version(), fork_info.genesis_validators_root, self.network).err()
+    }
+
     /// The hash tree root of an object.
     pub(super) fn hash(&self, schema: &Schema, at: &Cursor<'_, '_>) -> Result<Chunk, ParseError> {
         hash_tree_root(schema, at, self.network.preset())
@@ -135,6 +152,8 @@ impl Context<'_> {
 pub(super) struct Message {
     object_root: Chunk,
     domain: Chunk,
+    /// The version from `fork_info` that the signing root depends on.
+    fork_version: Option<Version>,
     genesis_validators_root: Option<Root>,
     path: SignPath,
     particulars: Particulars,
@@ -144,6 +163,8 @@ pub(super) struct Message {
 pub(super) struct Pathless {
     object_root: Chunk,
     domain: Chunk,
+    /// The version from `fork_info` that the signing root depends on.
+    fork_version: Option<Version>,
     genesis_validators_root: Option<Root>,
     particulars: Particulars,
 }
@@ -165,6 +186,7 @@ impl Message {
         Pathless {
             object_root,
             domain: domain::domain(kind, version, &root),
+            fork_version: Some(version),
             genesis_validators_root: Some(root),
             particulars: Particulars::default(),
         }
@@ -173,7 +195,13 @@ impl Message {
     /// A message that belongs to no chain.
     pub(super) fn without_chain(object_root: Chunk, kind: DomainType, genesis_fork_version: Version) -> Pathless {
         let domain = domain::domain_without_chain(kind, genesis_fork_version);
-        Pathless { object_root, domain, genesis_validators_root: None, particulars: Particulars::default() }
+        Pathless {
+            object_root,
+            domain,
+            fork_version: None,
+            genesis_validators_root: None,
+            particulars: Particulars::default(),
+        }
     }
 }
 
@@ -188,6 +216,12 @@ impl Pathless {
     pub(super) const fn for_epoch(mut self, epoch: Epoch, network: &Network) -> Self {
         let first_slot = epoch.saturating_mul(network.slots_per_epoch());
         self.particulars.moment = Some(Moment::Epoch { epoch, first_slot });
+        self
+    }
+
+    /// The domain was chosen by this version.
+    pub(super) const fn depending_on(mut self, version: Version) -> Self {
+        self.fork_version = Some(version);
         self
     }
 
@@ -208,7 +242,7 @@ impl Pathless {
     }
 
     fn finish(self, path: SignPath) -> Message {
-        let Self { object_root, domain, genesis_validators_root, particulars } = self;
-        Message { object_root, domain, genesis_validators_root, path, particulars }
+        let Self { object_root, domain, fork_version, genesis_validators_root, particulars } = self;
+        Message { object_root, domain, fork_version, genesis_validators_root, path, particulars }
     }
 }

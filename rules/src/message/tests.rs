@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
+mod forks;
+
 use super::cursor::Cursor;
 use super::json::Json;
 use super::merkle::{Chunk, Tree, depth_of, hash_pair, mix_in_length, uint64_chunk};

@@ -5,7 +5,7 @@
 //!
 //! 1. The fork of a bare object is the one that the schedule has at the object's slot. Only when the request's
 //!    `fork_info` names, for that slot, the version of a fork that this network knows but has not scheduled, that
-//!    fork is meant: the binary may be older than the decision on the date.
+//!    fork is meant: the binary may be older than the decision on the date. A version that it does not know is refused.
 //! 2. The fork of `{version, data}` is `version`, in any case. If that fork is scheduled, its SSZ shape must be the
 //!    shape of the fork at the slot; the name alone may differ (Electra and Fulu share one shape). If it is not
 //!    scheduled, the version is trusted.
@@ -13,7 +13,7 @@
 //! Deliberately absent: any effect on the domain, which comes from `fork_info` alone.
 
 use super::cursor::Cursor;
-use super::domain::ForkInfo;
+use super::domain::{ForkInfo, check_known};
 use super::error::{Fault, ParseError};
 use super::json::clip;
 use super::schema::Schema;
@@ -58,6 +58,7 @@ pub(super) fn schema_of(
     match &object.version {
         None => {
             let version = fork_info.version_at(network.epoch_at_slot(slot));
+            check_known(version, fork_info.genesis_validators_root, network)?;
             Ok(schema(network.unscheduled_fork(version).unwrap_or(scheduled)))
         }
         Some((fork, at)) if network.is_scheduled(*fork) && !std::ptr::eq(schema(*fork), schema(scheduled)) => {

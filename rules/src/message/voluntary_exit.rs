@@ -20,9 +20,13 @@ pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Messa
     let object_root = context.hash(&VOLUNTARY_EXIT, &exit)?;
     let fork_info = context.fork_info(body)?;
     let version = domain_version(epoch, &fork_info, context.network);
-    Ok(Message::with_version(object_root, DomainType::VOLUNTARY_EXIT, version, &fork_info)
-        .for_epoch(epoch, context.network)
-        .agreed(AgreedDuty::VoluntaryExit { epoch, validator_index }))
+    let mut message = Message::with_version(object_root, DomainType::VOLUNTARY_EXIT, version, &fork_info);
+    // Whether an earlier exit has the Capella domain depends on where the chain's head is.
+    let head = fork_info.current_version();
+    if context.network.fork_at_epoch(epoch) < Fork::Deneb && context.network.fork_of_version(head).is_none() {
+        message = message.depending_on(head);
+    }
+    Ok(message.for_epoch(epoch, context.network).agreed(AgreedDuty::VoluntaryExit { epoch, validator_index }))
 }
 
 fn domain_version(epoch: Epoch, fork_info: &ForkInfo, network: &Network) -> Version {
