@@ -18,13 +18,14 @@ use http::header::USER_AGENT;
 /// | `Go-http-client` | net/http: Prysm, SSV, Dirk | Go 1.19 |
 /// | `node`, `undici` | global `fetch` of Node: Lodestar | Node 20.20 |
 /// | `node-fetch` | Lodestar before 1.6 | - (same fetch standard) |
-/// | `aiohttp` | Vero | aiohttp 3.14.5 |
+/// | `aiohttp`, `io.serenita.vero` | aiohttp: Vero, which leaves its redirects on | aiohttp 3.14.5 |
 /// | `Lighthouse` | reqwest, where it names itself | reqwest 0.11.27 |
 /// | `Grandine` | reqwest, where it names itself | reqwest 0.12.24 |
 ///
 /// Not here: Teku (`Java-http-client`), which follows no redirect; Nimbus, whose next `Host` lacks the port and which
 /// gives up after 3 s in all; curl, which follows only with `-L`.
-const FOLLOWING: &[&str] = &["go-http-client", "node", "undici", "node-fetch", "aiohttp", "lighthouse", "grandine"];
+const FOLLOWING: &[&str] =
+    &["go-http-client", "node", "undici", "node-fetch", "aiohttp", "io.serenita.vero", "lighthouse", "grandine"];
 
 /// What is to be done with a request of this client if this node follows.
 pub(crate) fn routing(mode: FollowerRequests, headers: &HeaderMap) -> Routing {
@@ -80,6 +81,7 @@ mod tests {
             (Some("node-fetch/1.0 (+https://github.com/bitinn/node-fetch)"), Routing::Redirect),
             (Some("node-fetch"), Routing::Redirect),
             (Some("Python/3.12 aiohttp/3.9.1"), Routing::Redirect),
+            (Some("io.serenita.vero/v1.3.0"), Routing::Redirect),
             (Some("Lighthouse/v7.1.0-cfb1f73"), Routing::Redirect),
             (Some("Grandine/1.1.0"), Routing::Redirect),
             (Some("Java-http-client/17.0.9"), Routing::Forward),
