@@ -7,6 +7,7 @@
 mod builtin;
 mod config;
 mod fork;
+mod numbers;
 mod preset;
 mod spec;
 #[cfg(test)]
@@ -43,9 +44,10 @@ impl Network {
         builtin::by_name(name)
     }
 
-    /// Reads a configuration file in the format of the consensus specification (`configs/mainnet.yaml`). Unknown keys
-    /// are ignored, forks that are not named are not scheduled, `PRESET_BASE` chooses the preset (mainnet, minimal,
-    /// gnosis), and preset values that stand in the file override it. The name is `CONFIG_NAME`, else `name`.
+    /// Reads a configuration file in the format of the consensus specification (`configs/mainnet.yaml`), or a beacon
+    /// node's answer to `/eth/v1/config/spec`. Unknown keys are ignored, forks that are not named are not scheduled,
+    /// `PRESET_BASE` chooses the preset (mainnet, minimal, gnosis), and preset values that stand in the file override it.
+    /// The name is `CONFIG_NAME`, else `name`.
     ///
     /// The genesis validators root is not part of the format: see [`Self::with_genesis_validators_root`].
     ///

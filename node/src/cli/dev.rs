@@ -1,7 +1,7 @@
 //! `consigner dev`: from flags to [`DevOptions`].
 
 use super::{Exit, fail, output};
-use crate::config::keys::{FOLLOWER_REQUESTS, NETWORKS};
+use crate::config::keys::{FOLLOWER_REQUESTS, Form, NETWORKS};
 use crate::dev::{self, DevError, DevOptions, Ended};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -77,8 +77,8 @@ fn network(text: String) -> Result<String, String> {
     if NETWORKS.contains(&lower.as_str()) {
         return Ok(lower);
     }
-    let file = absolute(Path::new(&text))
-        .map_err(|error| format!("--network {error}; the known networks are {}", NETWORKS.join(", ")))?;
+    let file =
+        absolute(Path::new(&text)).map_err(|error| format!("--network {error}; give {}", Form::Network.allowed()))?;
     Ok(file.display().to_string())
 }
 

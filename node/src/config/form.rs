@@ -73,9 +73,13 @@ impl Form {
             Self::Count => "a whole number from 0 up".into(),
             Self::Name => "a name of 1 to 64 letters, digits and . _ -".into(),
             Self::Path => "a path".into(),
-            Self::Network => format!("one of {}, or a network configuration file", super::keys::NETWORKS.join(", ")),
+            Self::Network => format!(
+                "one of {}, or a network configuration file such as ./config.yaml. For any other network (ephemery, swift, \
+                 less-swift, a URL) save its config.yaml, or a beacon node's /eth/v1/config/spec, and name that file",
+                super::keys::NETWORKS.join(", ")
+            ),
             Self::ClusterId => "16 bytes of hexadecimal, e.g. from `openssl rand -hex 16`".into(),
-            Self::Root => "32 bytes of hexadecimal".into(),
+            Self::Root => "32 bytes of hexadecimal, in quotes so that no program saves it as a number".into(),
             Self::Listen => "IP:PORT, e.g. 127.0.0.1:9000".into(),
             Self::HostPort => "HOST:PORT, e.g. node1.example:9001".into(),
             Self::HttpsUrl => "https://HOST[:PORT] without a path, e.g. https://node1.example:9000".into(),

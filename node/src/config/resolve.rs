@@ -105,7 +105,7 @@ impl Resolver<'_> {
         let base = self.base.to_owned();
         let name_or_file = self.scalar("network", |text| {
             let built_in = keys::NETWORKS.iter().any(|name| text.eq_ignore_ascii_case(name));
-            let file_like = text.contains(['/', '.']);
+            let file_like = text.contains(['/', '.']) && !text.contains("://");
             match (built_in, file_like) {
                 (true, _) => Some(text.to_ascii_lowercase()),
                 (false, true) => Some(base.join(text).display().to_string()),

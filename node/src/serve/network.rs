@@ -1,17 +1,25 @@
 //! The chain of the configuration, with its genesis validators root known.
 
+use crate::config::keys::Form;
 use crate::config::{Config, Findings, NetworkConfig};
 use consigner_raft::{check_noted_network, iso_8601};
 use consigner_rules::Network;
 use consigner_rules::network::{NetworkError, NetworkSpec};
 use consigner_rules::primitives::Root;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+/// Network files have some 10 KiB.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
 /// Why there is no chain to sign for.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainError {
+    /// Neither a network of the binary nor a file.
+    #[error("network {0:?} is not known, and there is no such file; give {allowed}", allowed = Form::Network.allowed())]
+    Unknown(String),
     /// The network file cannot be read.
     #[error("network file {} cannot be read", path.display())]
     Read {
@@ -41,10 +49,7 @@ pub enum ChainError {
 /// # Errors
 /// See [`ChainError`].
 pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
-    let network = match Network::by_name(&config.name_or_file) {
-        Some(network) => network,
-        None => read(PathBuf::from(&config.name_or_file))?,
-    };
+    let network = read(&config.name_or_file)?;
     let root = config.genesis_validators_root.or(network.genesis_validators_root());
     let root = root.ok_or_else(|| ChainError::NoRoot(network.name().to_owned()))?;
     let network = network.with_genesis_validators_root(root);
@@ -154,9 +159,18 @@ pub fn spec(config: &NetworkConfig, network: &Network) -> NetworkSpec {
     NetworkSpec::of(network, has_clock(config, network))
 }
 
-fn read(path: PathBuf) -> Result<Network, ChainError> {
-    let text = match std::fs::read_to_string(&path) {
+/// A network by its name in any case, or from its file.
+///
+/// # Errors
+/// See [`ChainError`].
+pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
+    if let Some(network) = Network::by_name(name_or_file) {
+        return Ok(network);
+    }
+    let path = PathBuf::from(name_or_file);
+    let text = match consigner_base::text::read(&path, FILE_BYTES_MAX) {
         Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Err(ChainError::Unknown(name_or_file.to_owned())),
         Err(source) => return Err(ChainError::Read { path, source }),
     };
     let name = path.file_stem().map_or_else(|| "custom".to_owned(), |stem| stem.to_string_lossy().into_owned());
@@ -167,6 +181,25 @@ fn read(path: PathBuf) -> Result<Network, ChainError> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
+
+    #[test]
+    fn a_file_is_read_as_windows_saves_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}GENESIS_FORK_VERSION: 268437776\r\nSECONDS_PER_SLOT: 12\r\n";
+        for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read(file.path().to_str().unwrap()).unwrap().genesis_fork_version().to_string(), "0x10000910");
+        }
+    }
+
+    #[test]
+    fn a_network_that_only_web3signer_knows_is_refused_with_the_way_out() {
+        assert_eq!(read("Plataberget").unwrap().name(), "plataberget");
+        for name in ["EPHEMERY", "swift", "less-swift", "https://devnet.example/config.yaml"] {
+            let said = read(name).unwrap_err().to_string();
+            assert!(said.contains(name) && said.contains("save its config.yaml"), "{said}");
+        }
+    }
 
     #[test]
     fn a_network_that_does_not_know_when_it_began_is_told() {

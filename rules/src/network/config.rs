@@ -3,10 +3,11 @@
 //! In: text. Out: a [`Network`], or the key at fault. Deliberately absent: keys that no signing root depends on.
 
 use super::fork::{Fork, ForkEntry, Version};
+use super::numbers::{self, Readings};
 use super::preset::Preset;
 use super::{FAR_FUTURE_EPOCH, Network};
-use crate::primitives::decode_fixed;
-use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
+use crate::primitives::Epoch;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -23,7 +24,7 @@ pub enum NetworkError {
         key: String,
     },
     /// A value is not what its key takes.
-    #[error("{key}: expected {expected}, found \"{found}\"")]
+    #[error("{key}: expected {expected}, found {found:?}")]
     Value {
         /// The key.
         key: String,
@@ -31,6 +32,19 @@ pub enum NetworkError {
         expected: String,
         /// What stands there.
         found: String,
+    },
+    /// A version of eight digits, and nothing in the file tells how to read them.
+    #[error(
+        "{key}: {found} is {decimal} if a program saved it as a decimal number, or 0x{found} without its prefix; write \
+         each fork version with 0x, as the network's own config.yaml does"
+    )]
+    Ambiguous {
+        /// The key.
+        key: String,
+        /// The digits.
+        found: String,
+        /// What they mean as a decimal number.
+        decimal: Version,
     },
     /// A fork has a date but no version.
     #[error("{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing")]
@@ -53,7 +67,12 @@ pub enum NetworkError {
 }
 
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
-    let keys: Keys = serde_saphyr::from_str(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
+    let mut keys: Keys = parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
+    if keys.0.is_empty()
+        && let Ok(Answer { data }) = parse(text)
+    {
+        keys = data;
+    }
     let slot_duration_ms = match (keys.uint64("SLOT_DURATION_MS")?, keys.uint64("SECONDS_PER_SLOT")?) {
         (Some(0), _) => return Err(keys.invalid("SLOT_DURATION_MS", "more than zero")),
         (None, Some(0)) => return Err(keys.invalid("SECONDS_PER_SLOT", "more than zero")),
@@ -62,7 +81,7 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
         (None, None) => return Err(NetworkError::Missing { key: "SLOT_DURATION_MS".to_owned() }),
     };
     Ok(Network {
-        name: keys.text("CONFIG_NAME").unwrap_or(name).to_owned(),
+        name: keys.text("CONFIG_NAME").filter(|name| !name.is_empty()).unwrap_or(name).to_owned(),
         preset: preset(&keys)?,
         forks: schedule(&keys)?,
         slot_duration_ms,
@@ -71,12 +90,18 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     })
 }
 
+/// A huge number that was saved as `.inf` does not spoil the file.
+fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
+    let options = serde_saphyr::options! { non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::AsString };
+    serde_saphyr::from_str_with_options(text, options)
+}
+
 fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
     /// A limit that multiplies another must not overflow; no network comes near.
     const LIMIT_MAX: u64 = 1 << 24;
-    let base = keys.text("PRESET_BASE").unwrap_or("mainnet");
+    let base = keys.text("PRESET_BASE").unwrap_or("mainnet").to_ascii_lowercase();
     let mut preset =
-        Preset::by_name(base).ok_or_else(|| keys.invalid("PRESET_BASE", &format!("one of {:?}", Preset::NAMES)))?;
+        Preset::by_name(&base).ok_or_else(|| keys.invalid("PRESET_BASE", &format!("one of {:?}", Preset::NAMES)))?;
     for (key, value) in [
         ("SLOTS_PER_EPOCH", &mut preset.slots_per_epoch),
         ("MAX_COMMITTEES_PER_SLOT", &mut preset.max_committees_per_slot),
@@ -93,16 +118,16 @@ fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
 }
 
 fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
-    let genesis = keys.version("GENESIS_FORK_VERSION")?;
+    let genesis = keys.version(Fork::Phase0)?;
     if genesis.is_none() {
-        return Err(NetworkError::Missing { key: "GENESIS_FORK_VERSION".to_owned() });
+        return Err(NetworkError::Missing { key: version_key(Fork::Phase0) });
     }
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
     forks[Fork::Phase0 as usize] = ForkEntry { version: genesis, epoch: 0 };
     let mut before = Fork::Phase0;
     for fork in Fork::ALL.iter().copied().skip(1) {
-        let version = keys.version(&format!("{fork}_FORK_VERSION"))?;
-        let epoch = keys.uint64(&format!("{fork}_FORK_EPOCH"))?.unwrap_or(FAR_FUTURE_EPOCH);
+        let version = keys.version(fork)?;
+        let epoch = keys.epoch(fork)?;
         if epoch != FAR_FUTURE_EPOCH && version.is_none() {
             return Err(NetworkError::ScheduledWithoutVersion { fork, epoch });
         }
@@ -113,6 +138,16 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
         before = fork;
     }
     Ok(forks)
+}
+
+fn version_key(fork: Fork) -> String {
+    if fork == Fork::Phase0 { "GENESIS_FORK_VERSION".to_owned() } else { format!("{fork}_FORK_VERSION") }
+}
+
+/// A beacon node's answer to `/eth/v1/config/spec`.
+#[derive(serde::Deserialize)]
+struct Answer {
+    data: Keys,
 }
 
 /// The values of the keys that matter, as text: a YAML number would lose the form of `0x00000001`.
@@ -138,17 +173,34 @@ impl Keys {
     }
 
     fn uint64(&self, key: &str) -> Result<Option<u64>, NetworkError> {
-        let parse = |text: &str| text.parse().map_err(|_| self.invalid(key, "a decimal number below 2^64"));
-        self.text(key).map(parse).transpose()
+        self.number(key, numbers::uint64)
     }
 
-    fn version(&self, key: &str) -> Result<Option<Version>, NetworkError> {
-        let parse = |text: &str| decode_fixed(text).map_err(|_| self.invalid(key, "4 bytes such as 0x01000000"));
-        Ok(self.text(key).map(parse).transpose()?.map(Version))
+    fn epoch(&self, fork: Fork) -> Result<Epoch, NetworkError> {
+        Ok(self.number(&format!("{fork}_FORK_EPOCH"), numbers::epoch)?.unwrap_or(FAR_FUTURE_EPOCH))
+    }
+
+    fn number(&self, key: &str, parse: fn(&str) -> Option<u64>) -> Result<Option<u64>, NetworkError> {
+        self.text(key)
+            .map(|text| parse(text).ok_or_else(|| self.invalid(key, "a decimal number below 2^64")))
+            .transpose()
+    }
+
+    fn version(&self, fork: Fork) -> Result<Option<Version>, NetworkError> {
+        let key = version_key(fork);
+        let Some(text) = self.text(&key) else { return Ok(None) };
+        let all: Vec<&str> = Fork::ALL.iter().filter_map(|fork| self.text(&version_key(*fork))).collect();
+        let readings = Readings::of(text);
+        match (readings.settle(&all), readings.decimal) {
+            (Some(version), _) => Ok(Some(version)),
+            (None, Some(decimal)) => Err(NetworkError::Ambiguous { key, found: text.to_owned(), decimal }),
+            (None, None) => Err(self.invalid(&key, "4 bytes such as 0x01000000")),
+        }
     }
 
     fn invalid(&self, key: &str, expected: &str) -> NetworkError {
-        let found = self.text(key).unwrap_or_default().to_owned();
+        const SHOWN_CHARS: usize = 100;
+        let found = self.text(key).unwrap_or_default().chars().take(SHOWN_CHARS).collect();
         NetworkError::Value { key: key.to_owned(), expected: expected.to_owned(), found }
     }
 }
@@ -166,8 +218,12 @@ impl<'de> Deserialize<'de> for Keys {
             fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Keys, A::Error> {
                 let mut keys = BTreeMap::new();
                 while let Some(key) = access.next_key::<String>()? {
+                    let key = key.to_ascii_uppercase();
                     if Keys::is_known(&key) {
-                        keys.insert(key, access.next_value::<String>()?);
+                        let value = access.next_value::<Option<String>>()?.unwrap_or_default();
+                        if keys.insert(key.clone(), value).is_some() {
+                            return Err(A::Error::custom(format!("{} is given twice", key.escape_debug())));
+                        }
                     } else {
                         access.next_value::<IgnoredAny>()?;
                     }

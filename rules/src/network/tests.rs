@@ -130,3 +130,74 @@ fn what_is_wrong_in_a_configuration_is_named() {
         assert!(matches!(Network::from_yaml(text, "x"), Err(NetworkError::Yaml(_))), "{text:?}");
     }
 }
+
+/// A configuration with these versions from genesis on, and no dates.
+fn with_versions(versions: &[&str]) -> Result<Vec<String>, String> {
+    let mut text = "SECONDS_PER_SLOT: 12\n".to_owned();
+    for (fork, version) in Fork::ALL.iter().zip(versions) {
+        text += &[fork.name().replace("PHASE0", "GENESIS").as_str(), "_FORK_VERSION: ", version, "\n"].concat();
+    }
+    let network = Network::from_yaml(&text, "x").map_err(|error| error.to_string())?;
+    Ok(Fork::ALL.iter().filter_map(|fork| Some(network.fork_version(*fork)?.to_string())).collect())
+}
+
+#[test]
+fn versions_are_read_as_other_programs_save_them() {
+    for (saved, meant) in [
+        (&["0", "16777216", "100663296"][..], &["0x00000000", "0x01000000", "0x06000000"][..]),
+        (&["16871424", "'33648640'", "100757504"], &["0x01017000", "0x02017000", "0x06017000"]),
+        (&["100", "16777316"], &["0x00000064", "0x01000064"]),
+        (&["2415919209"], &["0x90000069"]),
+        (&["\"0X0000006F\"", "'0x0100006f'"], &["0x0000006f", "0x0100006f"]),
+        // Hexadecimal without its prefix.
+        (&["01017000", "20000001"], &["0x01017000", "0x20000001"]),
+        (&["1000006f"], &["0x1000006f"]),
+        (&["90000069", "90000070"], &["0x90000069", "0x90000070"]),
+        (&["10000038", "20000038"], &["0x10000038", "0x20000038"]),
+    ] {
+        assert_eq!(with_versions(saved).unwrap(), meant);
+    }
+}
+
+#[test]
+fn a_version_with_two_readings_or_none_is_refused() {
+    assert_eq!(
+        with_versions(&["16871424", "33648640"]).unwrap_err(),
+        "GENESIS_FORK_VERSION: 16871424 is 0x01017000 if a program saved it as a decimal number, or 0x16871424 without \
+         its prefix; write each fork version with 0x, as the network's own config.yaml does"
+    );
+    for saved in [&["16871424"][..], &["0x01017000", "33648640"], &["0", "01000000", "33554432"]] {
+        assert!(with_versions(saved).unwrap_err().contains("as a decimal number"), "{saved:?}");
+    }
+    for saved in ["4294967296", "1.6871424e+07", "-1", "+1", "0100", "0x1017000", "null", ""] {
+        let error = with_versions(&[saved]).unwrap_err();
+        assert!(error.starts_with("GENESIS_FORK_VERSION: expected 4 bytes"), "{saved}: {error}");
+    }
+}
+
+#[test]
+fn the_far_future_may_be_rounded_and_no_other_epoch() {
+    let altair = |epoch: &str| {
+        let text = format!("{MINIMAL}ALTAIR_FORK_VERSION: 0x01000001\nALTAIR_FORK_EPOCH: {epoch}\nOTHER: {epoch}\n");
+        Network::from_yaml(&text, "x")
+            .map(|network| network.fork_epoch(Fork::Altair))
+            .map_err(|error| error.to_string())
+    };
+    for never in ["1.8446744073709552e+19", "18446744073709552000", "1.84467E+19", "Infinity", ".inf"] {
+        assert_eq!(altair(never), Ok(FAR_FUTURE_EPOCH), "{never}");
+    }
+    assert_eq!(altair("'74240'"), Ok(74_240));
+    assert_eq!(altair("74240.0"), Ok(74_240));
+    for unclear in ["7.424e+04", "74.240", "74.000", "1e30", "-1", "null"] {
+        assert!(altair(unclear).unwrap_err().starts_with("ALTAIR_FORK_EPOCH: expected"), "{unclear}");
+    }
+}
+
+#[test]
+fn a_beacon_nodes_answer_and_any_case_give_the_same_network() {
+    let answer = "{\"data\":{\"PRESET_BASE\":\"minimal\",\"BLOB_SCHEDULE\":[{\"EPOCH\":\"1\"}],\n\t\
+                  \"GENESIS_FORK_VERSION\":\"0x00000001\",\"SECONDS_PER_SLOT\":\"6\"}}";
+    for text in [answer, &MINIMAL.to_uppercase(), &MINIMAL.to_lowercase(), &MINIMAL.replace('\n', "\r\n")] {
+        assert_eq!(Network::from_yaml(text, "x").unwrap(), Network::from_yaml(MINIMAL, "x").unwrap(), "{text}");
+    }
+}

@@ -102,11 +102,7 @@ const NODE: &[Key] = &[
         "File with the token that lets this node join a cluster, once; not needed afterwards",
     ),
     defaulted("network", Form::Network, "mainnet", "Network whose fork schedule and genesis apply"),
-    optional(
-        "genesis-validators-root",
-        Form::Root,
-        "Genesis validators root of the chain, if the network file does not name it",
-    ),
+    optional("genesis-validators-root", Form::Root, "Genesis validators root of the chain; needed with a network file"),
     optional(
         "genesis-time",
         Form::Date,

@@ -2,12 +2,11 @@
 
 use crate::cli::access::AccessArgs;
 use crate::cli::output;
-use crate::config::keys::NETWORKS;
 use crate::report::one_line;
+use crate::serve::network;
 use clap::{Args, ValueEnum};
 use consigner_keys::generate::{Address, DepositTerms, WithdrawalCredentials};
 use consigner_keys::keystore::{Kdf, Password};
-use consigner_rules::Network;
 use std::fs::File;
 use std::io::Read as _;
 use std::num::NonZeroUsize;
@@ -122,7 +121,8 @@ impl GenerateArgs {
     pub(super) fn plan(&self) -> Result<Plan, String> {
         let end = self.start_index.checked_add(self.count);
         let indexes = self.start_index..end.ok_or("--start-index and --count: there are 2^31 validators at most")?;
-        let mut terms = DepositTerms::new(self.credentials()?, &network(&self.network)?);
+        let network = network::read(&self.network).map_err(|error| format!("--network: {}", one_line(&error)))?;
+        let mut terms = DepositTerms::new(self.credentials()?, &network);
         if let Some(amount) = self.amount_gwei {
             terms.amount_gwei = amount;
         }
@@ -171,17 +171,6 @@ impl GenerateArgs {
         }
         Ok(Password::new(&text))
     }
-}
-
-fn network(name_or_file: &str) -> Result<Network, String> {
-    if let Some(network) = Network::by_name(&name_or_file.to_ascii_lowercase()) {
-        return Ok(network);
-    }
-    let known = NETWORKS.join(", ");
-    let text = std::fs::read_to_string(name_or_file)
-        .map_err(|error| format!("--network {name_or_file}: {error}; the known networks are {known}"))?;
-    let name = Path::new(name_or_file).file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
-    Network::from_yaml(&text, &name).map_err(|error| format!("--network {name_or_file}: {}", one_line(&error)))
 }
 
 /// The content of a file without line ends behind it; says so when others can read it.

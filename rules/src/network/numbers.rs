@@ -1,0 +1,62 @@
+//! Numbers of a network file that another program may have loaded and saved again.
+
+use super::{FAR_FUTURE_EPOCH, Network, Version};
+use crate::primitives::{Epoch, decode_fixed};
+
+/// What the text of a fork version can mean. To YAML `0x01017000` is a number, which comes back as `16871424`.
+#[derive(Clone, Copy)]
+pub(super) struct Readings {
+    pub(super) hexadecimal: Option<Version>,
+    pub(super) decimal: Option<Version>,
+}
+
+impl Readings {
+    pub(super) fn of(text: &str) -> Self {
+        // No program writes a number with a sign or leading zeros.
+        let number = text.parse::<u32>().ok().filter(|number| number.to_string() == text);
+        Self {
+            hexadecimal: decode_fixed(text).ok().map(Version),
+            decimal: number.map(|number| Version(number.to_be_bytes())),
+        }
+    }
+
+    /// Eight digits fit both readings; `all` versions of the file, from genesis on, may tell which is meant.
+    ///
+    /// A file is decimal only if some version cannot be hexadecimal. So whatever a release that knows hexadecimal alone
+    /// has read is read alike or refused, and a cluster's domains never change unnoticed.
+    pub(super) fn settle(self, all: &[&str]) -> Option<Version> {
+        if self.hexadecimal.is_none() || self.decimal.is_none() {
+            return self.hexadecimal.or(self.decimal);
+        }
+        let has_decimal = all.iter().any(|text| Self::of(text).hexadecimal.is_none());
+        match (has_decimal, lacks_prefixes(all)) {
+            (true, false) => self.decimal,
+            (false, true) => self.hexadecimal,
+            (true, true) | (false, false) => None,
+        }
+    }
+}
+
+/// Whether these are hexadecimal versions without `0x`.
+fn lacks_prefixes(all: &[&str]) -> bool {
+    let [genesis, later @ ..] = all else { return false };
+    let is_bare = |text: &&str| text.len() == 8 && Readings::of(text).decimal.is_none();
+    let mut public = Network::NAMES.iter().filter_map(|name| Network::by_name(name));
+    let is_public = public.any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
+    // Most networks count their forks in the first byte, which changes every digit of a decimal number.
+    let share_their_end =
+        !later.is_empty() && later.iter().all(|text| text != genesis && text.get(2..) == genesis.get(2..));
+    all.iter().any(is_bare) || (genesis.len() == 8 && (is_public || share_their_end))
+}
+
+/// A whole number, also as a program writes it that holds all numbers as floats.
+pub(super) fn uint64(text: &str) -> Option<u64> {
+    text.strip_suffix(".0").unwrap_or(text).parse().ok()
+}
+
+/// An epoch. 2^64 - 1 does not fit a float, so it comes back rounded or as infinity.
+pub(super) fn epoch(text: &str) -> Option<Epoch> {
+    let is_rounded = text.parse::<f64>().is_ok_and(|number| (1.8e19..1.9e19).contains(&number));
+    let is_infinite = [".inf", "inf", "infinity"].iter().any(|word| word.eq_ignore_ascii_case(text));
+    uint64(text).or((is_rounded || is_infinite).then_some(FAR_FUTURE_EPOCH))
+}
