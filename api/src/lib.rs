@@ -80,7 +80,7 @@ pub use keymanager::{
 };
 pub use limits::{BackOff, DoorRates, Limits, RateLimit};
 pub use metrics::{describe as describe_metrics, record_gauges, record_ready};
-pub use reload::{AlreadyRunning, ReloadState, ReloadStatus, Reloader};
+pub use reload::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
 pub use router::{
     AdminDoor, AdminProof, TokenDoor, admin_router, keymanager_router, router, router_with_readiness, token_router,
 };

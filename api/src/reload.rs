@@ -33,6 +33,22 @@ pub trait Reloader: Send + Sync {
     fn failures(&self) -> usize {
         0
     }
+
+    /// What the last finished one made of each source that Web3Signer loads in bulk. Must not wait.
+    fn bulk_loads(&self) -> Vec<BulkLoad> {
+        Vec::new()
+    }
+}
+
+/// What came of one source, for `/healthcheck`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BulkLoad {
+    /// Web3Signer's id of the check, such as `aws-bulk-loading`.
+    pub id: &'static str,
+    /// Keys that it offers and that did not fail.
+    pub loaded: usize,
+    /// Keys that failed; 1 for a source that could not be read.
+    pub errors: usize,
 }
 
 /// A reload is running already.

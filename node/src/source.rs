@@ -25,6 +25,8 @@ pub struct Gathered {
 pub struct SourceRead {
     /// Which, for people: a directory or an address.
     pub source: String,
+    /// The id of Web3Signer's health check for such a source, if it loads one in bulk.
+    pub check_id: Option<&'static str>,
     /// Keys that it offers, readable or not.
     pub offered: usize,
     /// Those of them that were refused because other users can read their files, in words.
@@ -67,13 +69,13 @@ pub async fn gather_with(config: &SourceConfig, loose: LooseFiles) -> Gathered {
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();
         let read = blocking(move || KeyConfigSource { directory }.read_with(loose)).await;
-        gathered.take(source, read);
+        gathered.take(source, None, read);
     }
     if let Some(keystores) = config.keystores.clone() {
         let source = keystores.path.display().to_string();
         let directory = DirectorySource { keystores: keystores.path, passwords: keystores.passwords };
         let read = blocking(move || directory.read_with(loose)).await;
-        gathered.take(source, read);
+        gathered.take(source, Some("keystores-bulk-loading"), read);
     }
     remote(config, &mut gathered).await;
     gathered
@@ -88,22 +90,24 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     if let Some(secrets) = &config.aws_secrets {
         let (prefixes, tags) = (secrets.prefixes.clone(), secrets.tags.clone());
         let source = consigner_keys::source::AwsSecretsSource { aws: secrets.access.to_config(), prefixes, tags };
-        gathered.take("AWS Secrets Manager".to_owned(), source.read().await);
+        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), source.read().await);
     }
     #[cfg(feature = "azure")]
     if let Some(source) = &config.azure_vault {
-        gathered.take(format!("Azure Key Vault {}", source.vault.name), source.read().await);
+        let name = format!("Azure Key Vault {}", source.vault.name);
+        gathered.take(name, Some("azure-bulk-loading"), source.read().await);
     }
     #[cfg(feature = "gcp")]
     if let Some(source) = &config.gcp_secrets {
-        gathered.take(format!("GCP Secret Manager of {}", source.project.id), source.read().await);
+        let name = format!("GCP Secret Manager of {}", source.project.id);
+        gathered.take(name, Some("gcp-bulk-loading"), source.read().await);
     }
     #[cfg(feature = "vault")]
     if let Some(kv) = &config.vault_kv {
         let (mount, path) = (kv.mount.clone(), kv.path.clone());
         let name = format!("{}/{mount}/{path}", kv.access.address);
         let source = consigner_keys::source::VaultKvSource { vault: kv.access.to_config(), mount, path };
-        gathered.take(name, source.read().await);
+        gathered.take(name, None, source.read().await);
     }
 }
 
@@ -121,12 +125,12 @@ pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
 }
 
 impl Gathered {
-    fn take(&mut self, source: String, read: Result<Vec<Candidate>, SourceError>) {
+    fn take(&mut self, source: String, check_id: Option<&'static str>, read: Result<Vec<Candidate>, SourceError>) {
         let (offered, loose, error) = match &read {
             Ok(candidates) => (candidates.len(), candidates.iter().filter_map(refused_as_loose).collect(), None),
             Err(error) => (0, Vec::new(), Some(one_line(error))),
         };
-        self.reads.push(SourceRead { source: source.clone(), offered, loose, error });
+        self.reads.push(SourceRead { source: source.clone(), check_id, offered, loose, error });
         match read {
             Ok(candidates) => self.candidates.extend(candidates),
             Err(error) => self.failures.push(SourceFailure { source, error }),

@@ -5,6 +5,7 @@ use crate::admission::asked_for;
 use crate::app::Shared;
 use crate::error::ApiError;
 use crate::json::Json;
+use crate::reload::BulkLoad;
 use axum::extract::{RawQuery, State};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ pub(crate) async fn get(State(shared): State<Arc<Shared>>, RawQuery(query): RawQ
     let node = asked_for(&shared.app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
     let refused = shared.app.reload.as_ref().map_or(0, |sources| sources.failures());
-    let mut body = report(&node, &protection, ready.is_ok(), held, custody.closed_keys() + refused);
+    let bulk = shared.app.reload.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default();
+    let mut body = report(&node, &protection, ready.is_ok(), held, custody.closed_keys() + refused, &bulk);
     let Err(reason) = ready else { return Ok(Json(body)) };
     body["error"] = json!(reason);
     Err(ApiError::NotServing(body))
@@ -29,20 +31,25 @@ fn report(
     is_up: bool,
     held: usize,
     missing: usize,
+    bulk: &[BulkLoad],
 ) -> Value {
     // Keys that are missing while others serve are reported as errors, but do not take the node out of service.
     let keys = word(held > 0 || missing == 0);
+    let mut loads = vec![loading("config-files-loading", keys, held, missing)];
+    loads.extend(bulk.iter().map(|load| loading(load.id, word(load.errors == 0), load.loaded, load.errors)));
     json!({
         "status": word(is_up),
         "checks": [
             check("default-check", node),
             check("slashing-protection-db-health-check", protection),
-            {"id": "keys-check", "status": keys, "checks": [
-                {"id": "config-files-loading", "status": keys, "data": {"keys-loaded": held, "error-count": missing}},
-            ]},
+            {"id": "keys-check", "status": keys, "checks": loads},
         ],
         "outcome": word(is_up),
     })
+}
+
+fn loading(id: &str, status: &str, loaded: usize, errors: usize) -> Value {
+    json!({"id": id, "status": status, "data": {"keys-loaded": loaded, "error-count": errors}})
 }
 
 fn check(id: &str, result: &Result<(), String>) -> Value {
@@ -62,7 +69,7 @@ mod tests {
 
     #[test]
     fn has_the_shape_that_monitors_read() {
-        let body = report(&Ok(()), &Ok(()), true, 4, 0);
+        let body = report(&Ok(()), &Ok(()), true, 4, 0, &[]);
         assert_eq!((&body["status"], &body["outcome"]), (&json!("UP"), &json!("UP")));
         assert_eq!(body["checks"][0], json!({"id": "default-check", "status": "UP"}));
         assert_eq!(body["checks"][1], json!({"id": "slashing-protection-db-health-check", "status": "UP"}));
@@ -74,7 +81,7 @@ mod tests {
 
     #[test]
     fn says_what_is_down() {
-        let body = report(&Err("stopping".to_owned()), &Err("no quorum".to_owned()), false, 0, 4);
+        let body = report(&Err("stopping".to_owned()), &Err("no quorum".to_owned()), false, 0, 4, &[]);
         assert_eq!((&body["status"], &body["outcome"]), (&json!("DOWN"), &json!("DOWN")));
         let node = json!({"id": "default-check", "status": "DOWN", "data": {"reason": "stopping"}});
         assert_eq!(body["checks"][0], node);

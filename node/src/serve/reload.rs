@@ -8,7 +8,7 @@ use super::sources::Sources;
 use super::token::TokenFile;
 use crate::report::one_line;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
-use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader};
+use consigner_api::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
 use consigner_gate::tls::TlsHandle;
 use consigner_gate::{TlsReload, TlsWatcher};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -110,6 +110,10 @@ impl Reloader for OnRequest {
 
     fn failures(&self) -> usize {
         self.0.sources.as_ref().map_or(0, |sources| sources.failures())
+    }
+
+    fn bulk_loads(&self) -> Vec<BulkLoad> {
+        self.0.sources.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default()
     }
 }
 

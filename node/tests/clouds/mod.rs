@@ -58,6 +58,13 @@ async fn a_node_and_the_import_read_azure_and_gcp() {
     until_held(&signer, &[&secret(40)]).await;
     let status = reloaded(&deployment, 1).await;
     assert!(status["lastError"].as_str().unwrap().contains("blank: the secret is empty"), "{status}");
+    let health = signer.call(http::Method::GET, "/healthcheck", &[], bytes::Bytes::new(), crate::common::START).await;
+    let health: serde_json::Value = serde_json::from_slice(&health.unwrap().response.body).unwrap();
+    let loads = [
+        json!({"id": "azure-bulk-loading", "status": "UP", "data": {"keys-loaded": 1, "error-count": 0}}),
+        json!({"id": "gcp-bulk-loading", "status": "DOWN", "data": {"keys-loaded": 0, "error-count": 1}}),
+    ];
+    assert_eq!(health["checks"][2]["checks"].as_array().unwrap()[1..], loads, "{health}");
 
     let mut import = consigner();
     import.envs(variables).args(["keys", "import", "--dir"]).arg(work.path());

@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 20;
 
 /// A source was read, or could not be.
 pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
-    let SourceRead { source, offered, loose, error } = read;
+    let SourceRead { source, offered, loose, error, .. } = read;
     let actor = Actor::node();
     let tell = |outcome, reason: &str| audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason));
     match error {
@@ -89,6 +89,7 @@ mod tests {
     #[test]
     fn a_read_is_one_line_and_each_refused_file_one_more_up_to_a_bound() {
         let read = |loose: usize, error: Option<&str>| SourceRead {
+            check_id: None,
             source: "/keys".into(),
             offered: 30,
             loose: (0..loose).map(|file| format!("/keys/{file}.json has mode 644")).collect(),

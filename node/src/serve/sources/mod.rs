@@ -17,7 +17,7 @@ mod run;
 use super::assembly::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
-use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus, Reloader};
+use consigner_api::{AlreadyRunning, BulkLoad, KeyFloor, ReloadState, ReloadStatus, Reloader};
 use consigner_keys::source::KeyConfigSource;
 use consigner_keys::{Custody, DecryptPool};
 use consigner_raft::Cluster;
@@ -42,6 +42,7 @@ pub struct Sources {
     status: Mutex<ReloadStatus>,
     /// Sources and keys that the last run could not import.
     failures: AtomicUsize,
+    bulk_loads: Mutex<Vec<BulkLoad>>,
     asked: Notify,
 }
 
@@ -53,7 +54,8 @@ impl Sources {
         let (config, status, asked) = (config.keys.source.clone(), Mutex::default(), Notify::new());
         let audit = parts.audit.clone();
         let failures = AtomicUsize::new(0);
-        Arc::new(Self { config, cluster, custody, key_floor, decrypt, audit, status, failures, asked })
+        let bulk_loads = Mutex::default();
+        Arc::new(Self { config, cluster, custody, key_floor, decrypt, audit, status, failures, bulk_loads, asked })
     }
 
     /// Whether there is anything to read.
@@ -119,6 +121,7 @@ impl Sources {
     fn finish(&self, summary: &Summary) {
         summary.tell();
         self.failures.store(summary.failures(), Ordering::Relaxed);
+        self.bulk_loads.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&summary.bulk_loads);
         *self.reload_status() = ReloadStatus {
             state: summary.state(),
             last_operation: Some(SystemTime::now()),
@@ -154,5 +157,9 @@ impl Reloader for Sources {
 
     fn failures(&self) -> usize {
         self.failures.load(Ordering::Relaxed)
+    }
+
+    fn bulk_loads(&self) -> Vec<BulkLoad> {
+        self.bulk_loads.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

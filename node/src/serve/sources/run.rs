@@ -5,12 +5,13 @@
 
 use super::{Sources, access};
 use crate::report::one_line;
-use crate::source::{self, Gathered};
+use crate::source::{self, Gathered, SourceRead};
 use consigner_api::audit::{self, AuditError};
-use consigner_api::{ImportResult, ImportStatus, Origin, ReloadState, Wish, import_secrets};
-use consigner_keys::source::{Loaded, Loading, LooseFiles, Outcome, Progress, SourceError, fetcher};
+use consigner_api::{BulkLoad, ImportResult, ImportStatus, Origin, ReloadState, Wish, import_secrets};
+use consigner_keys::source::{Candidate, Loaded, Loading, LooseFiles, Outcome, Progress, SourceError, fetcher};
 use consigner_keys::{KeystoreError, SecretKey};
 use consigner_rules::PublicKey;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one command batch.
@@ -32,6 +33,9 @@ pub(super) struct Summary {
     /// Whether a failure may pass by itself.
     pub(super) may_pass: bool,
     named: usize,
+    pub(super) bulk_loads: Vec<BulkLoad>,
+    /// For the name of such a source and the origins of its keys: its position there.
+    bulk_of: HashMap<String, usize>,
 }
 
 /// A secret on its way, with its origin.
@@ -42,6 +46,7 @@ impl Sources {
         let mut summary = Summary::default();
         let Gathered { candidates, failures, reads } = source::gather_with(&self.config, self.loose_files()).await;
         reads.iter().for_each(|read| access::of_source(&self.audit, read));
+        summary.expect(&reads, &candidates);
         // A source without keys is where an operator will put some.
         for failure in failures.iter().filter(|failure| !failure.is_empty_source()) {
             summary.sources_failed += 1;
@@ -173,7 +178,23 @@ impl Sources {
 }
 
 impl Summary {
+    /// Counts every key of a bulk source as loaded until it fails. The candidates are in the order of the reads.
+    fn expect(&mut self, reads: &[SourceRead], candidates: &[Candidate]) {
+        let mut origins = candidates.iter().map(|candidate| &candidate.origin);
+        for read in reads {
+            let names: Vec<&String> = origins.by_ref().take(read.offered).chain([&read.source]).collect();
+            let Some(id) = read.check_id else { continue };
+            let position = self.bulk_loads.len();
+            self.bulk_of.extend(names.into_iter().map(|name| (name.clone(), position)));
+            self.bulk_loads.push(BulkLoad { id, loaded: read.offered, errors: 0 });
+        }
+    }
+
     fn failed(&mut self, origin: &str, why: &str) {
+        if let Some(load) = self.bulk_of.get(origin).and_then(|position| self.bulk_loads.get_mut(*position)) {
+            load.loaded = load.loaded.saturating_sub(1);
+            load.errors += 1;
+        }
         self.first_error.get_or_insert_with(|| format!("{origin}: {why}"));
         self.named += 1;
         if self.named <= NAMED_MAX {
