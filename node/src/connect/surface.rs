@@ -93,7 +93,7 @@ pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>, offer: Offer) 
     if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(FETCHED_BY_A_PAGE) {
         return Err(Refusal::WebPage);
     }
-    if let Some(hosts) = hosts {
+    if let Some(hosts) = hosts.filter(|_| !is_bare_health_check(parts)) {
         check_host(&parts.headers, &parts.uri, hosts)?;
     }
     let path = normalised(parts.uri.path()).ok_or(Refusal::NoSuchPath)?;
@@ -144,6 +144,12 @@ fn normalised(path: &str) -> Option<String> {
         clean.push_str(segment);
     }
     Some(clean)
+}
+
+/// Balancers check health with HTTP/1.0, which has no `Host`. Browsers always send one.
+fn is_bare_health_check(parts: &Parts) -> bool {
+    let names_a_host = parts.headers.contains_key(HOST) || parts.uri.authority().is_some();
+    !names_a_host && matches!(parts.uri.path(), "/upcheck" | "/healthcheck")
 }
 
 /// A name that leads to loopback in somebody's browser (DNS rebinding) is not one of ours.
@@ -246,7 +252,8 @@ mod tests {
             (&[("host", "LOCALHOST")], Ok(())),
             // What Node's fetch sends (Lodestar).
             (&[("host", "localhost"), ("sec-fetch-mode", "cors")], Ok(())),
-            (&[], Err(Refusal::NoHost)),
+            (&[("host", "localhost.:9900")], Ok(())),
+            (&[], Ok(())),
             (&[("host", "localhost"), ("host", "localhost")], Err(Refusal::NoHost)),
             (&[("host", "evil.example")], Err(Refusal::Host)),
             (&[("host", "localhost"), ("origin", "https://evil.example")], Err(Refusal::WebPage)),
@@ -257,6 +264,8 @@ mod tests {
             let judged = judge(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
             assert_eq!(judged.map(|_| ()), *expected, "{headers:?}");
         }
+        let keys = parts("GET", "/api/v1/eth2/publicKeys", &[]);
+        assert_eq!(judge(&keys, Some(&hosts()), SIGNING), Err(Refusal::NoHost), "only health needs no host");
     }
 
     #[test]
