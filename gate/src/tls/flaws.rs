@@ -15,6 +15,8 @@ const SIGNATURES: &[&str] = &[
     ED25519,
 ];
 const ED25519: &str = "1.3.101.112";
+/// One identifier for key and signature.
+const ML_DSA: &[&str] = &["2.16.840.1.101.3.4.3.17", "2.16.840.1.101.3.4.3.18", "2.16.840.1.101.3.4.3.19"];
 /// P-256, P-384, P-521.
 const CURVES: &[&str] = &["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"];
 
@@ -52,7 +54,9 @@ pub(super) fn has_good_key(certificate: &X509Certificate<'_>) -> bool {
         let bytes = rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
         return (2048..=8192).contains(&(bytes * 8));
     }
-    key.algorithm.algorithm.to_id_string() == ED25519
+    let algorithm = key.algorithm.algorithm.to_id_string();
+    algorithm == ED25519
+        || ML_DSA.contains(&algorithm.as_str())
         || curve.is_some_and(|curve| CURVES.contains(&curve.to_id_string().as_str()))
 }
 

@@ -92,7 +92,9 @@ impl ReloadableTls {
 
     /// Why this door would refuse a client with the door's own certificate, if it would: nodes are clients of each other.
     pub fn refusal_of_itself(&self) -> Option<String> {
-        self.verify_again(&self.certificate().chain).err().map(|why| why.to_string())
+        let why = self.verify_again(&self.certificate().chain).err()?.to_string();
+        // Some reasons go on with every algorithm that there is, in bytes.
+        Some(why.split_once("Context {").map_or(why.as_str(), |(reason, _)| reason).to_owned())
     }
 
     /// Whether a revocation list of this door names the certificate.
