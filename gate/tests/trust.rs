@@ -394,7 +394,9 @@ fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
         load(&pki, pkcs12(&file, &password)).is_ok()
     };
     let Some(()) = pack("pass:change it") else { return };
-    for saved in ["change it", "change it\r\nfor the signer\r\n"].into_iter().flat_map(support::encodings) {
+    for saved in
+        ["change it", "change it \r\n", "change it\r\nfor the signer\r\n"].into_iter().flat_map(support::encodings)
+    {
         assert!(opens(&saved), "{saved:?}");
     }
     assert!(!opens(b"\nchange it"));
@@ -432,4 +434,23 @@ fn flaws_of_a_chain_are_named() {
     ] {
         assert!(found.contains(words), "{words:?} is missing in {found:?}");
     }
+}
+
+#[test]
+fn a_weak_signature_and_a_weak_key_are_named() {
+    let pki = Pki::new();
+    let path = |name: &str| pki.dir.path().join(name).to_str().unwrap().to_owned();
+    let [ca, ca_key, cert, key] = ["weak.pem", "weak.key", "sha1.pem", "sha1.key"].map(path);
+    let new = ["req", "-x509", "-nodes", "-newkey"];
+    let weak = ["rsa:1024", "-subj", "/CN=weak", "-keyout", &ca_key, "-out", &ca];
+    let leaf = ["ed25519", "-subj", "/CN=old", "-keyout", &key, "-out", &cert, "-sha1", "-CA", &ca, "-CAkey", &ca_key];
+    for arguments in [&weak[..], &leaf] {
+        let Some(()) = tool("openssl", &[&new[..], arguments].concat()) else { return };
+    }
+    let tls = load(&pki, |tls| tls.identity = ServerIdentity::Pem { cert: cert.into(), key: key.into() }).unwrap();
+    let flaws = tls.certificate().flaws.join("\n");
+    assert!(flaws.contains("CN=old has a weak or unsupported signature"), "{flaws}");
+    let small = ServerIdentity::Pem { cert: ca.into(), key: ca_key.into() };
+    let error = load(&pki, |tls| tls.identity = small).unwrap_err().to_string();
+    assert!(error.contains("weak.key cannot be used: it must be RSA of 2048"), "{error}");
 }

@@ -34,13 +34,16 @@ pub(super) fn certified_key(
     if !matches!(opened, Err(TlsError::Pkcs12 { .. })) {
         return opened;
     }
-    // A tool that was given this very file, such as openssl, took its byte-order mark or carriage return as letters.
+    // A tool that was given this very file, such as openssl, took its byte-order mark or carriage return as letters;
+    // `echo` on Windows adds a space.
     let raw = std::str::from_utf8(&saved).unwrap_or(typed);
-    for literal in [raw.lines().next(), raw.split('\n').next()].into_iter().flatten().filter(|line| *line != typed) {
-        let opened = certified_key_in(file, &bytes, literal, provider);
+    let marked = "the byte-order mark or carriage return of this file is part of the password: keep it";
+    let padded = "the spaces around the password in this file are no part of it: remove them";
+    for (other, how) in [(raw.lines().next(), marked), (raw.split('\n').next(), marked), (Some(typed.trim()), padded)] {
+        let Some(other) = other.filter(|other| *other != typed) else { continue };
+        let opened = certified_key_in(file, &bytes, other, provider);
         if !matches!(opened, Err(TlsError::Pkcs12 { .. })) {
-            let file = password_file.display();
-            tracing::warn!(%file, "the byte-order mark or carriage return of this file is part of the password: keep it");
+            tracing::warn!(file = %password_file.display(), "{how}");
             return opened;
         }
     }
@@ -57,7 +60,7 @@ pub(crate) fn certified_key_in(
     let bad = |reason: &str| TlsError::Pkcs12 { path: file.into(), reason: reason.to_owned() };
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|why| {
         if matches!(why, p12_keystore::error::Error::MacError(_)) {
-            return bad("wrong password (the first line of its file counts, with any spaces), or the file is damaged");
+            return bad("wrong password (the first line of its file counts), or the file is damaged");
         }
         bad(&why.to_string())
     })?;
