@@ -47,6 +47,7 @@ pub mod memory;
 pub mod remote;
 mod root_cache;
 pub mod sealing;
+pub mod secret_file;
 pub mod source;
 #[cfg(test)]
 mod vectors;

@@ -86,6 +86,18 @@ fn path_and_uuid_may_be_absent() {
 }
 
 #[test]
+fn a_keystore_may_be_saved_again_by_an_editor_or_a_script() {
+    let mut document = document();
+    let plain = parse(&document).unwrap();
+    document["version"] = json!("4");
+    let marked = format!("\u{feff}{document:#}").replace('\n', "\r\n");
+    for bytes in [support::utf16(&marked), marked.into_bytes()] {
+        assert_eq!(Keystore::parse(&bytes).unwrap(), plain);
+        assert_eq!(Keystore::named_in(&bytes), plain.public_key());
+    }
+}
+
+#[test]
 fn a_public_key_may_have_a_prefix() {
     let mut document = document();
     document["pubkey"] = json!(interop_secret(0).public_key().to_string());

@@ -30,7 +30,8 @@ fn what_is_no_keystore_says_where() {
         (b"{\n  nonsense", KeystoreError::NotJson { line: 2, column: 3 }),
         (b"[]", KeystoreError::Field { field: "the keystore".to_owned(), expected: "an object" }),
         (b"\"text\"", KeystoreError::Field { field: "the keystore".to_owned(), expected: "an object" }),
-        (b"\xff\xfe", KeystoreError::NotJson { line: 1, column: 1 }),
+        (b"\xff\xfe", KeystoreError::Empty),
+        (b"{\n\xff", KeystoreError::NotText(consigner_base::text::NotText { line: 2 })),
     ] {
         assert_eq!(Keystore::parse(bytes).unwrap_err(), error, "{bytes:?}");
     }
@@ -75,7 +76,7 @@ fn every_missing_or_malformed_field_is_named() {
 fn values_out_of_form_are_refused() {
     for (pointer, value, refusal) in [
         ("/version", json!(5), "keystore version 5 is not supported; EIP-2335 is version 4"),
-        ("/version", json!("4"), "keystore version 4 is not supported; EIP-2335 is version 4"),
+        ("/version", json!("5"), "keystore version 5 is not supported; EIP-2335 is version 4"),
         ("/pubkey", json!("0x12"), "pubkey is not a public key of 48 bytes of hexadecimal"),
         ("/pubkey", json!(7), "pubkey is not a text"),
         ("/path", json!(7), "path is not a text"),

@@ -201,6 +201,46 @@ fn one_bad_file_does_not_stop_the_others() {
 }
 
 #[test]
+fn other_json_files_do_not_hide_the_keystores_below() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    write(&root.join(keystore_of(1)), keystore(1, "p").to_json());
+    write(&root.join("secrets").join(name(1)), "p");
+    let history = r#"{"metadata": {"interchange_format_version": "5"}, "data": []}"#;
+    write(&root.join("history.json"), utf16(&format!("\u{feff}{history}")));
+    write(&root.join("long-history.json"), history.replace("[]", &format!("[{}]", " ".repeat(70_000))));
+    write(&root.join("pubkeys.json"), format!("\u{feff}[\"{}\"]", name(1)));
+    write(&root.join("deleted.json"), r#"{"data": [], "slashing_protection": "{}"}"#);
+    write(&root.join("validators/validator_key_cache.json"), r#"{"crypto": {}, "uuids": []}"#);
+    write(&root.join("empty.json"), "");
+    let empty = ("empty.json".to_owned(), Some("the keystore is empty".to_owned()));
+    let below = (keystore_of(1).display().to_string(), None);
+    assert_eq!(outcomes(root, &read(root, Passwords::Beside)), [below, empty.clone()]);
+    // Keystores in the directory itself are the ones that are meant.
+    write(&root.join("a.json"), keystore(2, "p").to_json());
+    write(&root.join("a.txt"), "p");
+    assert_eq!(outcomes(root, &read(root, Passwords::Beside)), [("a.json".to_owned(), None), empty]);
+}
+
+#[tokio::test]
+async fn what_was_guessed_about_a_password_is_said() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    write(&root.join("a.json"), "");
+    write(&root.join("b.json"), keystore(1, "Tür").to_json());
+    write(&root.join("password"), b"T\xfcr\r\nsince May\r\n");
+    let candidates = read(root, Passwords::File(root.join("password")));
+    let loaded = load_all(candidates, DecryptPool::default(), None, |_| false, |_, _| {}).await;
+    assert!(matches!(loaded[1].outcome, Outcome::Secret(_)), "{loaded:?}");
+    let shown = root.display();
+    let said = [
+        format!("the password file {shown}/password is read as Windows-1252: save it as UTF-8"),
+        format!("{shown}/b.json opens with the first line of the secret alone"),
+    ];
+    assert_eq!(loaded[1].warnings.iter().map(ToString::to_string).collect::<Vec<_>>(), said);
+}
+
+#[test]
 fn a_failed_file_names_its_validator_if_its_place_does() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();

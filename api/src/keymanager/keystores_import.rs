@@ -18,6 +18,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
 use consigner_keys::keystore::{Keystore, Password};
+use consigner_keys::secret_file::Reading;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
 use serde::Deserialize;
@@ -193,7 +194,12 @@ async fn open(app: &App, text: String, password: SecretText) -> Opened {
         return Opened::Held(public_key);
     }
     match app.decrypt.decrypt(keystore, password).await {
-        Ok(secret) => Opened::Secret(secret),
+        Ok((secret, reading)) => {
+            if reading != Reading::Plain {
+                tracing::warn!(validator = name.map(tracing::field::display), "a keystore opens with {reading}");
+            }
+            Opened::Secret(secret)
+        }
         Err(why) if name.is_none() => {
             Opened::Failed(None, format!("{}; it names no key, so no history was merged for it", with_causes(&why)))
         }

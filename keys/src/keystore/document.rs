@@ -3,6 +3,7 @@
 //! In: a parsed JSON value. Out: checked texts, numbers, bytes. Deliberately absent: what the fields mean.
 
 use super::error::KeystoreError;
+use consigner_base::text;
 use serde_json::Value;
 
 /// A JSON document, or a value inside of it together with its path.
@@ -19,10 +20,11 @@ pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError
     if json.len() > bytes_max {
         return Err(KeystoreError::TooLarge { bytes: json.len() as u64, bytes_max: bytes_max as u64 });
     }
+    let json = text::decode(json)?;
     if json.trim_ascii().is_empty() {
         return Err(KeystoreError::Empty);
     }
-    serde_json::from_slice(json).map_err(|error| {
+    serde_json::from_str(&json).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         if error.is_eof() { KeystoreError::Truncated { line, column } } else { KeystoreError::NotJson { line, column } }
     })

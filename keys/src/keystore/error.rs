@@ -2,6 +2,7 @@
 
 use super::room::NoRoom;
 use crate::bls::BadSecret;
+use consigner_base::text::NotText;
 use consigner_rules::PublicKey;
 
 /// Why a keystore was refused.
@@ -15,6 +16,9 @@ pub enum KeystoreError {
         /// Bytes that are read at most.
         bytes_max: u64,
     },
+    /// Bytes of an unknown encoding.
+    #[error(transparent)]
+    NotText(#[from] NotText),
     /// Nothing at all.
     #[error("the keystore is empty")]
     Empty,

@@ -4,7 +4,6 @@
 
 use super::document::Field;
 use super::error::KeystoreError;
-use super::password::Password;
 use serde_json::{Value, json};
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -93,11 +92,7 @@ impl Kdf {
     ///
     /// # Errors
     /// [`KeystoreError::Cost`] for parameters beyond the bounds.
-    pub(super) fn derive(
-        &self,
-        password: &Password,
-        salt: &[u8],
-    ) -> Result<Zeroizing<[u8; DERIVED_BYTES]>, KeystoreError> {
+    pub(super) fn derive(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; DERIVED_BYTES]>, KeystoreError> {
         let mut derived = Zeroizing::new([0_u8; DERIVED_BYTES]);
         match *self {
             Self::Scrypt { log_n, r, p } => {
@@ -106,10 +101,10 @@ impl Kdf {
                     return Err(refused());
                 }
                 let params = scrypt::Params::new(log_n, r, p).map_err(|_| refused())?;
-                scrypt::scrypt(password.as_bytes(), salt, &params, derived.as_mut_slice()).map_err(|_| refused())?;
+                scrypt::scrypt(password, salt, &params, derived.as_mut_slice()).map_err(|_| refused())?;
             }
             Self::Pbkdf2 { c } => {
-                pbkdf2::pbkdf2_hmac::<Sha256>(password.as_bytes(), salt, c, derived.as_mut_slice());
+                pbkdf2::pbkdf2_hmac::<Sha256>(password, salt, c, derived.as_mut_slice());
             }
         }
         Ok(derived)

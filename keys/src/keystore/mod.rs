@@ -16,6 +16,7 @@ mod room;
 mod tests;
 
 use crate::bls::SecretKey;
+use crate::secret_file::Reading;
 use aes::Aes128;
 use consigner_rules::PublicKey;
 use ctr::Ctr128BE;
@@ -24,6 +25,7 @@ use document::Field;
 pub use error::KeystoreError;
 use kdf::DERIVED_BYTES;
 pub use kdf::{KDF_MEMORY_BYTES_MAX, Kdf, PBKDF2_ROUNDS_MAX, SCRYPT_PARALLELISM_MAX};
+pub(crate) use password::Lines;
 pub use password::Password;
 pub use pool::DecryptPool;
 pub use room::{NoRoom, Room, SPARE_BYTES};
@@ -38,6 +40,9 @@ pub const KEYSTORE_BYTES_MAX: usize = 64 << 10;
 
 /// Bytes of a Prysm wallet that are read at most: 230 bytes of hexadecimal for each key, so about 70,000 keys.
 pub(crate) const WALLET_BYTES_MAX: usize = 16 << 20;
+
+/// What a keystore holds, decrypted.
+pub(crate) type Payload = Zeroizing<Vec<u8>>;
 
 const SECRET_BYTES: usize = 32;
 /// Bytes of a salt: as long as the derived key, as in EIP-2335's own examples.
@@ -110,7 +115,7 @@ impl Keystore {
         let salt = random::<SALT_BYTES>()?;
         let iv = random::<IV_BYTES>()?;
         let uuid = uuid::Builder::from_random_bytes(random()?).into_uuid();
-        let key = kdf.derive(password, &salt)?;
+        let key = kdf.derive(password.readings().first(), &salt)?;
         let mut ciphertext = payload.to_vec();
         apply_cipher(&key, &iv, &mut ciphertext);
         Ok(Self {
@@ -132,7 +137,12 @@ impl Keystore {
     /// # Errors
     /// [`KeystoreError::WrongPassword`], or why what was decrypted is not the named validator's key.
     pub fn decrypt(&self, password: &Password) -> Result<SecretKey, KeystoreError> {
-        let payload = self.decrypt_payload(password)?;
+        self.open(password).map(|(secret, _)| secret)
+    }
+
+    /// As [`Self::decrypt`], with the reading of the password that held.
+    fn open(&self, password: &Password) -> Result<(SecretKey, Reading), KeystoreError> {
+        let (payload, reading) = self.decrypt_payload(password)?;
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
         let bytes = bytes.map_err(|_| KeystoreError::NotOneKey { bytes: payload.len() })?;
         let secret = SecretKey::from_bytes(bytes).map_err(KeystoreError::BadSecret)?;
@@ -140,20 +150,22 @@ impl Keystore {
             Some(named) if named != secret.public_key() => {
                 Err(KeystoreError::WrongPublicKey { named, held: secret.public_key() })
             }
-            Some(_) | None => Ok(secret),
+            Some(_) | None => Ok((secret, reading)),
         }
     }
 
     /// Opens a keystore that may hold anything.
-    pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<Zeroizing<Vec<u8>>, KeystoreError> {
-        let key = self.kdf.derive(password, &self.salt)?;
-        //= EIP-2335: "The password is correct if and only if the checksum matches"
-        if !bool::from(checksum(&key, &self.ciphertext).ct_eq(&self.checksum)) {
-            return Err(KeystoreError::WrongPassword);
+    pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<(Payload, Reading), KeystoreError> {
+        for (reading, bytes) in password.readings().iter() {
+            let key = self.kdf.derive(bytes, &self.salt)?;
+            //= EIP-2335: "The password is correct if and only if the checksum matches"
+            if bool::from(checksum(&key, &self.ciphertext).ct_eq(&self.checksum)) {
+                let mut payload = Zeroizing::new(self.ciphertext.clone());
+                apply_cipher(&key, &self.iv, &mut payload);
+                return Ok((payload, reading));
+            }
         }
-        let mut payload = Zeroizing::new(self.ciphertext.clone());
-        apply_cipher(&key, &self.iv, &mut payload);
-        Ok(payload)
+        Err(KeystoreError::WrongPassword)
     }
 
     /// The validator that a keystore names, also if the rest of it cannot be used.
@@ -223,7 +235,8 @@ const WEB3_SECRET_STORAGE_VERSION: u64 = 3;
 
 fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
     let version = root.field("version")?;
-    match version.number() {
+    // Some scripts write it as a text.
+    match version.number().or_else(|error| version.shown().parse().map_err(|_| error)) {
         Ok(VERSION) => Ok(()),
         Ok(WEB3_SECRET_STORAGE_VERSION) => Err(KeystoreError::Web3SecretStorage),
         Ok(_) | Err(_) => Err(KeystoreError::Version { found: version.shown() }),

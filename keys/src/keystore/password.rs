@@ -1,44 +1,81 @@
-//! Passwords as EIP-2335 wants them.
-//!
-//! In: text as a person or a file gives it. Out: the bytes that go into the key derivation, erased when dropped.
-//! Deliberately absent: any rule on strength (operators import what they have).
+//! Passwords as EIP-2335 wants them, and as editors and older tools have changed them.
 
+use crate::secret_file::{Reading, Readings, SecretFile, first_line};
+use consigner_base::text::NotText;
 use std::fmt;
 use std::sync::Arc;
 use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::canonical_combining_class;
 use zeroize::Zeroizing;
 
-/// A normalised password; clones share one piece of memory, which is erased with the last of them.
+/// Bytes of UTF-8 that NFKD makes at most of one byte of UTF-8: Unicode Technical Report 36 gives a factor of 11.
+const NFKD_GROWTH_MAX: usize = 11;
+
+/// Windows-1252 from 0x80 to 0x9f; the rest of it is the start of Unicode.
+const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+
+/// A password with its readings: one for plain ASCII, never more than seven. The first encrypts. Clones share one piece
+/// of memory, which is erased with the last of them.
 #[derive(Clone)]
-pub struct Password(Arc<Zeroizing<Vec<u8>>>);
+pub struct Password(Arc<Readings>);
+
+/// What of a file with several lines is tried first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lines {
+    All,
+    First,
+}
 
 impl Password {
     /// Normalises a text. The caller erases its own copy.
-    //= EIP-2335: "The password is a string of arbitrary unicode characters. The password is first converted to its
-    //= NFKD representation, then the control codes (specified below) are stripped from the password and finally it is
-    //= UTF-8 encoded." "The control codes that should be stripped from the password are the C0, C1, and Delete control
-    //= codes."
     #[must_use]
     pub fn new(text: &str) -> Self {
-        // NFKD makes at most 11 scalars of one (U+FDFA: 18 characters of 33 bytes out of 3), so nothing is reallocated
-        // and no copy is left behind.
-        let mut bytes = Zeroizing::new(Vec::with_capacity(text.len() * NFKD_GROWTH_MAX));
-        let mut utf8 = [0_u8; 4];
-        for character in text.nfkd().filter(|character| !character.is_control()) {
-            bytes.extend_from_slice(character.encode_utf8(&mut utf8).as_bytes());
+        let file = SecretFile::of_text(text);
+        Self::of(file.text().unwrap_or_default(), file.bytes(), Lines::All)
+    }
+
+    /// The password in a file. What is neither UTF-8 nor UTF-16 is tried as Windows-1252.
+    ///
+    /// # Errors
+    /// For bytes that are no text in any code page.
+    pub(crate) fn of_file(file: &SecretFile, lines: Lines) -> Result<Self, NotText> {
+        let saved = file.bytes();
+        match (file.text(), std::str::from_utf8(saved)) {
+            // EIP-2335 strips the zeros that make it no text.
+            (Ok(text), _) | (Err(_), Ok(text)) => Ok(Self::of(text, saved, lines)),
+            (Err(why), Err(_)) if saved.contains(&0) => Err(why),
+            (Err(_), Err(_)) => Ok(Self::of(&from_windows_1252(saved), saved, lines)),
         }
-        utf8.fill(0);
-        Self(Arc::new(bytes))
+    }
+
+    fn of(text: &str, saved: &[u8], lines: Lines) -> Self {
+        let line = first_line(text);
+        let mut readings = Readings::default();
+        let mut add = |reading, text: &str| readings.add(reading, normalised(text).as_bytes());
+        add(Reading::Plain, if lines == Lines::All { text } else { line });
+        add(Reading::FirstLine, line);
+        add(Reading::AllLines, text);
+        add(Reading::Trimmed, line.trim());
+        if let Ok(saved) = std::str::from_utf8(saved) {
+            add(Reading::Saved, saved);
+            add(Reading::Saved, first_line(saved));
+        }
+        if !line.is_ascii() {
+            let bare = line.nfkd().filter(|character| canonical_combining_class(*character) == 0);
+            readings.add(Reading::WithoutAccents, printable(bare, line).as_bytes());
+            readings.add(Reading::NotNormalised, printable(line.nfc(), line).as_bytes());
+        }
+        Self(Arc::new(readings))
     }
 
     /// Whether nothing is left after normalisation.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.first().is_empty()
     }
 
     /// The bytes for the key derivation.
-    pub(super) fn as_bytes(&self) -> &[u8] {
+    pub(super) fn readings(&self) -> &Readings {
         &self.0
     }
 }
@@ -49,5 +86,35 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Bytes of UTF-8 that NFKD makes at most of one byte of UTF-8: Unicode Technical Report 36 gives a factor of 11.
-const NFKD_GROWTH_MAX: usize = 11;
+//= EIP-2335: "The password is a string of arbitrary unicode characters. The password is first converted to its
+//= NFKD representation, then the control codes (specified below) are stripped from the password and finally it is
+//= UTF-8 encoded." "The control codes that should be stripped from the password are the C0, C1, and Delete control
+//= codes."
+fn normalised(text: &str) -> Zeroizing<String> {
+    printable(text.nfkd(), text)
+}
+
+/// The characters that were made of `source`, without control codes.
+fn printable(characters: impl Iterator<Item = char>, source: &str) -> Zeroizing<String> {
+    // Reserved at once: a growing text would leave copies behind.
+    let mut text = Zeroizing::new(String::with_capacity(source.len() * NFKD_GROWTH_MAX));
+    text.extend(characters.filter(|character| !character.is_control()));
+    text
+}
+
+fn from_windows_1252(bytes: &[u8]) -> Zeroizing<String> {
+    let special = |byte: u8| WINDOWS_1252.chars().nth(byte.checked_sub(0x80)?.into());
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len() * 3));
+    text.extend(bytes.iter().map(|byte| special(*byte).unwrap_or(char::from(*byte))));
+    text
+}
+
+#[cfg(test)]
+impl Password {
+    /// Exactly these bytes, as another tool may have put them into the key derivation.
+    pub(super) fn verbatim(bytes: &[u8]) -> Self {
+        let mut readings = Readings::default();
+        readings.add(Reading::Plain, bytes);
+        Self(Arc::new(readings))
+    }
+}

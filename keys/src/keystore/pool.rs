@@ -6,15 +6,15 @@
 
 use super::error::KeystoreError;
 use super::room::{NoRoom, Room, SPARE_BYTES};
-use super::{Keystore, Password};
+use super::{Keystore, Password, Payload};
 use crate::bls::SecretKey;
+use crate::secret_file::Reading;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
-use zeroize::Zeroizing;
 
 /// Bytes of memory for decryption unless configured: four keystores with EIP-2335's scrypt parameters.
 const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
@@ -78,7 +78,8 @@ impl DecryptPool {
         self.threads_max
     }
 
-    /// Opens a keystore as soon as there is a thread and memory for it; in the order of the calls.
+    /// Opens a keystore as soon as there is a thread and memory for it; in the order of the calls. Also tells which
+    /// reading of the password held.
     ///
     /// A caller that goes away while it waits leaves no trace; one that goes away later does not stop the work, which
     /// keeps its share of the bound until it is done.
@@ -86,8 +87,8 @@ impl DecryptPool {
     /// # Errors
     /// As [`Keystore::decrypt`], and [`KeystoreError::Memory`] or [`KeystoreError::NoRoom`] when the pool's bound or the
     /// limit of the process is too small for this keystore.
-    pub async fn decrypt(&self, keystore: Keystore, password: Password) -> Result<SecretKey, KeystoreError> {
-        self.run(keystore, move |keystore| keystore.decrypt(&password)).await
+    pub async fn decrypt(&self, keystore: Keystore, password: Password) -> Result<(SecretKey, Reading), KeystoreError> {
+        self.run(keystore, move |keystore| keystore.open(&password)).await
     }
 
     /// Opens a keystore that may hold anything.
@@ -95,7 +96,7 @@ impl DecryptPool {
         &self,
         keystore: Keystore,
         password: Password,
-    ) -> Result<Zeroizing<Vec<u8>>, KeystoreError> {
+    ) -> Result<(Payload, Reading), KeystoreError> {
         self.run(keystore, move |keystore| keystore.decrypt_payload(&password)).await
     }
 

@@ -131,7 +131,7 @@ async fn the_pool_opens_keystores() {
     let secret = interop_secret(7);
     for kdf in [ONE_MIB, Kdf::Pbkdf2 { c: 3 }] {
         let keystore = Keystore::encrypt(&secret, &Password::new("p"), "", kdf).unwrap();
-        let opened = pool.decrypt(keystore.clone(), Password::new("p")).await.unwrap();
+        let (opened, _) = pool.decrypt(keystore.clone(), Password::new("p")).await.unwrap();
         assert_eq!(opened.public_key(), secret.public_key());
         let error = pool.decrypt(keystore, Password::new("q")).await.unwrap_err();
         assert_eq!(error, KeystoreError::WrongPassword);

@@ -1,6 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::{Kdf, Keystore, KeystoreError, Password};
+use super::{Kdf, Keystore, KeystoreError, Lines, Password};
+use crate::development::interop_secret;
+use crate::secret_file::{Reading, SecretFile};
 
 #[test]
 fn a_payload_of_another_length_is_not_one_key() {
@@ -9,4 +11,38 @@ fn a_payload_of_another_length_is_not_one_key() {
     assert_eq!(keystore.decrypt(&password).unwrap_err(), KeystoreError::NotOneKey { bytes: 19 });
     let zero = Keystore::encrypt_payload(&[0; 32], &password, Kdf::Pbkdf2 { c: 1 }).unwrap();
     assert_eq!(zero.decrypt(&password).unwrap_err(), KeystoreError::BadSecret(crate::BadSecret::Zero));
+}
+
+#[test]
+fn a_password_file_opens_what_any_of_its_readings_encrypted() {
+    let utf16: Vec<u8> = "\u{feff}Tür\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let cases: [(&[u8], &str, Option<Reading>); 14] = [
+        ("\u{feff}Tür\r\n".as_bytes(), "Tu\u{308}r", Some(Reading::Plain)),
+        (&utf16, "Tu\u{308}r", Some(Reading::Plain)),
+        (b"T\xfcr \x80\x9f\r\n", "Tu\u{308}r €Y\u{308}", Some(Reading::Plain)),
+        (b"door\0", "door", Some(Reading::Plain)),
+        (b"door\nsince May\n", "doorsince May", Some(Reading::Plain)),
+        (b"door\r\nsince May\r\n", "door", Some(Reading::FirstLine)),
+        (b"door \r\n", "door", Some(Reading::Trimmed)),
+        ("\u{feff}door\r\n".as_bytes(), "\u{feff}door", Some(Reading::Saved)),
+        ("\u{feff}door\nMay".as_bytes(), "\u{feff}doorMay", Some(Reading::Saved)),
+        ("\u{feff}door\nMay".as_bytes(), "\u{feff}door", Some(Reading::Saved)),
+        ("Tür ﬁn ß\n".as_bytes(), "Tur fin ß", Some(Reading::WithoutAccents)),
+        ("Tu\u{308}r\n".as_bytes(), "Tür", Some(Reading::NotNormalised)),
+        (b"Tur", "Tu\u{308}r", None),
+        (b"door\nMay", "May", None),
+    ];
+    for (file, encrypted_with, reading) in cases {
+        let password = Password::verbatim(encrypted_with.as_bytes());
+        let keystore = Keystore::encrypt(&interop_secret(0), &password, "", Kdf::Pbkdf2 { c: 1 }).unwrap();
+        let password = Password::of_file(&SecretFile::new(file.to_vec().into()), Lines::All).unwrap();
+        assert_eq!(keystore.open(&password).ok().map(|(_, reading)| reading), reading, "{file:?}");
+    }
+}
+
+#[test]
+fn only_readings_that_differ_cost_a_key_derivation() {
+    let count = |text| Password::new(text).readings().iter().count();
+    assert_eq!(count("correct horse\r\n"), 1);
+    assert_eq!(count("\u{feff} Tür \nsince May"), 7);
 }

@@ -65,7 +65,8 @@ impl DirectorySource {
         refuse_copies_in_use(&mut candidates);
         if matches!(reading.finder, Finder::One(_)) {
             // One file serves all: what is to be said about it is said once.
-            candidates.iter_mut().skip(1).for_each(|candidate| candidate.warnings.clear());
+            let warned = candidates.iter_mut().filter(|candidate| !candidate.warnings.is_empty());
+            warned.skip(1).for_each(|candidate| candidate.warnings.clear());
         }
         if let Some(first) = candidates.first_mut() {
             first.warnings.extend(reading.open.warning());
@@ -188,22 +189,38 @@ impl Reading {
 
 /// The keystore, and its permission bits if they are loose.
 fn read_keystore(path: &Path, bytes_max: usize) -> Result<Option<(Keystore, Option<u32>)>, SourceError> {
-    let content = files::read(path, bytes_max as u64)?;
+    let content = match files::read(path, bytes_max as u64) {
+        Err(SourceError::TooLarge { .. }) if files::head(path).is_some_and(|head| begins_something_else(&head)) => {
+            return Ok(None);
+        }
+        content => content?,
+    };
     match Keystore::parse_up_to(&content.bytes, bytes_max) {
         Ok(keystore) => Ok(Some((keystore, content.loose_mode()))),
-        Err(KeystoreError::Missing { .. } | KeystoreError::Field { .. }) if is_something_else(&content.bytes) => {
+        Err(KeystoreError::Missing { .. } | KeystoreError::Field { .. })
+            if content.text(path).is_ok_and(is_something_else) =>
+        {
             Ok(None)
         }
         Err(error) => Err(error.into()),
     }
 }
 
-/// A JSON list (public keys, deposit data), or an interchange: operators keep them beside their keystores.
-fn is_something_else(json: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(json).is_ok_and(|document| {
+/// A JSON list (public keys, deposit data), an interchange, or an answer of a key manager: operators keep them beside
+/// their keystores.
+fn is_something_else(json: &str) -> bool {
+    serde_json::from_str::<Value>(json).is_ok_and(|document| {
         let interchange = document.pointer("/metadata/interchange_format_version").is_some();
-        document.is_array() || interchange && document.get("crypto").is_none()
+        let has_list = document.get("data").is_some_and(Value::is_array);
+        document.is_array() || (interchange || has_list) && document.get("crypto").is_none()
     })
+}
+
+/// The same for a file that is larger than any keystore, as histories are.
+fn begins_something_else(head: &str) -> bool {
+    let fields = ["\"interchange_format_version\"", "\"data\""];
+    head.trim_start().starts_with('[')
+        || fields.iter().any(|field| head.contains(field)) && !head.contains("\"crypto\"")
 }
 
 /// Reads one keystore and its password, for sources that name both.

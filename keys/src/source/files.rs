@@ -4,13 +4,14 @@
 //! what the files mean, and any writing.
 
 use super::error::SourceError;
+use crate::secret_file::Reading;
 use consigner_base::file;
 use consigner_base::text::{self, NotText, Text};
 use rustix::fs::OFlags;
 use rustix::process::{getegid, geteuid, getgroups};
 use std::fmt;
 use std::fs::{self, OpenOptions};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read as _};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -45,6 +46,25 @@ pub enum Warning {
         /// The file.
         path: PathBuf,
     },
+    /// A password file in an encoding that can only be guessed.
+    CodePage {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A keystore that opens, but not with the plain reading of its password.
+    OtherReading {
+        /// The keystore.
+        origin: String,
+        /// The reading that held.
+        reading: Reading,
+    },
+}
+
+impl Warning {
+    /// What is to be said of a keystore that has opened.
+    pub(super) fn of_reading(origin: &str, reading: Reading) -> Option<Self> {
+        (reading != Reading::Plain).then(|| Self::OtherReading { origin: origin.to_owned(), reading })
+    }
 }
 
 impl fmt::Display for Warning {
@@ -68,9 +88,16 @@ impl fmt::Display for Warning {
                 )
             }
             Self::BlankPassword { path } => write!(formatter, "the password file {} is blank", path.display()),
+            Self::CodePage { path } => {
+                write!(formatter, "the password file {} is read as Windows-1252: save it as UTF-8", path.display())
+            }
+            Self::OtherReading { origin, reading } => write!(formatter, "{origin} opens with {reading}"),
         }
     }
 }
+
+/// Enough to see what kind of JSON document a file holds.
+const HEAD_BYTES: u64 = 4096;
 
 /// Any of these bits lets a user that is neither owner nor of the group read, change or enter.
 const OTHERS_BITS: u32 = 0o007;
@@ -171,6 +198,12 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
     let mode = metadata.permissions().mode() & 0o777;
     let is_loose = Reader::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0;
     Ok(Content { text: text::decode(&bytes), bytes, mode, is_loose })
+}
+
+/// The start of a file that is too large to be read, if that is text.
+pub(super) fn head(path: &Path) -> Option<Text> {
+    let bytes = file::read_stream(fs::File::open(path).ok()?.take(HEAD_BYTES), HEAD_BYTES).ok()?;
+    text::decode(&bytes).ok()
 }
 
 /// The entries of a directory in the order of their names, without hidden ones (`..data` of Kubernetes, `.DS_Store`,

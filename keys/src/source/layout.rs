@@ -8,10 +8,11 @@
 //! | deposit CLI | `keystore-m_....json` beside `deposit_data-....json` | none |
 //! | Prysm | `direct/accounts/all-accounts.keystore.json`, all keys in one file | one file |
 //!
-//! In: a path. Out: paths of keystores. Deliberately absent: reading them.
+//! In: a path. Out: paths of keystores.
 
 use super::error::SourceError;
-use super::files::list;
+use super::files::{self, list};
+use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_rules::PublicKey;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -28,8 +29,8 @@ const FOLDERS: &[&str] = &["validators", "keystores", "keys", "validator_keys"];
 /// Where Prysm's wallet has its one file, below the wallet, below `direct`, or right there.
 const WALLET_PLACES: &[&str] = &["", "accounts", "direct/accounts", "imported/accounts"];
 const WALLET_FILE: &str = "all-accounts.keystore.json";
-/// Nimbus: a key that lies with another signer.
-const REMOTE_KEYSTORE_FILE: &str = "remote_keystore.json";
+/// Nimbus's note of a key that lies with another signer, and Lighthouse's cache: they look like keystores.
+const OTHER_FILES: &[&str] = &["remote_keystore.json", "validator_key_cache.json"];
 /// What the deposit CLI writes beside its keystores.
 const DEPOSIT_DATA_PREFIX: &str = "deposit_data";
 
@@ -66,14 +67,21 @@ pub(super) fn find(path: &Path) -> Result<Found, SourceError> {
     let mut keystores = keystores(path)?;
     for folder in FOLDERS {
         let folder = path.join(folder);
-        if keystores.is_empty() && folder.is_dir() {
-            keystores = self::keystores(&folder)?;
+        if folder.is_dir() && !keystores.iter().any(is_keystore) {
+            // The other JSON files stay in the list: one may be a damaged keystore, which is reported.
+            keystores.splice(..0, self::keystores(&folder)?);
         }
     }
     if keystores.is_empty() {
         return Err(SourceError::NoKeystores { path: path.to_path_buf(), looked_for: LOOKED_FOR });
     }
     Ok(Found::Keystores(keystores))
+}
+
+/// Whether it is a keystore by its place or its content, and not just any JSON file.
+fn is_keystore(file: &KeystoreFile) -> bool {
+    let read = || files::read(&file.path, KEYSTORE_BYTES_MAX as u64);
+    file.path.parent() != Some(&file.root) || read().is_ok_and(|content| Keystore::parse(&content.bytes).is_ok())
 }
 
 fn wallets(path: &Path) -> Vec<KeystoreFile> {
@@ -99,7 +107,7 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
 
 /// Anything that ends in `.json` and is no directory: a damaged link must become an error, not be passed over.
 fn is_candidate(path: &Path) -> bool {
-    let other = is_named(path, REMOTE_KEYSTORE_FILE) || name(path).starts_with(DEPOSIT_DATA_PREFIX);
+    let other = OTHER_FILES.iter().any(|other| is_named(path, other)) || name(path).starts_with(DEPOSIT_DATA_PREFIX);
     path.extension() == Some(OsStr::new("json")) && !other && !path.is_dir()
 }
 

@@ -6,7 +6,8 @@
 use super::error::SourceError;
 use super::files::{self, LooseFiles, Warning};
 use super::layout::KeystoreFile;
-use crate::keystore::Password;
+use crate::keystore::{Lines, Password};
+use crate::secret_file::{SecretFile, first_line};
 use consigner_rules::PublicKey;
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,7 @@ pub enum Passwords {
     /// A directory with one file for each keystore: `<name>.txt` (Teku, Web3Signer) or named after the public key
     /// (Lighthouse, Nimbus, Lodestar).
     Directory(PathBuf),
-    /// One file for all; its whole content.
+    /// One file for all.
     File(PathBuf),
     /// Where the client's own layout has them: `<name>.txt` beside the keystore, or a folder `secrets` or `passwords`
     /// in or beside the directory of keystores.
@@ -116,24 +117,29 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
     distinct
 }
 
-/// The whole file: EIP-2335 strips control codes, so a line end at the end of the file does no harm.
+/// The whole file first: EIP-2335 strips control codes, so a line end at the end of the file does no harm.
 pub(super) fn read(path: &Path, loose: LooseFiles) -> Result<Found, SourceError> {
-    let content = files::read(path, PASSWORD_BYTES_MAX)?;
-    let password = Password::new(content.text(path)?);
-    let mut warnings: Vec<Warning> = content.open_to_others(path, loose)?.into_iter().collect();
-    if password.is_empty() {
-        warnings.push(Warning::BlankPassword { path: path.to_path_buf() });
-    }
-    Ok(Found { password, warnings })
+    read_lines(path, loose, Lines::All)
 }
 
-/// The first line of a password file, as Web3Signer's `file-keystore` has it.
+/// The first line first, as Web3Signer's `file-keystore` has it.
 pub(super) fn read_first_line(path: &Path, loose: LooseFiles) -> Result<Found, SourceError> {
+    read_lines(path, loose, Lines::First)
+}
+
+fn read_lines(path: &Path, loose: LooseFiles, lines: Lines) -> Result<Found, SourceError> {
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
-    let line = content.text(path)?.lines().next().unwrap_or_default();
-    if line.trim().is_empty() {
-        return Err(SourceError::BlankPassword { path: path.to_path_buf() });
+    let mut warnings: Vec<Warning> = content.open_to_others(path, loose)?.into_iter().collect();
+    let file = SecretFile::new(content.bytes);
+    let path = path.to_path_buf();
+    if lines == Lines::First && file.text().is_ok_and(|text| first_line(text).trim().is_empty()) {
+        return Err(SourceError::BlankPassword { path });
     }
-    let warnings = content.open_to_others(path, loose)?.into_iter().collect();
-    Ok(Found { password: Password::new(line), warnings })
+    let password = Password::of_file(&file, lines).map_err(|why| SourceError::NotText { path: path.clone(), why })?;
+    if password.is_empty() {
+        warnings.push(Warning::BlankPassword { path });
+    } else if file.text().is_err() && !file.bytes().contains(&0) {
+        warnings.push(Warning::CodePage { path });
+    }
+    Ok(Found { password, warnings })
 }

@@ -101,15 +101,16 @@ async fn open_wallet(
     password: Password,
     tools: &Tools,
 ) -> Result<Vec<Single>, SourceError> {
-    let payload = tools.pool.decrypt_payload(keystore, password).await?;
+    let (payload, reading) = tools.pool.decrypt_payload(keystore, password).await?;
     let keys = wallet::read(&payload)?;
     if keys.is_empty() {
         return Err(SourceError::Wallet { reason: "it holds no key".to_owned() });
     }
+    let mut warning = Warning::of_reading(origin, reading);
     let single = |(public_key, secret): wallet::WalletKey| Single {
         origin: origin.to_owned(),
         public_key,
-        warnings: Vec::new(),
+        warnings: warning.take().into_iter().collect(),
         material: secret.map_or_else(SingleMaterial::Failed, SingleMaterial::Raw),
     };
     Ok(keys.into_iter().map(single).collect())
@@ -141,7 +142,7 @@ async fn fetch(origin: &str, secret: RemoteSecret, tools: &Tools) -> Result<Vec<
 }
 
 async fn load_one(single: Single, opened: Option<&str>, tools: &Tools) -> Loaded {
-    let Single { origin, public_key, warnings, material } = single;
+    let Single { origin, public_key, mut warnings, material } = single;
     let known = public_key.is_some_and(|public_key| (tools.known)(&public_key));
     let result = match (material, opened) {
         // Disabled there because it moved here.
@@ -157,7 +158,11 @@ async fn load_one(single: Single, opened: Option<&str>, tools: &Tools) -> Loaded
             return Loaded { origin, public_key, warnings, outcome: Outcome::Known };
         }
         (SingleMaterial::Keystore(keystore, password), None) => {
-            tools.pool.decrypt(*keystore, password).await.map_err(SourceError::Keystore)
+            let opened = tools.pool.decrypt(*keystore, password).await.map_err(SourceError::Keystore);
+            opened.map(|(secret, reading)| {
+                warnings.extend(Warning::of_reading(&origin, reading));
+                secret
+            })
         }
         (SingleMaterial::Raw(secret), None) => Ok(secret),
     };

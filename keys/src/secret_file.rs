@@ -1,0 +1,180 @@
+//! What a file with a password or passphrase may mean: what was typed into it, or what a program made of its bytes.
+
+use consigner_base::text::{self, NotText, Text};
+use std::fmt;
+use zeroize::Zeroizing;
+
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// The content of a file with one secret; wiped when dropped.
+pub struct SecretFile {
+    bytes: Zeroizing<Vec<u8>>,
+    text: Result<Text, NotText>,
+}
+
+/// Why nobody can tell what was typed into a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Unclear {
+    /// Bytes of an unknown encoding.
+    #[error(transparent)]
+    NotText(NotText),
+    /// Some programs read the first line, others all of them.
+    #[error("line {0} is not empty, and may or may not belong to the secret: keep the secret alone in the first line")]
+    SecondLine(usize),
+}
+
+impl SecretFile {
+    /// Takes the bytes of a file.
+    #[must_use]
+    pub fn new(bytes: Zeroizing<Vec<u8>>) -> Self {
+        Self { text: text::decode(&bytes), bytes }
+    }
+
+    /// Takes a text that another program has read, perhaps with the file's byte-order mark.
+    pub(crate) fn of_text(text: &str) -> Self {
+        let bytes = Zeroizing::new(text.as_bytes().to_vec());
+        Self { bytes, text: Ok(Zeroizing::new(text.trim_start_matches(BYTE_ORDER_MARK).to_owned())) }
+    }
+
+    /// The bytes as they were saved.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// All lines.
+    ///
+    /// # Errors
+    /// For bytes that are no text.
+    pub fn text(&self) -> Result<&str, NotText> {
+        self.text.as_ref().map(|text| text.as_str()).map_err(|why| *why)
+    }
+
+    /// What the person typed: the secret of everything that is made anew.
+    ///
+    /// # Errors
+    /// See [`Unclear`].
+    pub fn typed(&self) -> Result<&str, Unclear> {
+        let text = self.text().map_err(Unclear::NotText)?;
+        let first = first_line(text);
+        match text[first.len()..].lines().position(|line| !line.trim().is_empty()) {
+            Some(index) => Err(Unclear::SecondLine((index + 1).max(2))),
+            None => Ok(first),
+        }
+    }
+
+    /// The readings of a passphrase, the `plain` one first. `saved` is the bytes without what the caller takes for a
+    /// line end.
+    pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Readings {
+        let mut readings = Readings::default();
+        if let Some(plain) = plain {
+            readings.add(Reading::Plain, plain);
+        }
+        readings.add(Reading::Saved, saved);
+        let Ok(text) = self.text() else { return readings };
+        let line = first_line(text);
+        if self.typed().is_err() {
+            readings.add(Reading::FirstLine, line.as_bytes());
+            let lines: Vec<&str> = text.trim_end_matches(['\r', '\n']).lines().collect();
+            readings.add(Reading::AllLines, Zeroizing::new(lines.join("\n")).as_bytes());
+            return readings;
+        }
+        readings.add(Reading::Typed, line.as_bytes());
+        // The file that was used may be lost, and its passphrase written down.
+        readings.add(Reading::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
+        for line_end in ["\r\n", "", "\n"] {
+            let mut bytes = Zeroizing::new(Vec::with_capacity(2 * line.len() + 6));
+            let units = [BYTE_ORDER_MARK, line, line_end].into_iter().flat_map(str::encode_utf16);
+            bytes.extend(units.flat_map(u16::to_le_bytes));
+            readings.add(Reading::Utf16, &bytes);
+        }
+        readings
+    }
+}
+
+/// Without its line end, of whichever system.
+pub(crate) fn first_line(text: &str) -> &str {
+    text.split(['\r', '\n']).next().unwrap_or_default()
+}
+
+/// One way to read a secret. It is shown after "opens with".
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reading {
+    /// The one that is tried first; it needs no word.
+    Plain,
+    /// The text, without what the editor added.
+    Typed,
+    /// The bytes, with what the editor added.
+    Saved,
+    /// The first of several lines.
+    FirstLine,
+    /// Several lines as one secret.
+    AllLines,
+    /// Without spaces at either end.
+    Trimmed,
+    /// With a byte-order mark that this file lacks.
+    Marked,
+    /// In an encoding that this file does not have.
+    Utf16,
+    /// As the Go encryptor made it before version 1.1.4.
+    WithoutAccents,
+    /// As tools made it that skip EIP-2335's normalisation.
+    NotNormalised,
+}
+
+impl fmt::Display for Reading {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Plain => "the secret as given",
+            Self::Typed => "the secret as typed, without the file's byte-order mark or blank lines",
+            Self::Saved => {
+                "the file's bytes as saved (byte-order mark, encoding, further lines), not the secret as typed"
+            }
+            Self::FirstLine => "the first line of the secret alone",
+            Self::AllLines => "all lines of the secret together",
+            Self::Trimmed => "the secret without the spaces around it",
+            Self::Marked => "a byte-order mark before the secret, as the file had that it was made with",
+            Self::Utf16 => "the secret in UTF-16 with a byte-order mark, as in the file that it was made with",
+            Self::WithoutAccents => "the secret without its accents (u for ü), as old Prysm and ethdo encrypted it",
+            Self::NotNormalised => "the secret without the normalisation of EIP-2335, which its maker skipped",
+        })
+    }
+}
+
+/// The different readings of one secret, in the order in which they are tried: each costs a key derivation.
+#[derive(Default)]
+pub(crate) struct Readings(Vec<(Reading, Zeroizing<Vec<u8>>)>);
+
+impl Readings {
+    /// Adds a reading, unless an earlier one has the same bytes.
+    pub(crate) fn add(&mut self, reading: Reading, bytes: &[u8]) {
+        if self.iter().all(|(_, known)| known != bytes) {
+            self.0.push((reading, Zeroizing::new(bytes.to_vec())));
+        }
+    }
+
+    pub(crate) fn first(&self) -> &[u8] {
+        self.0.first().map_or(&[], |(_, bytes)| bytes)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Reading, &[u8])> {
+        self.0.iter().map(|(reading, bytes)| (*reading, bytes.as_slice()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_typed_is_the_one_line_of_the_file() {
+        let utf16: Vec<u8> = "\u{feff} a ü \r\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let plain = [" a ü ", " a ü \n", " a ü \r", "\u{feff} a ü \r\n", " a ü \n\n \t\n"];
+        for bytes in plain.map(str::as_bytes).into_iter().chain([utf16.as_slice()]) {
+            assert_eq!(SecretFile::new(bytes.to_vec().into()).typed(), Ok(" a ü "), "{bytes:?}");
+        }
+        for (text, line) in [("a\nb", 2), ("a\rb", 2), ("\nb", 2), ("a\r\n\r\n# b\r\n", 3)] {
+            assert_eq!(SecretFile::of_text(text).typed(), Err(Unclear::SecondLine(line)), "{text:?}");
+        }
+    }
+}
