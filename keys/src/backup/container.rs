@@ -10,6 +10,7 @@
 //! left out, repeated, moved, or taken for the end. The salt is random, so no two files share a key.
 //! Deliberately absent: compression (sealed keys do not compress) and files.
 
+use crate::secret_file::{Reading, Readings, SecretFile, Unclear};
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
 use sha2::{Digest, Sha256};
@@ -37,14 +38,17 @@ const LOG_N_MAX: u8 = 20;
 /// Under this, scrypt alone is no protection for a backup in the wrong hands: use four words at least.
 const PASSPHRASE_BYTES_MIN: usize = 16;
 /// Nobody types more, and anything longer is another kind of file.
-pub const PASSPHRASE_FILE_BYTES_MAX: usize = 1024;
+const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 /// Why a file is not written or not read. Names places, never content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BackupFileError {
     /// Not what a passphrase file holds.
-    #[error("the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_FILE_BYTES_MAX}")]
+    #[error("the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}")]
     PassphraseLength,
+    /// A passphrase file with several lines.
+    #[error(transparent)]
+    Unclear(Unclear),
     /// No salt without randomness.
     #[error("the operating system gives no random bytes: {0}")]
     Randomness(String),
@@ -91,26 +95,47 @@ pub enum BackupFileError {
 }
 
 /// A passphrase for backups, erased when dropped.
-pub struct BackupPassphrase(Zeroizing<Vec<u8>>);
+pub struct BackupPassphrase {
+    readings: Readings,
+    /// Why it only opens backups.
+    flaw: Option<BackupFileError>,
+}
 
 impl BackupPassphrase {
-    /// Takes the content of a passphrase file; one line end is not part of it.
+    /// Takes a passphrase file: what was typed into it, or all bytes but a line end if they are no text.
     ///
     /// # Errors
     /// [`BackupFileError::PassphraseLength`].
-    pub fn new(content: Zeroizing<Vec<u8>>) -> Result<Self, BackupFileError> {
-        let mut content = content;
-        if content.last() == Some(&b'\n') {
-            content.pop();
-            if content.last() == Some(&b'\r') {
-                content.pop();
-            }
-        }
-        if (PASSPHRASE_BYTES_MIN..=PASSPHRASE_FILE_BYTES_MAX).contains(&content.len()) {
-            Ok(Self(content))
-        } else {
-            Err(BackupFileError::PassphraseLength)
-        }
+    pub fn new(file: &SecretFile) -> Result<Self, BackupFileError> {
+        let bytes = file.bytes();
+        let saved = bytes.strip_suffix(b"\r\n").or_else(|| bytes.strip_suffix(b"\n")).unwrap_or(bytes);
+        let fits = |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
+        let plain = match file.typed() {
+            Ok(typed) if fits(typed.as_bytes()) => Ok(typed.as_bytes()),
+            _ if !fits(saved) => return Err(BackupFileError::PassphraseLength),
+            Ok(_) => Err(BackupFileError::PassphraseLength),
+            Err(Unclear::NotText(_)) => Ok(saved),
+            Err(why @ Unclear::SecondLine(_)) => Err(BackupFileError::Unclear(why)),
+        };
+        Ok(Self { readings: file.passphrases(plain.as_ref().ok().copied(), saved), flaw: plain.err() })
+    }
+
+    /// Whether a new backup can be made with it.
+    ///
+    /// # Errors
+    /// [`BackupFileError::Unclear`], [`BackupFileError::PassphraseLength`].
+    pub fn check_for_new(&self) -> Result<(), BackupFileError> {
+        self.flaw.clone().map_or(Ok(()), Err)
+    }
+}
+
+#[cfg(test)]
+impl BackupPassphrase {
+    /// Exactly these bytes, as earlier versions took them from a file.
+    pub(super) fn verbatim(bytes: &[u8]) -> Self {
+        let mut readings = Readings::default();
+        readings.add(Reading::Plain, bytes);
+        Self { readings, flaw: None }
     }
 }
 
@@ -123,7 +148,7 @@ impl fmt::Debug for BackupPassphrase {
 /// Encrypts the content of a backup. Takes half a second and 128 MiB: for a blocking thread.
 ///
 /// # Errors
-/// [`BackupFileError::Randomness`].
+/// [`BackupFileError::Randomness`], or those of [`BackupPassphrase::check_for_new`].
 pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, BackupFileError> {
     encrypt_at_cost(passphrase, plain, LOG_N)
 }
@@ -133,9 +158,10 @@ pub(super) fn encrypt_at_cost(
     plain: &[u8],
     log_n: u8,
 ) -> Result<Vec<u8>, BackupFileError> {
+    passphrase.check_for_new()?;
     let mut salt = [0_u8; 16];
     getrandom::fill(&mut salt).map_err(|error| BackupFileError::Randomness(error.to_string()))?;
-    let keys = Keys::derive(passphrase, &salt, log_n)?;
+    let keys = Keys::derive(passphrase.readings.first(), &salt, log_n)?;
     let header = header(log_n, &salt, &keys.check);
     // A backup of nothing still has an end to authenticate.
     let parts = plain.len().div_ceil(CHUNK).max(1);
@@ -154,18 +180,14 @@ pub(super) fn encrypt_at_cost(
     Ok(file)
 }
 
-/// Opens the file of a backup: all of its content, or the reason why not. Takes half a second: for a blocking thread.
+/// Opens the file of a backup: all of its content, and the reading of the passphrase that held. Takes half a second for
+/// each reading that is tried: for a blocking thread.
 ///
 /// # Errors
 /// [`BackupFileError`], a case of its own for another kind of file, a newer format, damage, and a wrong passphrase.
-pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<Zeroizing<Vec<u8>>, BackupFileError> {
+pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, Reading), BackupFileError> {
     let (header, body) = split(file)?;
-    let log_n = header[12];
-    let salt: [u8; 16] = array(header, 16);
-    let keys = Keys::derive(passphrase, &salt, log_n)?;
-    if keys.check != array(header, 32) {
-        return Err(BackupFileError::WrongPassphrase);
-    }
+    let (keys, reading) = Keys::find(passphrase, header)?;
     let parts = body.len().div_ceil(CHUNK + TAG) as u64;
     let mut plain = Zeroizing::new(Vec::with_capacity(body.len()));
     for (part, chunk) in (0_u64..).zip(body.chunks(CHUNK + TAG)) {
@@ -176,7 +198,7 @@ pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<Zeroizing<V
             None => return Err(keys.blame(header, chunk, part, parts)?),
         }
     }
-    if parts == 0 { Err(BackupFileError::CutShort { parts }) } else { Ok(plain) }
+    if parts == 0 { Err(BackupFileError::CutShort { parts }) } else { Ok((plain, reading)) }
 }
 
 fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), BackupFileError> {
@@ -237,10 +259,20 @@ struct Keys {
 }
 
 impl Keys {
-    fn derive(passphrase: &BackupPassphrase, salt: &[u8; 16], log_n: u8) -> Result<Self, BackupFileError> {
+    fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, Reading), BackupFileError> {
+        for (reading, bytes) in passphrase.readings.iter() {
+            let keys = Self::derive(bytes, &array(header, 16), header[12])?;
+            if keys.check == array(header, 32) {
+                return Ok((keys, reading));
+            }
+        }
+        Err(BackupFileError::WrongPassphrase)
+    }
+
+    fn derive(passphrase: &[u8], salt: &[u8; 16], log_n: u8) -> Result<Self, BackupFileError> {
         let mut keys = Zeroizing::new([0_u8; 64]);
         let parameters = scrypt::Params::new(log_n, R, P).map_err(|_| BackupFileError::Header)?;
-        scrypt::scrypt(&passphrase.0, salt, &parameters, keys.as_mut_slice()).map_err(|_| BackupFileError::Header)?;
+        scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice()).map_err(|_| BackupFileError::Header)?;
         let (key, of_check) = keys.split_at(32);
         let mut secret = Zeroizing::new([0_u8; 32]);
         secret.copy_from_slice(key);

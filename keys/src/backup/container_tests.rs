@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::container::{BackupFileError, BackupPassphrase, decrypt, encrypt_at_cost};
+use crate::secret_file::{Reading, SecretFile, Unclear};
 use proptest::prelude::*;
-use zeroize::Zeroizing;
 
 /// Cheap, because nobody attacks a test.
 const LOG_N: u8 = 1;
@@ -10,7 +10,7 @@ const PART: usize = 64 * 1024 + 16;
 const HEADER: usize = 88;
 
 fn passphrase(text: &str) -> BackupPassphrase {
-    BackupPassphrase::new(Zeroizing::new(text.as_bytes().to_vec())).unwrap()
+    BackupPassphrase::new(&SecretFile::of_text(text)).unwrap()
 }
 
 fn good() -> BackupPassphrase {
@@ -27,7 +27,7 @@ fn file(bytes: usize) -> (Vec<u8>, Vec<u8>) {
 fn what_was_written_is_read_whatever_its_length() {
     for bytes in [0, 1, 65_535, 65_536, 65_537, 131_072, 200_000] {
         let (plain, file) = file(bytes);
-        assert_eq!(*decrypt(&good(), &file).unwrap(), plain, "{bytes} bytes");
+        assert_eq!(*decrypt(&good(), &file).unwrap().0, plain, "{bytes} bytes");
     }
 }
 
@@ -112,12 +112,43 @@ fn a_header_that_asks_for_too_much_memory_is_refused_before_it_is_taken() {
 
 #[test]
 fn a_passphrase_has_a_least_length_and_loses_one_line_end() {
-    let new = |text: &str| BackupPassphrase::new(Zeroizing::new(text.as_bytes().to_vec()));
+    let new = |text: &str| BackupPassphrase::new(&SecretFile::of_text(text));
     assert_eq!(new("too short\n").unwrap_err(), BackupFileError::PassphraseLength);
     assert_eq!(new(&"x".repeat(1025)).unwrap_err(), BackupFileError::PassphraseLength);
     let file = encrypt_at_cost(&new("sixteen bytes it\r\n").unwrap(), b"plain", LOG_N).unwrap();
-    assert_eq!(decrypt(&new("sixteen bytes it").unwrap(), &file).unwrap().as_slice(), b"plain");
+    assert_eq!(decrypt(&new("sixteen bytes it").unwrap(), &file).unwrap().0.as_slice(), b"plain");
     assert_eq!(format!("{:?}", good()), "BackupPassphrase");
+}
+
+#[test]
+fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
+    let typed = "correct horse battery staple";
+    let utf16 = |text: String| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let of = |bytes: &[u8]| BackupPassphrase::new(&SecretFile::new(bytes.to_vec().into())).unwrap();
+    let made = |passphrase: &BackupPassphrase| encrypt_at_cost(passphrase, b"plain", LOG_N);
+    let held = |passphrase: &BackupPassphrase, file: &[u8]| decrypt(passphrase, file).map(|(_, reading)| reading);
+    for (saved, without_the_file) in [
+        (format!("\u{feff}{typed}").into_bytes(), Ok(Reading::Marked)),
+        (utf16(format!("\u{feff}{typed}\r\n")), Ok(Reading::Utf16)),
+        (format!("{typed}\r").into_bytes(), Err(BackupFileError::WrongPassphrase)),
+    ] {
+        assert_eq!(held(&good(), &made(&of(&saved)).unwrap()), Ok(Reading::Plain));
+        let old = made(&BackupPassphrase::verbatim(&saved)).unwrap();
+        assert_eq!(held(&of(&saved), &old), Ok(Reading::Saved));
+        assert_eq!(held(&good(), &old), without_the_file);
+    }
+
+    let two_lines = format!("{typed}\nsince May");
+    let unclear = passphrase(&format!("{two_lines}\n"));
+    assert_eq!(made(&unclear), Err(BackupFileError::Unclear(Unclear::SecondLine(2))));
+    assert_eq!(held(&unclear, &made(&good()).unwrap()), Ok(Reading::FirstLine));
+    let old = made(&BackupPassphrase::verbatim(two_lines.as_bytes())).unwrap();
+    assert_eq!(held(&unclear, &old), Ok(Reading::Saved));
+    assert_eq!(held(&passphrase(&two_lines.replace('\n', "\r\n")), &old), Ok(Reading::AllLines));
+
+    assert_eq!(made(&of(&utf16("\u{feff}too short".to_owned()))), Err(BackupFileError::PassphraseLength));
+    let random = b"\x93\xc1\n\xfe random bytes are no text";
+    assert_eq!(held(&BackupPassphrase::verbatim(random), &made(&of(random)).unwrap()), Ok(Reading::Plain));
 }
 
 proptest! {

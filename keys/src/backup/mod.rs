@@ -11,5 +11,5 @@ mod reseal;
 #[cfg(test)]
 mod reseal_tests;
 
-pub use container::{BackupFileError, BackupPassphrase, PASSPHRASE_FILE_BYTES_MAX, decrypt, encrypt};
+pub use container::{BackupFileError, BackupPassphrase, decrypt, encrypt};
 pub use reseal::{ResealError, Resealed, Side, reseal_for};

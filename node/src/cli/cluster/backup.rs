@@ -9,11 +9,11 @@ use crate::client::{CallError, ClusterClient, OPERATE};
 use crate::files::{self, PrivateFileError};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use consigner_keys::backup::{BackupFileError, BackupPassphrase, PASSPHRASE_FILE_BYTES_MAX, decrypt, encrypt};
+use consigner_keys::backup::{BackupFileError, BackupPassphrase, decrypt, encrypt};
+use consigner_keys::secret_file::{Reading, SecretFile};
 use consigner_raft::{BackupSummary, Maxima, ReadBackupError, read_backup};
 use consigner_rules::State;
 use http::Method;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -61,6 +61,9 @@ what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. Th
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 
 const BACKUP: &str = "/admin/v1/cluster/backup";
+
+/// The longest passphrase fits, also in UTF-16.
+const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
 
 /// Why there is no backup, or why one is not used.
 #[derive(Debug, thiserror::Error)]
@@ -140,6 +143,7 @@ pub(super) async fn main(args: &BackupArgs) -> Exit {
 
 async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary, BackupFault> {
     let passphrase = read_passphrase(passphrase_file)?;
+    passphrase.check_for_new().map_err(|source| BackupFault::File { path: passphrase_file.to_owned(), source })?;
     if to.exists() {
         return Err(BackupFault::Exists(to.to_owned()));
     }
@@ -170,7 +174,12 @@ fn verify(args: &VerifyArgs) -> Result<BackupSummary, BackupFault> {
 
 /// The content of the file of a backup.
 pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>, BackupFault> {
-    decrypt(passphrase, &read_file(file)?).map_err(|source| BackupFault::File { path: file.to_owned(), source })
+    let (content, reading) =
+        decrypt(passphrase, &read_file(file)?).map_err(|source| BackupFault::File { path: file.to_owned(), source })?;
+    if reading != Reading::Plain {
+        output::complain(&format!("warning: {} opens with {reading}", file.display()));
+    }
+    Ok(content)
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, BackupFault> {
@@ -180,12 +189,10 @@ fn read_file(path: &Path) -> Result<Vec<u8>, BackupFault> {
 /// Reads a passphrase file that is its owner's alone.
 pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase, BackupFault> {
     let file = files::open_owners_alone(path)?;
-    // Reserved at once: a growing vector would leave copies behind. Two bytes for a line end, one to notice more.
-    let bytes_max = PASSPHRASE_FILE_BYTES_MAX + 3;
-    let mut content = Zeroizing::new(Vec::with_capacity(bytes_max));
-    let read = file.take(bytes_max as u64).read_to_end(&mut content);
-    read.map_err(|source| BackupFault::Read { path: path.to_owned(), source })?;
-    BackupPassphrase::new(content).map_err(|source| BackupFault::File { path: path.to_owned(), source })
+    let content = consigner_base::file::read_open(&file, PASSPHRASE_FILE_BYTES_MAX);
+    let content = content.map_err(|source| BackupFault::Read { path: path.to_owned(), source })?;
+    BackupPassphrase::new(&SecretFile::new(content))
+        .map_err(|source| BackupFault::File { path: path.to_owned(), source })
 }
 
 fn tell(file: &Path, summary: &BackupSummary, json: bool) {
