@@ -3,6 +3,7 @@
 //! In: a path. Out: the key, in memory that erases itself. Deliberately absent: what the key is used for.
 
 use crate::keystore::NoRoom;
+use consigner_base::text;
 use rustix::fs::OFlags;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -10,8 +11,8 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// 64 digits, `0x` and a line end fit; anything longer is not a key file and is not read into memory.
-const BYTES_MAX: usize = 128;
+/// 64 digits, `0x` and a line end fit, also in UTF-16; anything longer is not a key file and is not read into memory.
+const BYTES_MAX: usize = 256;
 /// Any of these bits would let another user read or change the file.
 const FOREIGN_MODE_BITS: u32 = 0o077;
 
@@ -128,10 +129,8 @@ pub(super) fn read_private_file(path: &Path, bytes_max: usize) -> Result<Zeroizi
     if mode & FOREIGN_MODE_BITS != 0 {
         return Err(KeyFileError::Mode { path: path.to_path_buf(), mode });
     }
-    // Reserved at once: a growing vector would leave copies behind.
-    let mut content = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
-    file.take(bytes_max as u64 + 1).read_to_end(&mut content).map_err(failed)?;
-    Ok(content)
+    let cut = bytes_max as u64 + 1;
+    consigner_base::file::read_stream(file.take(cut), cut).map_err(failed)
 }
 
 fn parse_key(content: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
@@ -140,8 +139,9 @@ fn parse_key(content: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
         let text = content.iter().all(u8::is_ascii_graphic);
         return (!text).then(|| Zeroizing::new(raw));
     }
-    let digits = content.trim_ascii();
-    let digits = digits.strip_prefix(b"0x").unwrap_or(digits);
+    let text = text::decode(content).ok()?;
+    let digits = text.trim_ascii();
+    let digits = digits.strip_prefix("0x").unwrap_or(digits);
     let mut key = Zeroizing::new([0_u8; 32]);
     hex::decode_to_slice(digits, key.as_mut_slice()).ok()?;
     Some(key)

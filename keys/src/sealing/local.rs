@@ -11,10 +11,11 @@
 
 use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
 use super::key_file::{self, KeyFileError};
-use super::passphrase;
+use super::passphrase::{self, PASSPHRASE_MEMORY_BYTES, Passphrase};
 use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, SealError};
+use crate::keystore::{Room, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
@@ -22,6 +23,7 @@ use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use zeroize::{Zeroize, Zeroizing};
 
 /// Name of this sealer in [`DataKey::sealer`].
@@ -35,16 +37,29 @@ const CONTEXT_BYTES: usize = 18 + 1 + FINGERPRINT_BYTES + ClusterId::LENGTH + 16
 
 /// Wraps and opens data keys under a key file or a passphrase.
 pub struct LocalSealer {
-    current: MasterKey,
-    previous: Vec<MasterKey>,
+    current: Arc<MasterFile>,
+    previous: Vec<Arc<MasterFile>>,
+}
+
+struct MasterFile {
+    path: PathBuf,
+    /// The one that wraps.
+    key: MasterKey,
+    passphrase: Option<Stretched>,
+}
+
+/// What is kept of a passphrase.
+struct Stretched {
+    cluster_id: ClusterId,
+    digest: Slot,
+    is_plain: bool,
+    /// The keys of its other readings, made when a data key fits no known one.
+    others: Vec<OnceLock<MasterKey>>,
 }
 
 struct MasterKey {
     key: Slot,
     fingerprint: [u8; FINGERPRINT_BYTES],
-    file: PathBuf,
-    /// The digest of the passphrase, if the file holds one.
-    passphrase: Option<Slot>,
 }
 
 impl LocalSealer {
@@ -61,8 +76,7 @@ impl LocalSealer {
     /// # Errors
     /// [`KeyFileError`] when it cannot be read, is open to other users, or holds something else.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
-        let key = key_file::read(path)?;
-        Ok(Self { current: MasterKey::new(&key, path, None), previous: Vec::new() })
+        Ok(Self::of(path, &*key_file::read(path)?, None))
     }
 
     /// Reads a passphrase of at least 16 bytes (a line end does not count) and stretches it with scrypt, N 2^17, r 8,
@@ -71,9 +85,32 @@ impl LocalSealer {
     /// # Errors
     /// [`KeyFileError`] when the file cannot be read, is open to other users, or holds no passphrase.
     pub fn from_passphrase_file(path: &Path, cluster_id: &ClusterId) -> Result<Self, KeyFileError> {
-        let key = passphrase::read(path, cluster_id)?;
-        let digest = passphrase::digest(path)?;
-        Ok(Self { current: MasterKey::new(&key, path, Some(&digest)), previous: Vec::new() })
+        let passphrase = Passphrase::read(path)?;
+        let stretched = Stretched {
+            cluster_id: *cluster_id,
+            digest: Arena::new().store(&passphrase.digest()),
+            is_plain: passphrase.is_plain,
+            others: passphrase.readings.iter().skip(1).map(|_| OnceLock::new()).collect(),
+        };
+        Ok(Self::of(path, &passphrase::key_of(passphrase.readings.first(), cluster_id), Some(stretched)))
+    }
+
+    fn of(path: &Path, key: &[u8; 32], passphrase: Option<Stretched>) -> Self {
+        let file = MasterFile { path: path.to_owned(), key: MasterKey::new(key), passphrase };
+        Self { current: Arc::new(file), previous: Vec::new() }
+    }
+
+    /// What an operator should know of a passphrase file that holds more than was typed into it.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        (!self.current.is_plain()).then(|| {
+            format!(
+                "{} has a byte-order mark, is UTF-16 or has a second line, and all its bytes are the passphrase: keep a \
+                 copy of this very file. To change that, name a file with one line of plain UTF-8, put this one into \
+                 previous-passphrase-files, and run `consigner keys rewrap`",
+                self.current.path.display()
+            )
+        })
     }
 
     /// Also opens what `older` can open; new data keys are wrapped under this sealer's own key only.
@@ -87,7 +124,7 @@ impl LocalSealer {
     /// Names the key file without telling its content, for `doctor` and for comparing nodes.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        self.current.name()
+        hex::encode(self.current.key.fingerprint)
     }
 
     /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
@@ -97,7 +134,7 @@ impl LocalSealer {
     pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealError> {
         let id: [u8; 16] = cipher::random()?;
         let secret = Zeroizing::new(cipher::random::<32>()?);
-        let master = &self.current;
+        let master = &self.current.key;
         let (nonce, ciphertext) = master.cipher().encrypt(&master.context(cluster_id, &id), &secret)?;
         let mut wrapped = vec![0_u8; WRAPPED_BYTES];
         cipher::concatenate(
@@ -115,7 +152,7 @@ impl LocalSealer {
     pub fn unwrap_data_key(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, UnwrapError> {
         let id = data_key.id;
         let wrapped = Wrapped::parse(data_key)?;
-        let master = self.master_key(&wrapped.fingerprint).ok_or_else(|| {
+        let (_, master) = self.master_key(&wrapped.fingerprint).ok_or_else(|| {
             let (wrapped, own) = (hex::encode(wrapped.fingerprint), self.fingerprint());
             UnwrapError::OtherKeyFile { data_key: id, wrapped, own }
         })?;
@@ -128,28 +165,71 @@ impl LocalSealer {
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
     }
 
-    fn master_key(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) -> Option<&MasterKey> {
-        std::iter::once(&self.current).chain(&self.previous).find(|master| master.fingerprint == *fingerprint)
+    fn files(&self) -> impl Iterator<Item = &Arc<MasterFile>> {
+        std::iter::once(&self.current).chain(&self.previous)
+    }
+
+    /// A file's own key comes before another file's reading, so that `rewrap` moves from a marked file to a plain one.
+    fn master_key(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) -> Option<(&Arc<MasterFile>, &MasterKey)> {
+        let own = self.files().map(|file| (file, &file.key));
+        let others = self.files().flat_map(|file| file.other_keys().map(move |key| (file, key)));
+        own.chain(others).find(|(_, key)| key.fingerprint == *fingerprint)
+    }
+
+    /// Tries the other readings of the passphrases for a data key that no known master key fits.
+    async fn search(&self, data_key: &DataKey) {
+        let Ok(Wrapped { fingerprint, .. }) = Wrapped::parse(data_key) else { return };
+        for file in self.files().filter(|file| file.passphrase.is_some()) {
+            if self.master_key(&fingerprint).is_none() {
+                let file = Arc::clone(file);
+                let _stays_unknown = tokio::task::spawn_blocking(move || file.search(&fingerprint)).await;
+            }
+        }
+    }
+}
+
+impl MasterFile {
+    fn is_plain(&self) -> bool {
+        self.passphrase.as_ref().is_none_or(|stretched| stretched.is_plain)
+    }
+
+    fn other_keys(&self) -> impl Iterator<Item = &MasterKey> {
+        self.passphrase.iter().flat_map(|stretched| &stretched.others).filter_map(OnceLock::get)
+    }
+
+    /// Stretches one reading after the other until one fits, each at most once in the life of the process.
+    fn search(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) {
+        let Some(Stretched { cluster_id, digest, others, .. }) = &self.passphrase else { return };
+        // A file that is gone or changed is reported by `check`.
+        let Some(passphrase) = Passphrase::read(&self.path).ok().filter(|now| now.digest() == digest.read()) else {
+            return;
+        };
+        let file = self.path.display();
+        if let Some(why) = Room::now().and_then(|room| room.admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES).err()) {
+            tracing::warn!(%file, %why, "other readings of the passphrase are not tried");
+            return;
+        }
+        for ((reading, bytes), other) in passphrase.readings.iter().skip(1).zip(others) {
+            if other.get_or_init(|| MasterKey::new(&passphrase::key_of(bytes, cluster_id))).fingerprint == *fingerprint
+            {
+                tracing::warn!(%file, "a data key opens with {reading}");
+                return;
+            }
+        }
+    }
+
+    fn check(&self) -> Result<(), KeyFileError> {
+        let is_same = match &self.passphrase {
+            Some(stretched) => Passphrase::read(&self.path)?.digest() == stretched.digest.read(),
+            None => fingerprint(&*key_file::read(&self.path)?) == self.key.fingerprint,
+        };
+        if is_same { Ok(()) } else { Err(KeyFileError::Changed { path: self.path.clone() }) }
     }
 }
 
 impl MasterKey {
-    fn new(key: &[u8; 32], file: &Path, passphrase: Option<&[u8; 32]>) -> Self {
-        let arena = Arena::new();
-        let passphrase = passphrase.map(|digest| arena.store(digest));
-        Self { key: arena.store(key), fingerprint: fingerprint(key), file: file.to_owned(), passphrase }
-    }
-
-    fn check_file(&self) -> Result<(), KeyFileError> {
-        let is_same = match &self.passphrase {
-            Some(digest) => passphrase::digest(&self.file)? == digest.read(),
-            None => fingerprint(&*key_file::read(&self.file)?) == self.fingerprint,
-        };
-        if is_same { Ok(()) } else { Err(KeyFileError::Changed { path: self.file.clone() }) }
-    }
-
-    fn name(&self) -> String {
-        hex::encode(self.fingerprint)
+    fn new(key: &[u8; 32]) -> Self {
+        Self { key: Arena::new().store(key), fingerprint: fingerprint(key) }
     }
 
     fn cipher(&self) -> Cipher {
@@ -175,16 +255,21 @@ impl Sealer for LocalSealer {
         self.fingerprint()
     }
 
+    /// Another node may hold the same passphrase in other bytes, so whether members agree shows in what they open.
+    fn master_id(&self) -> Option<String> {
+        self.current.is_plain().then(|| self.fingerprint())
+    }
+
     fn check_files(&self, only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
-        let needed = only_for.and_then(|data_key| Wrapped::parse(data_key).ok()).map(|wrapped| wrapped.fingerprint);
-        let masters = std::iter::once(&self.current).chain(&self.previous);
-        masters
-            .filter(|master| needed.is_none_or(|needed| needed == master.fingerprint))
-            .try_for_each(MasterKey::check_file)
+        match only_for.and_then(|data_key| Wrapped::parse(data_key).ok()) {
+            Some(wrapped) => self.master_key(&wrapped.fingerprint).map_or(Ok(()), |(file, _)| file.check()),
+            None => self.files().try_for_each(|file| file.check()),
+        }
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
-        Wrapped::parse(data_key).is_ok_and(|wrapped| wrapped.fingerprint == self.current.fingerprint)
+        let found = Wrapped::parse(data_key).ok().and_then(|wrapped| self.master_key(&wrapped.fingerprint));
+        found.is_some_and(|(file, _)| Arc::ptr_eq(file, &self.current))
     }
 
     fn generate<'a>(
@@ -199,7 +284,10 @@ impl Sealer for LocalSealer {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
-        Box::pin(async move { Ok(self.unwrap_data_key(data_key, cluster_id)?) })
+        Box::pin(async move {
+            self.search(data_key).await;
+            Ok(self.unwrap_data_key(data_key, cluster_id)?)
+        })
     }
 }
 

@@ -5,6 +5,7 @@
 //! share a salt. Deliberately absent: what the key is used for.
 
 use super::key_file::{self, KeyFileError};
+use crate::secret_file::{Readings, SecretFile};
 use consigner_rules::primitives::ClusterId;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
@@ -26,24 +27,36 @@ const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 
-/// Reads a passphrase (the file without its line end) and stretches it. Takes half a second and 128 MiB: not for the
-/// threads of an asynchronous runtime.
-///
-/// # Errors
-/// [`KeyFileError`] when the file cannot be read, is open to other users, or holds too short or too long a text.
-pub(super) fn read(path: &Path, cluster_id: &ClusterId) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
-    let content = key_file::read_private_file(path, PASSPHRASE_BYTES_MAX)?;
-    let passphrase = without_line_end(&content);
-    if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&passphrase.len()) {
-        return Err(KeyFileError::Passphrase { path: path.to_path_buf(), bytes_min: PASSPHRASE_BYTES_MIN });
-    }
-    Ok(stretch(passphrase, cluster_id, LOG_N))
+/// A passphrase file. Its master key is made of the bytes as saved, whatever an editor added: a node of an earlier
+/// version knows no other reading, and must open what this one wraps. The other readings only open.
+pub(super) struct Passphrase {
+    pub(super) readings: Readings,
+    /// Whether the bytes are one line of text, and nothing else; random bytes count, too.
+    pub(super) is_plain: bool,
 }
 
-/// Tells whether the passphrase has changed, without the cost of stretching it. As secret as the passphrase.
-pub(super) fn digest(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
-    let content = key_file::read_private_file(path, PASSPHRASE_BYTES_MAX)?;
-    Ok(Zeroizing::new(Sha256::digest(without_line_end(&content)).into()))
+impl Passphrase {
+    /// # Errors
+    /// [`KeyFileError`] when the file cannot be read, is open to other users, or holds too short or too long a text.
+    pub(super) fn read(path: &Path) -> Result<Self, KeyFileError> {
+        let file = SecretFile::new(key_file::read_private_file(path, PASSPHRASE_BYTES_MAX)?);
+        let saved = without_line_end(file.bytes());
+        if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&saved.len()) {
+            return Err(KeyFileError::Passphrase { path: path.to_path_buf(), bytes_min: PASSPHRASE_BYTES_MIN });
+        }
+        let is_plain = file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
+        Ok(Self { readings: file.passphrases(None, saved), is_plain })
+    }
+
+    /// Tells whether the passphrase has changed, without the cost of stretching it. As secret as the passphrase.
+    pub(super) fn digest(&self) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(Sha256::digest(self.readings.first()).into())
+    }
+}
+
+/// The key of one reading. Takes half a second and 128 MiB: not for the threads of an asynchronous runtime.
+pub(super) fn key_of(reading: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
+    stretch(reading, cluster_id, LOG_N)
 }
 
 fn without_line_end(content: &[u8]) -> &[u8] {

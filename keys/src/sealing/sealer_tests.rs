@@ -74,6 +74,26 @@ fn a_passphrase_gives_every_node_of_a_cluster_the_same_key_and_no_other_cluster(
     moved.unwrap_data_key(&data_key, &CLUSTER).unwrap();
 }
 
+#[tokio::test]
+async fn a_marked_passphrase_file_serves_beside_earlier_versions_and_plain_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = ClusterId(0x3121_fe20_eb9f_035a_99ec_76ce_99da_0ac4_u128.to_be_bytes());
+    let sealer = |text: &str| LocalSealer::from_passphrase_file(&passphrase(&folder, text, 0o600), &cluster).unwrap();
+    let marked = sealer("\u{feff}correct horse battery staple\r\n");
+    let plain = sealer("correct horse battery staple\n");
+    assert_eq!(marked.fingerprint(), "93eacdf14c541376", "as the first release names the same file");
+    assert!(marked.warning().unwrap().contains("byte-order mark") && marked.master_id().is_none());
+    assert!(plain.warning().is_none() && plain.master_id().is_some());
+    let [by_marked, by_plain] = [&marked, &plain].map(|sealer| sealer.new_data_key(&cluster).unwrap().0);
+    for (sealer, data_key) in [(&marked, &by_plain), (&plain, &by_marked)] {
+        sealer.unwrap(data_key, &cluster).await.unwrap();
+        assert!(sealer.is_current(data_key), "or every import would add a data key");
+        sealer.check_files(Some(data_key)).unwrap();
+    }
+    let moved = plain.with_previous(marked);
+    assert!(moved.is_current(&by_plain) && !moved.is_current(&by_marked), "there is something to rewrap");
+}
+
 #[test]
 fn a_passphrase_that_others_can_read_or_that_is_too_short_is_refused() {
     let folder = tempfile::tempdir().unwrap();

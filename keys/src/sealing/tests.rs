@@ -217,7 +217,9 @@ fn a_key_file_may_be_raw_or_hexadecimal() {
     let folder = tempfile::tempdir().unwrap();
     let key: [u8; 32] = std::array::from_fn(|index| u8::try_from(7 * index + 130).unwrap_or(9));
     let digits = hex::encode(key);
-    let forms = [key.to_vec(), digits.clone().into_bytes(), format!("0x{}\r\n", digits.to_uppercase()).into_bytes()];
+    let marked = format!("\u{feff}0x{}\r\n", digits.to_uppercase());
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let forms = [key.to_vec(), digits.into_bytes(), marked.as_bytes()[3..].to_vec(), marked.into_bytes(), utf16];
     let fingerprints: Vec<String> = forms
         .iter()
         .enumerate()

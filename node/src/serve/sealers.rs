@@ -44,7 +44,11 @@ pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Seale
     if let Some(local) = config.local.clone() {
         // A passphrase is stretched for half a second.
         let made = tokio::task::spawn_blocking(move || build_local(&local, &cluster_id)).await;
-        sealers.push(Arc::new(made.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??));
+        let sealer = made.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
+        if let Some(warning) = sealer.warning() {
+            tracing::warn!("{warning}");
+        }
+        sealers.push(Arc::new(sealer));
     }
     aws_kms(config, &mut sealers).await?;
     vault_transit(config, &mut sealers)?;
