@@ -6,6 +6,8 @@
 #[cfg(all(feature = "azure", feature = "gcp"))]
 mod clouds;
 mod common;
+#[path = "keys/secret_files.rs"]
+mod secret_files;
 
 use common::{Dev, START, attestation, consigner, deployment, eventually, free_base_port, mainnet, output, patiently};
 use consigner_keys::SecretKey;

@@ -22,6 +22,14 @@ pub enum GenerateError {
         /// Its place, from 1.
         position: usize,
     },
+    /// Numbers that do not count the words.
+    #[error(
+        "the words of the mnemonic are numbered, but not exactly one has the number {position}: number all, or none"
+    )]
+    Numbering {
+        /// The first number that is missing or repeated.
+        position: usize,
+    },
     /// All words are known, but they do not belong together.
     #[error("the checksum of the mnemonic does not match: a word is wrong, or two are exchanged")]
     MnemonicChecksum,

@@ -9,6 +9,7 @@ use crate::bls::SecretKey;
 use bip39::Language;
 use std::fmt;
 use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
 use zeroize::Zeroizing;
 
 /// Randomness of a new mnemonic: 256 bits, 24 words.
@@ -31,20 +32,25 @@ impl Mnemonic {
         bip39::Mnemonic::from_entropy(entropy.as_slice()).map(Self).map_err(|error| refusal(&error))
     }
 
-    /// Reads words in any case and of any of BIP-39's languages, separated by any space.
+    /// Reads words of any of BIP-39's languages as people write them down: in any case, with any space or punctuation
+    /// between them, numbered, or cut to their first four letters.
     ///
     /// # Errors
     /// [`GenerateError`] that names the number of words, the place of the wrong word, or the checksum.
     pub fn parse(text: &str) -> Result<Self, GenerateError> {
-        let lower = Zeroizing::new(text.to_lowercase());
-        let normal = normalize(&lower);
+        let lower = Zeroizing::new(normalize(text).to_lowercase());
+        let words = written_words(&lower)?;
         // Word lists share words, so a mnemonic may be one of several languages; its seed depends on the words alone.
         // The refusal that says most is the one of the language that knows the most words.
         let mut nearest = GenerateError::UnknownWord { position: 1 };
-        for language in Language::ALL {
-            match bip39::Mnemonic::parse_in_normalized(*language, &normal) {
-                Ok(mnemonic) => return Ok(Self(mnemonic)),
-                Err(error) => nearest = further(nearest, refusal(&error)),
+        for is_cut in [false, true] {
+            for language in Language::ALL {
+                let whole: Vec<&str> =
+                    words.iter().map(|word| if is_cut { completed(word, *language) } else { word }).collect();
+                match bip39::Mnemonic::parse_in_normalized(*language, &Zeroizing::new(whole.join(" "))) {
+                    Ok(mnemonic) => return Ok(Self(mnemonic)),
+                    Err(error) => nearest = further(nearest, refusal(&error)),
+                }
             }
         }
         Err(nearest)
@@ -106,6 +112,37 @@ fn normalize(text: &str) -> Zeroizing<String> {
     normal
 }
 
+/// The words in their order: that of their numbers if they have any, as a card with two columns is not read by lines.
+fn written_words(text: &str) -> Result<Vec<&str>, GenerateError> {
+    let mut words = Vec::new();
+    let mut number = None;
+    for token in text.split(|character: char| !character.is_alphanumeric() && !is_combining_mark(character)) {
+        let word = token.trim_start_matches(|character: char| character.is_ascii_digit());
+        number = token[..token.len() - word.len()].parse::<usize>().ok().or(number);
+        // The label that `--show-mnemonic` prints is in no word list.
+        if !word.is_empty() && word != "mnemonic" {
+            words.push((number.take(), word));
+        }
+    }
+    if words.iter().any(|(number, _)| number.is_some()) {
+        words.sort_by_key(|(number, _)| number.unwrap_or(usize::MAX));
+        let is_once = |position: &usize| words.iter().filter(|(number, _)| *number == Some(*position)).count() == 1;
+        if let Some(position) = (1..=words.len()).find(|position| !is_once(position)) {
+            return Err(GenerateError::Numbering { position });
+        }
+    }
+    Ok(words.into_iter().map(|(_, word)| word).collect())
+}
+
+//= BIP-39: "it's enough to type the first four letters to unambiguously identify the word"
+fn completed(start: &str, language: Language) -> &str {
+    let mut fitting = language.word_list().iter().filter(|word| word.starts_with(start));
+    match (fitting.next(), fitting.next()) {
+        (Some(word), None) if start.chars().count() >= 4 => word,
+        _ => start,
+    }
+}
+
 fn refusal(error: &bip39::Error) -> GenerateError {
     match *error {
         bip39::Error::BadWordCount(words) => GenerateError::WordCount { words },
@@ -121,6 +158,7 @@ fn further(one: GenerateError, other: GenerateError) -> GenerateError {
     let place = |error: &GenerateError| match error {
         GenerateError::UnknownWord { position } => Some(*position),
         GenerateError::WordCount { .. }
+        | GenerateError::Numbering { .. }
         | GenerateError::MnemonicChecksum
         | GenerateError::Randomness(_)
         | GenerateError::Amount { .. }

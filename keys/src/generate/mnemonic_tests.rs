@@ -77,3 +77,29 @@ fn the_vectors_of_eip_2333() {
     }
     assert!(SecretKey::derive_master(&[7; 31]).is_none(), "EIP-2333 wants at least 32 bytes");
 }
+
+#[test]
+fn words_are_read_as_people_write_them_down() {
+    let plain = "legal winner thank year wave sausage worth useful legal winner thank yellow";
+    let words: Vec<&str> = plain.split(' ').collect();
+    let each = |form: &dyn Fn(usize) -> String| (0..12).map(form).collect::<String>();
+    let numbered = each(&|at| format!("{}. {}\r\n", at + 1, words[at]));
+    for text in [
+        numbered.clone(),
+        each(&|at| format!("{:02}){}\u{a0}", at + 1, words[at].to_uppercase())),
+        // Two columns.
+        each(&|at| format!("{} {}\t", at / 2 + at % 2 * 6 + 1, words[at / 2 + at % 2 * 6])),
+        each(&|at| format!("{:.4} ", words[at])),
+        format!("{words:?}"),
+        words.join(","),
+        format!("mnemonic: {plain}\u{200b}\n"),
+    ] {
+        assert_eq!(Mnemonic::parse(&text).unwrap().words().as_str(), plain, "{text}");
+    }
+    for (from, to, position) in [("7. ", "", 7), ("7. ", "6. ", 6), ("12. ", "13. ", 12)] {
+        let refusal = Mnemonic::parse(&numbered.replace(from, to)).unwrap_err().to_string();
+        assert!(refusal.contains(&format!("not exactly one has the number {position}:")), "{refusal}");
+    }
+    let refusal = Mnemonic::parse(&plain.replace("sausage", "sau")).unwrap_err().to_string();
+    assert!(refusal.starts_with("word 6 "), "{refusal}");
+}

@@ -1,5 +1,6 @@
 //! The flags of `consigner keys generate`, and what they amount to.
 
+use super::passphrase::{Passphrase, ReadAs};
 use crate::cli::access::AccessArgs;
 use crate::cli::output;
 use crate::report::one_line;
@@ -7,19 +8,18 @@ use crate::serve::network;
 use clap::{Args, ValueEnum};
 use consigner_keys::generate::{Address, DepositTerms, WithdrawalCredentials};
 use consigner_keys::keystore::{Kdf, Password};
+use consigner_keys::secret_file::SecretFile;
 use std::fs::File;
-use std::io::Read as _;
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use zeroize::Zeroizing;
 
 /// Keys of one run: as many files as a directory takes well, and hours of scrypt.
 const COUNT_MAX: i64 = 10_000;
 
 /// Passwords, passphrases and mnemonics are far shorter; anything longer is another kind of file.
-const SECRET_BYTES_MAX: usize = 4096;
+const SECRET_BYTES_MAX: u64 = 4096;
 
 /// Shortest password of a new keystore, in characters; the deposit command line tool asks for as many.
 const PASSWORD_CHARS_MIN: usize = 12;
@@ -46,6 +46,10 @@ pub(in crate::cli::keys) struct GenerateArgs {
     /// File with the passphrase of the mnemonic, for those that have one
     #[arg(long, value_name = "FILE")]
     mnemonic_passphrase_file: Option<PathBuf>,
+    /// How that file is read if it has a byte-order mark or more lines [default: as the keys in --out or in the cluster
+    /// were made, or else typed]
+    #[arg(long, value_enum, value_name = "HOW", requires = "mnemonic_passphrase_file")]
+    mnemonic_passphrase_as: Option<ReadAs>,
     /// New file for a new mnemonic, mode 600, in place of the terminal
     #[arg(long, value_name = "FILE", conflicts_with = "mnemonic_file")]
     pub(super) mnemonic_out: Option<PathBuf>,
@@ -106,7 +110,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 all files are written but some keys are
 /// What the flags amount to.
 pub(super) struct Plan {
     pub(super) indexes: Range<u32>,
-    pub(super) passphrase: Option<Zeroizing<String>>,
+    pub(super) passphrase: Passphrase,
     pub(super) terms: DepositTerms,
     pub(super) password: Password,
     pub(super) kdf: Kdf,
@@ -126,7 +130,10 @@ impl GenerateArgs {
         if let Some(amount) = self.amount_gwei {
             terms.amount_gwei = amount;
         }
-        let passphrase = self.mnemonic_passphrase_file.as_deref().map(read_secret).transpose()?;
+        let passphrase = match &self.mnemonic_passphrase_file {
+            Some(path) => Passphrase::new(path, &read_secret(path)?, self.mnemonic_passphrase_as)?,
+            None => Passphrase::default(),
+        };
         let kdf = match self.kdf {
             KdfName::Scrypt => Kdf::SCRYPT,
             KdfName::Pbkdf2 => Kdf::PBKDF2,
@@ -164,33 +171,31 @@ impl GenerateArgs {
     }
 
     fn password(&self) -> Result<Password, String> {
-        let text = read_secret(&self.password_file)?;
+        let content = read_secret(&self.password_file)?;
+        let file = self.password_file.display();
+        let text = content.typed().map_err(|why| format!("{file}: {why}"))?;
         if text.chars().count() < PASSWORD_CHARS_MIN {
-            let file = self.password_file.display();
             return Err(format!("{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters"));
         }
-        Ok(Password::new(&text))
+        if text.trim() != text {
+            output::complain(&format!("warning: {file}: the spaces at the start or end belong to the password"));
+        }
+        Ok(Password::new(text))
     }
 }
 
-/// The content of a file without line ends behind it; says so when others can read it.
+/// The content of a file; says so when others can read it.
 ///
 /// # Errors
 /// A sentence that names the file.
-pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
+pub(super) fn read_secret(path: &Path) -> Result<SecretFile, String> {
     let failed = |error: std::io::Error| format!("{} cannot be read: {error}", path.display());
     let file = File::open(path).map_err(failed)?;
     let mode = file.metadata().map_err(failed)?.permissions().mode() & 0o777;
     if mode & FOREIGN_MODE_BITS != 0 {
         output::complain(&format!("warning: {} has mode {mode:03o}; others can read it: chmod 600 it", path.display()));
     }
-    // Reserved at once: a growing text would leave copies behind.
-    let mut text = Zeroizing::new(String::with_capacity(SECRET_BYTES_MAX + 1));
-    file.take(SECRET_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(failed)?;
-    if text.len() > SECRET_BYTES_MAX {
-        return Err(format!("{} is longer than {SECRET_BYTES_MAX} bytes", path.display()));
-    }
-    Ok(Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned()))
+    consigner_base::file::read_open(&file, SECRET_BYTES_MAX).map(SecretFile::new).map_err(failed)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! keys in the cluster. A new mnemonic is shown once. Nothing is ever overwritten. Deliberately absent: the deposit.
 
 mod flags;
+mod passphrase;
 mod words;
 
 use super::harden;
@@ -24,6 +25,7 @@ use consigner_rules::PublicKey;
 pub(super) use flags::GenerateArgs;
 use flags::Plan;
 use futures::StreamExt as _;
+use passphrase::Earlier;
 use serde::Serialize;
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -124,7 +126,12 @@ type Made = (Vec<Arc<ValidatorKeys>>, Report, Option<Zeroizing<String>>);
 /// Makes and writes everything.
 async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made, String> {
     let mnemonic = words::obtain(args)?;
-    let seed = mnemonic.words.seed(plan.passphrase.as_ref().map_or("", |passphrase| passphrase.as_str()));
+    // A new mnemonic has no keys that could tell how its passphrase was read.
+    let earlier = args.mnemonic_file.is_some().then(|| Earlier {
+        out: &args.out,
+        cluster: (args.import || args.access.flags_name_cluster()).then_some(&args.access),
+    });
+    let seed = plan.passphrase.seed(&mnemonic.words, plan.indexes.start, earlier).await?;
     let said = |error: GenerateError| one_line(&error);
     let keys: Vec<Arc<ValidatorKeys>> = plan
         .indexes

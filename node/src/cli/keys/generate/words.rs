@@ -29,8 +29,9 @@ pub(super) struct Obtained {
 /// A sentence: a file that cannot be used, or nobody to show a new mnemonic to.
 pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained, String> {
     if let Some(file) = &args.mnemonic_file {
-        let text = read_secret(file)?;
-        let words = Mnemonic::parse(&text).map_err(|error| format!("{}: {}", file.display(), one_line(&error)))?;
+        let content = read_secret(file)?;
+        let text = content.text().map_err(|why| format!("{}: {why}", file.display()))?;
+        let words = Mnemonic::parse(text).map_err(|error| format!("{}: {}", file.display(), one_line(&error)))?;
         return Ok(Obtained { words, file: None, shown: None });
     }
     let words = Mnemonic::generate().map_err(|error| one_line(&error))?;

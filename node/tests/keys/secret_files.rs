@@ -1,0 +1,70 @@
+//! `keys generate` with files that an editor has saved.
+
+use super::{Files, PASSWORD, dev, json, output};
+use consigner_keys::generate::Mnemonic;
+use consigner_keys::keystore::{Keystore, Password};
+
+const WORDS: &str = "legal winner thank year wave sausage worth useful legal winner thank yellow";
+
+fn key_of(passphrase: &str, index: u32) -> String {
+    Mnemonic::parse(WORDS).unwrap().seed(passphrase).validator(index).unwrap().public_key().to_string()
+}
+
+/// Makes one key in `out`: the exit code, the key's line of the report, and what was said.
+fn generate(
+    files: &Files,
+    out: &str,
+    (password, passphrase): (&str, &str),
+    more: &[&str],
+) -> (i32, serde_json::Value, String) {
+    let mnemonic = files.write("mnemonic", &format!("\u{feff}{WORDS}\r\n"));
+    let password = files.write("password", password);
+    let passphrase = files.write("passphrase", passphrase);
+    let out = files.path(out).display().to_string();
+    let mut arguments = vec!["keys", "generate", "--count=1", "--network=hoodi", "--kdf=pbkdf2", "--json"];
+    arguments.extend(["--out", &out, "--password-file", &password]);
+    arguments.extend(["--mnemonic-file", &mnemonic, "--mnemonic-passphrase-file", &passphrase]);
+    arguments.extend(more);
+    let (code, stdout, stderr) = output(&arguments);
+    (code, if code == 0 { json(&stdout)["data"][0].clone() } else { serde_json::Value::Null }, stderr)
+}
+
+#[test]
+fn a_marked_passphrase_never_makes_other_keys_silently() {
+    let files = Files::new();
+    let password = format!("\u{feff}{PASSWORD}\r\n");
+    let marked = (password.as_str(), "\u{feff}open sesame\r\n");
+    let typed = key_of("open sesame", 0);
+    let saved = |index| key_of("\u{feff}open sesame", index);
+
+    let (_, made, said) = generate(&files, "new", marked, &[]);
+    assert_eq!(made["pubkey"], typed, "{said}");
+    assert!(said.contains(&typed[..18]) && said.contains(&saved(0)[..18]) && said.contains("read as typed"), "{said}");
+    let keystore = Keystore::parse(&std::fs::read(made["keystore"].as_str().unwrap()).unwrap()).unwrap();
+    keystore.decrypt(&Password::new(PASSWORD)).unwrap();
+
+    let work = tempfile::tempdir().unwrap();
+    let _dev = dev(work.path(), 1, &[]);
+    let cluster = work.path().to_str().unwrap();
+    let (_, made, said) =
+        generate(&files, "old", marked, &["--mnemonic-passphrase-as=saved", "--import", "--dir", cluster]);
+    assert_eq!(made["pubkey"], saved(0), "{said}");
+    for (out, more) in [("old", vec!["--start-index=1"]), ("other", vec!["--start-index=1", "--dir", cluster])] {
+        let (_, made, said) = generate(&files, out, marked, &more);
+        assert!(made["pubkey"] == saved(1) && said.contains("read as saved, like the keys that exist"), "{said}");
+    }
+    let (code, _, said) = generate(&files, "new", marked, &["--start-index=1", "--dir", cluster]);
+    assert!(code == 1 && said.contains("keys of both exist"), "{said}");
+}
+
+#[test]
+fn nothing_is_made_of_a_file_with_a_second_line() {
+    let files = Files::new();
+    let two_lines = "correct horse battery\nsince May\n";
+    for secrets in [(two_lines, "open sesame"), (PASSWORD, two_lines)] {
+        let (code, _, said) = generate(&files, "new", secrets, &[]);
+        assert!(code == 2 && said.contains("line 2 is not empty") && !files.path("new").exists(), "{said}");
+    }
+    let (_, made, said) = generate(&files, "new", (PASSWORD, two_lines), &["--mnemonic-passphrase-as=saved"]);
+    assert_eq!(made["pubkey"], key_of(two_lines.trim_end(), 0), "{said}");
+}
