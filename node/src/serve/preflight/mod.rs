@@ -104,11 +104,13 @@ fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
         findings.warn(key, what);
     }
     let keys = &config.keys.import;
-    if let Some(file) = &keys.raw_keys_file
-        && let Err(error @ import::ImportError::Secret { .. }) = import::raw_secrets(file, keys.loose)
-    {
-        findings.warn("keys.import.raw-keys-file", format!("{}; no key of it is imported", one_line(&error)));
-    }
+    let Some(file) = &keys.raw_keys_file else { return };
+    let flaw = match import::raw_secrets(file, keys.loose) {
+        Ok(secrets) if secrets.is_empty() => format!("{} holds no key", file.display()),
+        Err(error @ import::ImportError::Secret { .. }) => format!("{}; no key of it is imported", one_line(&error)),
+        Ok(_) | Err(_) => return,
+    };
+    findings.warn("keys.import.raw-keys-file", flaw);
 }
 
 /// `None` after a refusal.
