@@ -269,7 +269,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
     assert!(code == 2 && stderr.contains("say where the keys are"), "{stderr}");
     let arguments = ["--from", &from, "--slashing-protection", &gone];
     let (code, _, stderr) = keys("import", &["--dir".to_owned(), text.to_owned()], &arguments);
-    assert!(code == 2 && stderr.contains("gone: cannot be read"), "{stderr}");
+    assert!(code == 2 && stderr.contains("gone cannot be read"), "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
