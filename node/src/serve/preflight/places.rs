@@ -25,6 +25,14 @@ pub(super) fn check(config: &Config, user: &User, findings: &mut Findings<'_>) {
             return;
         }
     }
+    if is_in_memory(nearest(data_dir)) {
+        let what = format!(
+            "{} lies in memory (tmpfs or ramfs): after a restart of the machine the node has forgotten what it voted and \
+             signed. Name a directory on a disk",
+            data_dir.display()
+        );
+        findings.warn("node.data-dir", what);
+    }
     if let Some(dir) = config.audit.as_ref().map(|audit| &audit.dir) {
         let options = AuditOptions::new(dir.clone(), identity.node_id, identity.cluster_id);
         if let Err(error) = audit::check_owner(&RealDisk, &options) {
@@ -56,6 +64,11 @@ fn refuse(key: &str, dir: &Path, why: String, findings: &mut Findings<'_>) {
     } else {
         findings.refuse_for_now(key, why);
     }
+}
+
+fn is_in_memory(path: &Path) -> bool {
+    // `TMPFS_MAGIC` and `RAMFS_MAGIC` of statfs(2).
+    rustix::fs::statfs(path).is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
 }
 
 /// The path, or the first above it that is there.
