@@ -1,7 +1,7 @@
-//! Certificates of a development cluster: one CA, one certificate per node, one for clients, one for administrators.
+//! Certificates of a development cluster or a first node: one CA, one per node, one for clients, one for administrators.
 //!
-//! In: a directory. Out: PEM files there, kept over restarts. Deliberately absent: certificates for real deployments;
-//! those come from the operator's own CA.
+//! In: a directory. Out: PEM files there, kept over restarts. Deliberately absent: renewal and revocation;
+//! certificates that need them come from the operator's own CA.
 
 use crate::files;
 use consigner_base::pem::{self, PemError};
@@ -23,6 +23,19 @@ const AUTHORITY_NAME: &str = "Consigner development CA";
 
 /// What every node certificate is valid for: nodes of a development cluster live on loopback.
 const NODE_SUBJECTS: [&str; 2] = ["127.0.0.1", "localhost"];
+
+/// What the certificates are called.
+#[derive(Debug, Clone, Copy)]
+pub struct Names<'n> {
+    /// Common name of the CA.
+    pub authority: &'n str,
+    /// Of the certificate that may sign.
+    pub client: &'n str,
+    /// Of the one that may do everything.
+    pub admin: &'n str,
+    /// Names and addresses of the nodes beside loopback.
+    pub hosts: &'n [String],
+}
 
 /// Why certificates cannot be made or kept.
 #[derive(Debug, thiserror::Error)]
@@ -78,23 +91,41 @@ impl CertificateDir {
     /// # Errors
     /// See [`CertificateError`].
     pub fn ensure<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Result<(), CertificateError> {
+        self.ensure_named(
+            &Names { authority: AUTHORITY_NAME, client: CLIENT_NAME, admin: ADMIN_NAME, hosts: &[] },
+            nodes,
+        )
+    }
+
+    /// As [`Self::ensure`], with other names than a development cluster's.
+    ///
+    /// # Errors
+    /// See [`CertificateError`].
+    pub fn ensure_named<'n>(
+        &self,
+        names: &Names<'_>,
+        nodes: impl Iterator<Item = &'n str>,
+    ) -> Result<(), CertificateError> {
+        let hosts = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
+        let mut subjects = NODE_SUBJECTS.to_vec();
+        subjects.extend(hosts.filter(|host| !NODE_SUBJECTS.contains(host)));
         std::fs::create_dir_all(&self.dir)
             .map_err(|source| CertificateError::File { path: self.dir.clone(), source })?;
-        let authority = self.authority()?;
-        self.leaf(&authority, "client", CLIENT_NAME, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
-        self.leaf(&authority, "admin", ADMIN_NAME, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
+        let authority = self.authority(names.authority)?;
+        self.leaf(&authority, "client", names.client, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
+        self.leaf(&authority, "admin", names.admin, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
         for node in nodes {
             // A node is a server on both of its doors and a client of the other nodes.
             let usages = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-            self.leaf(&authority, node, node, &NODE_SUBJECTS, &usages)?;
+            self.leaf(&authority, node, node, &subjects, &usages)?;
         }
         Ok(())
     }
 
     /// The CA, made at the first start. Its parameters are fixed, so that the kept key alone is the issuer again.
-    fn authority(&self) -> Result<Issuer<'static, KeyPair>, CertificateError> {
-        let made = |source| CertificateError::Make { name: AUTHORITY_NAME.to_owned(), source };
-        let mut params = parameters(AUTHORITY_NAME, &[]).map_err(made)?;
+    fn authority(&self, name: &str) -> Result<Issuer<'static, KeyPair>, CertificateError> {
+        let made = |source| CertificateError::Make { name: name.to_owned(), source };
+        let mut params = parameters(name, &[]).map_err(made)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let (cert_file, key_file) = (self.cert("ca"), self.key("ca"));

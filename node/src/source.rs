@@ -90,7 +90,8 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     if let Some(secrets) = &config.aws_secrets {
         let (prefixes, tags) = (secrets.prefixes.clone(), secrets.tags.clone());
         let source = consigner_keys::source::AwsSecretsSource { aws: secrets.access.to_config(), prefixes, tags };
-        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), source.read().await);
+        let read = source.read_as(secrets.access_key.as_ref()).await;
+        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), read);
     }
     #[cfg(feature = "azure")]
     if let Some(source) = &config.azure_vault {

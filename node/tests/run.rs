@@ -8,6 +8,8 @@ mod common;
 mod log;
 #[path = "run/network.rs"]
 mod network;
+#[path = "run/web3signer.rs"]
+mod web3signer;
 
 use bytes::Bytes;
 use common::{consigner, output};

@@ -12,7 +12,7 @@ use super::remote::AwsSecretSpec;
 use super::{Candidate, Material};
 use crate::remote::aws::{self, AwsConfig, Connection};
 use crate::remote::guard::{Call, Workload};
-use crate::remote::{CallError, ConfigError, Failure};
+use crate::remote::{CallError, ConfigError, Failure, SecretText};
 use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::Client;
 use aws_sdk_secretsmanager::types::{ApiErrorType, Filter, FilterNameStringType, SecretListEntry};
@@ -53,7 +53,17 @@ impl AwsSecretsSource {
     /// # Errors
     /// [`SourceError`] without a region, when the list cannot be had, or when it is longer than 100,000.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        let manager = Manager::connect(&self.aws, None).await?;
+        self.read_as(None).await
+    }
+
+    /// As [`Self::read`], with the id and secret of an access key, if any, in place of the standard chain.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn read_as(&self, access_key: Option<&(SecretText, SecretText)>) -> Result<Vec<Candidate>, SourceError> {
+        let credentials = access_key
+            .map(|(id, secret)| Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line"));
+        let manager = Manager::connect(&self.aws, credentials).await?;
         let names = manager.list(self).await?;
         let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
         let fetched = stream::iter(batches).map(|batch| manager.fetch_all(batch)).buffered(CONCURRENCY);

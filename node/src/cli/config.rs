@@ -1,6 +1,7 @@
 //! `consigner config check`: the start of `run`, up to where it would open sockets and lock its data.
 
-use super::{Exit, output};
+use super::{Exit, from_web3signer, output};
+use crate::config::web3signer::{self, CommandLine};
 use crate::config::{self, Settings};
 use crate::serve::preflight;
 use crate::user::User;
@@ -38,14 +39,22 @@ enum ConfigCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Write the configuration of a first node from Web3Signer's, and list what has no counterpart
+    #[command(name = "from-web3signer")]
+    FromWeb3signer(from_web3signer::FromArgs),
 }
 
 /// Runs the command.
 #[must_use]
 pub fn main(args: &ConfigArgs) -> Exit {
-    let ConfigCommand::Check { config, user, strict, json } = &args.command;
-    let settings = config::gather(config, config::environment(), &[]);
-    check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json)
+    match &args.command {
+        ConfigCommand::Check { config, user, strict, json } => {
+            let environment: Vec<_> = config::environment().collect();
+            let settings = web3signer::gather(Some(config), true, &environment, &[], &CommandLine::default());
+            check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json)
+        }
+        ConfigCommand::FromWeb3signer(args) => from_web3signer::main(args),
+    }
 }
 
 /// Says what a start would say.
@@ -54,7 +63,7 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
         Ok(warnings) => (Vec::new(), warnings),
         Err(error) => (error.0.iter().map(ToString::to_string).collect(), Vec::new()),
     };
-    let file = settings.file.display().to_string();
+    let file = settings.origin("").to_string();
     let starts = problems.is_empty();
     // Not counted: other commands, and Kubernetes, have CONSIGNER_ variables of their own.
     settings.remarks.iter().filter(|_| starts).for_each(|remark| output::complain(remark));

@@ -10,6 +10,7 @@ mod confirm;
 pub mod connect;
 pub mod dev;
 pub mod doctor;
+mod from_web3signer;
 pub mod history;
 pub mod keys;
 pub mod output;
@@ -19,8 +20,10 @@ pub mod run;
 #[cfg(test)]
 mod tests;
 
-use clap::{Parser, Subcommand};
+use crate::config::web3signer::{self, CommandLine};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use futures::FutureExt as _;
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Exit codes of commands (DESIGN 10).
@@ -55,6 +58,7 @@ const EXAMPLES: &str = "Examples:
   consigner dev                          a cluster of three nodes on this machine
   consigner dev --tour                   the same, shown working, then stopped
   consigner run --config consigner.yaml  one node
+  consigner config from-web3signer --to DIR -- web3signer .. eth2 ..
   consigner cluster status --dir ./consigner-dev
   consigner keys import --dir ./consigner-dev --from ./validator_keys --passwords ./passwords
   consigner policy apply --dir ./consigner-dev policy.yaml --dry-run
@@ -92,15 +96,43 @@ pub enum Command {
     Bench(bench::BenchArgs),
     /// Look at a configuration or a running cluster point by point against the security guidelines.
     Doctor(doctor::DoctorArgs),
-    /// Check a configuration file without starting anything.
+    /// Check a configuration file, or write one from Web3Signer's.
     Config(config::ConfigArgs),
+}
+
+impl Cli {
+    /// Reads the arguments of the program. Web3Signer's options never reach `clap`, which knows neither their habits nor
+    /// that it must not quote them; a command line of Web3Signer is one of `run`.
+    fn read(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
+        if web3signer::begins_command_line(words.get(1..).unwrap_or_default()) {
+            words.insert(1, "run".into());
+        }
+        let command = Self::command();
+        let Some(run) = command.find_subcommand("run").filter(|_| words.get(1).is_some_and(|word| word == "run"))
+        else {
+            return Self::try_parse_from(words);
+        };
+        let is_ours = |name: &str| {
+            let arg = run.get_arguments().find(|arg| arg.get_long() == Some(name));
+            arg.map(|arg| arg.get_action().takes_values()).or_else(|| matches!(name, "help" | "h").then_some(false))
+        };
+        let (line, ours) = CommandLine::split(&words.split_off(2), is_ours);
+        words.extend(ours);
+        let needs_file = !line.replaces_config();
+        let command = command.mut_subcommand("run", |run| run.mut_arg("config", |arg| arg.required(needs_file)));
+        let mut cli = Self::from_arg_matches(&command.try_get_matches_from(words)?)?;
+        if let Command::Run(args) = &mut cli.command {
+            args.web3signer = line;
+        }
+        Ok(cli)
+    }
 }
 
 /// Does what the command line says.
 #[must_use]
 pub fn main() -> ExitCode {
     let _last_lines = FinishLog;
-    let cli = Cli::parse();
+    let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let exit = match cli.command {
         Command::Run(args) => run::main(&args),
         Command::Dev(args) => blocking(dev::main(args)),

@@ -1,9 +1,11 @@
 //! `consigner run`: from file, environment and flags to a running node.
 
 use super::{Exit, fail, output};
+use crate::config::web3signer::{self, CommandLine};
 use crate::config::{self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings, flags};
 use crate::serve::{self, preflight};
 use crate::user::User;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use futures::FutureExt as _;
 use std::path::{Path, PathBuf};
@@ -12,22 +14,26 @@ use tokio::signal::unix::SignalKind;
 /// `consigner run`. Written by hand because its flags come from the table of configuration keys.
 #[derive(Debug)]
 pub struct RunArgs {
-    config: PathBuf,
+    config: Option<PathBuf>,
+    /// Whether `--config` names the file, and not its variable.
+    is_config_flag: bool,
     dry_run: bool,
     stop_with_stdin: bool,
     accept_digest: Option<u64>,
     flags: Vec<FlagValue>,
+    pub(super) web3signer: CommandLine,
 }
 
 impl FromArgMatches for RunArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let missing = || clap::Error::new(clap::error::ErrorKind::MissingRequiredArgument);
         Ok(Self {
-            config: matches.get_one::<PathBuf>("config").cloned().ok_or_else(missing)?,
+            config: matches.get_one::<PathBuf>("config").cloned(),
+            is_config_flag: matches.value_source("config") == Some(ValueSource::CommandLine),
             dry_run: matches.get_flag("dry-run"),
             stop_with_stdin: matches.get_flag("stop-with-stdin"),
             accept_digest: matches.get_one("accept-digest").copied(),
             flags: flags::values(matches),
+            web3signer: CommandLine::default(),
         })
     }
 
@@ -47,19 +53,23 @@ Flags override CONSIGNER_* variables, which override the file.
 Exit codes: 0 stopped in order, 1 failed and worth another try (a file, mount or address may come later),
 2 the configuration cannot become right by itself.";
 
+const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or without the word `run`:
+  consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
+With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. These options set
+a key; each of the others is taken with a note or refused with the reason (docs/MIGRATION.md):";
+
 impl Args for RunArgs {
     fn augment_args(command: Command) -> Command {
         let command = command
-            .after_help(EXAMPLES)
+            .after_help(format!("{EXAMPLES}\n\n{WEB3SIGNER}{}", web3signer::help()))
             .arg(
                 Arg::new("config")
                     .long("config")
-                    .visible_alias("config-file")
                     .value_name("FILE")
                     .env("CONSIGNER_CONFIG")
                     .required(true)
                     .value_parser(value_parser!(PathBuf))
-                    .help("Configuration file"),
+                    .help("Configuration file; --config-file takes ours or Web3Signer's"),
             )
             .arg(
                 Arg::new("dry-run")
@@ -123,7 +133,14 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
 /// Runs the command.
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
-    let settings = config::gather(&args.config, config::environment(), &args.flags);
+    if let Some(why) = &args.web3signer.other_command {
+        output::complain(why);
+        return Exit::Usage;
+    }
+    let settings = {
+        let environment: Vec<_> = config::environment().collect();
+        web3signer::gather(args.config.as_deref(), args.is_config_flag, &environment, &args.flags, &args.web3signer)
+    };
     let user = User::this_process();
     if args.dry_run {
         return super::config::check(&settings, &user, false, false);
@@ -147,6 +164,10 @@ pub fn main(args: &RunArgs) -> Exit {
     serve::logging::start(&prepared.config.log);
     for warning in settings.remarks.iter().chain(&prepared.warnings) {
         tracing::warn!("{warning}");
+    }
+    // These are about the slashing protection: a quiet log must not hide them.
+    if prepared.config.log.level == "error" {
+        settings.warnings.iter().for_each(|warning| tracing::error!("{warning}"));
     }
     // Boxed for the same reason as other commands.
     let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());

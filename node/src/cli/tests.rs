@@ -5,7 +5,7 @@ use super::{Cli, Command, output};
 use clap::{CommandFactory as _, Parser as _};
 
 fn accepted(line: &str) -> Cli {
-    Cli::try_parse_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"))
+    Cli::read(line.split_whitespace().map(Into::into).collect()).unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn flags_reach_the_configuration() {
     let cli = accepted("consigner run --config c --http-listen-port 1 --node-id 7");
     let Command::Run(run) = cli.command else { panic!("not run") };
     let flags = format!("{run:?}");
-    assert!(flags.contains("ListenPort") && flags.contains("node.id"), "{flags}");
+    assert!(flags.contains("\"api.listen\", Port") && flags.contains("node.id"), "{flags}");
 }
 
 #[test]

@@ -21,6 +21,11 @@ pub enum Origin {
     Default,
 }
 
+impl Origin {
+    /// The command line as a whole, where there is no file.
+    pub const COMMAND_LINE: Self = Self::File { file: PathBuf::new(), line: 0 };
+}
+
 /// One thing that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -59,6 +64,7 @@ impl std::error::Error for ConfigError {}
 impl fmt::Display for Origin {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::File { file, .. } if file.as_os_str().is_empty() => write!(out, "command line"),
             Self::File { file, line: 0 } => write!(out, "{}", file.display()),
             Self::File { file, line } => write!(out, "{}:{line}", file.display()),
             Self::Variable(name) => write!(out, "environment variable {name}"),

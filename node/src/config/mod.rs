@@ -35,6 +35,7 @@ mod tls_tests;
 pub mod tree;
 pub(crate) mod values;
 pub mod vault;
+pub mod web3signer;
 
 pub use archive::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
 pub use disk::DiskConfig;
@@ -301,11 +302,7 @@ pub fn load(
 /// What file, environment and flags say, mistakes included. The file is read once: it may be a pipe.
 pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String)>, flags: &[FlagValue]) -> Settings {
     let mut settings = Settings::default();
-    file.clone_into(&mut settings.file);
-    match read_tree(file) {
-        Ok(tree) => settings.take_file(file, &tree),
-        Err(problem) => settings.unread = Some(problem),
-    }
+    settings.take_read(file, web3signer::unless_theirs(file, read_tree(file)));
     settings.take_environment(environment);
     settings.take_flags(flags);
     settings
@@ -317,7 +314,7 @@ pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String
 /// Every problem of file, environment and flags at once.
 pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
     if let Some(problem) = &settings.unread {
-        return Err(ConfigError(vec![problem.clone()]));
+        return Err(ConfigError([std::slice::from_ref(problem), &settings.problems].concat()));
     }
     let resolved = resolve::resolve(settings.clone(), settings.base());
     let config = resolved.map_err(|mut error| {

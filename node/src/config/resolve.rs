@@ -275,6 +275,10 @@ impl Resolver<'_> {
         keys::find(path).and_then(|key| self.settings.get(key)).is_some()
     }
 
+    pub(super) const fn logins(&self) -> &super::source::Logins {
+        &self.settings.logins
+    }
+
     pub(super) fn word(&mut self, path: &str) -> Option<&'static str> {
         let Some(Key { form: Form::Word(words), .. }) = keys::find(path) else { return None };
         self.scalar(path, |text| values::word(text, words))

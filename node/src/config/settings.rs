@@ -5,6 +5,7 @@
 
 use super::error::{Origin, Problem};
 use super::keys::{self, Form, KEYS, Key, VARIABLE_PREFIX};
+use super::source::Logins;
 use super::tree::{Tree, Value};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,10 @@ pub struct Settings {
     pub problems: Vec<Problem>,
     /// What looks odd but may be somebody else's, e.g. `CONSIGNER_` variables that are no keys.
     pub remarks: Vec<String>,
+    /// What the node starts with, but an operator must know.
+    pub warnings: Vec<String>,
+    /// Secrets of Web3Signer's options; no key holds one.
+    pub logins: Logins,
 }
 
 /// A flag of the command line: the key it sets, the flag as written, its value.
@@ -54,8 +59,6 @@ pub enum Target {
     ListenPort(&'static Key),
     /// A whole number of seconds for a [`keys::Form::Duration`].
     Seconds(&'static Key),
-    /// Nothing: the flag is refused with this reason, unless it says `false`.
-    Refused(&'static str),
 }
 
 impl Settings {
@@ -66,6 +69,12 @@ impl Settings {
             let texts = split(key, key.default?);
             Some(Setting { texts, origin: Origin::Default })
         })
+    }
+
+    /// Whether somebody set a key, whatever its default.
+    #[must_use]
+    pub fn is_set(&self, path: &str) -> bool {
+        self.by_path.contains_key(path)
     }
 
     /// Who set a key; the file as a whole if nobody did.
@@ -91,6 +100,15 @@ impl Settings {
     #[must_use]
     pub fn base(&self) -> &Path {
         self.file.parent().unwrap_or_else(|| Path::new(""))
+    }
+
+    /// Takes a file, or why it could not be read.
+    pub(super) fn take_read(&mut self, file: &Path, read: Result<Tree, Problem>) {
+        file.clone_into(&mut self.file);
+        match read {
+            Ok(tree) => self.take_file(file, &tree),
+            Err(problem) => self.unread = Some(problem),
+        }
     }
 
     /// Takes every value of the file.
@@ -154,21 +172,19 @@ impl Settings {
     /// Takes the flags, in their order.
     pub fn take_flags(&mut self, flags: &[FlagValue]) {
         for FlagValue { target, flag, text } in flags {
-            let origin = Origin::Flag(flag.clone());
-            let (key, texts) = match target {
-                Target::Key(key) => (*key, split(key, text)),
-                Target::ListenHost(key) => (*key, vec![format!("{}:{}", bracketed(text), self.listen(key).1)]),
-                Target::ListenPort(key) => (*key, vec![format!("{}:{text}", self.listen(key).0)]),
-                Target::Seconds(key) => (*key, vec![format!("{text}s")]),
-                Target::Refused(reason) => {
-                    if super::values::switch(text) != Some(false) {
-                        self.problems.push(Problem::new(origin, "", (*reason).to_owned()));
-                    }
-                    continue;
-                }
-            };
-            self.by_path.insert(key.path, Setting { texts, origin });
+            self.set(*target, text, Origin::Flag(flag.clone()));
         }
+    }
+
+    /// Sets a key, or a part of it.
+    pub fn set(&mut self, target: Target, text: &str, origin: Origin) {
+        let (key, texts) = match target {
+            Target::Key(key) => (key, split(key, text)),
+            Target::ListenHost(key) => (key, vec![format!("{}:{}", bracketed(text), self.listen(key).1)]),
+            Target::ListenPort(key) => (key, vec![format!("{}:{text}", self.listen(key).0)]),
+            Target::Seconds(key) => (key, vec![format!("{text}s")]),
+        };
+        self.by_path.insert(key.path, Setting { texts, origin });
     }
 
     /// Host and port of a listening address as they stand now.

@@ -4,7 +4,7 @@ use super::resolve::Resolver;
 use super::sealer::AwsAccess;
 use super::values;
 use super::vault::VaultAccess;
-use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
+use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
 use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, LooseFiles, Passwords};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -39,6 +39,15 @@ impl SourceConfig {
     }
 }
 
+/// Logins to sources that Web3Signer's options hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Logins {
+    /// Id and secret of an access key for AWS Secrets Manager.
+    pub aws: Option<(SecretText, SecretText)>,
+    /// A client secret for Azure Key Vault.
+    pub azure: Option<SecretText>,
+}
+
 /// See `keys.source.keystores-*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeystoresConfig {
@@ -53,6 +62,8 @@ pub struct KeystoresConfig {
 pub struct AwsSecretsConfig {
     /// How AWS is reached.
     pub access: AwsAccess,
+    /// Id and secret in place of the standard chain.
+    pub access_key: Option<(SecretText, SecretText)>,
     /// Beginnings of names; empty: any.
     pub prefixes: Vec<String>,
     /// Tags that a secret must have, all of them.
@@ -174,11 +185,12 @@ impl Resolver<'_> {
     fn aws_secrets(&mut self) -> Option<Option<AwsSecretsConfig>> {
         let enabled = self.scalar("keys.source.aws-secrets.enabled", values::switch);
         let access = self.aws_access("keys.source.aws-secrets");
+        let access_key = self.logins().aws.clone();
         let prefixes = self.read("keys.source.aws-secrets.prefixes-filter", values::texts);
         let tags = self.read("keys.source.aws-secrets.tags", values::pairs);
         match enabled? {
             true if !cfg!(feature = "aws") => self.not_compiled("keys.source.aws-secrets.enabled", "aws"),
-            true => Some(Some(AwsSecretsConfig { access, prefixes: prefixes?, tags: tags? })),
+            true => Some(Some(AwsSecretsConfig { access, access_key, prefixes: prefixes?, tags: tags? })),
             false => Some(None),
         }
     }
@@ -190,6 +202,7 @@ impl Resolver<'_> {
         let tenant_id = self.optional("keys.source.azure-vault.tenant-id", values::text);
         let client_id = self.optional("keys.source.azure-vault.client-id", values::text);
         let client_secret = self.path("keys.source.azure-vault.client-secret-file").map(ClientSecret::File);
+        let client_secret = client_secret.or_else(|| self.logins().azure.clone().map(ClientSecret::Text));
         let tags = self.read("keys.source.azure-vault.tags", |tags| tags.iter().map(|tag| azure_tag(tag)).collect());
         let timeout = self.scalar("keys.source.azure-vault.timeout", values::duration);
         let endpoint = self.optional("keys.source.azure-vault.endpoint", values::service_url);

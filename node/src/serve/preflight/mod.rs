@@ -51,6 +51,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     let _hardening = consigner_keys::harden_process();
     let config = config::resolve(settings)?.config;
     let mut findings = Findings::new(settings);
+    findings.warnings.clone_from(&settings.warnings);
     if let Some(why) = user.obstacle(&settings.file, user::READ) {
         findings.refuse_for_now("", format!("cannot be read {why}"));
     }

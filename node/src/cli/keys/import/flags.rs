@@ -237,7 +237,7 @@ impl AwsArgs {
             endpoint: self.aws_endpoint.clone(),
             profile: self.aws_profile.clone(),
         };
-        Ok(Some(AwsSecretsConfig { access, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
+        Ok(Some(AwsSecretsConfig { access, access_key: None, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
     }
 }
 

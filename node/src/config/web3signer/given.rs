@@ -1,0 +1,290 @@
+//! What Web3Signer was told: its command line, its variables and its YAML file, read by its own rules.
+//!
+//! Any value may be a password, so no message here repeats one.
+
+use super::options::{self, COMMANDS, Meaning, Opt, Shape};
+use crate::config::error::{Origin, Problem};
+use crate::config::keys::{self, KEYS, nearest};
+use crate::config::tree::{Tree, Value};
+use crate::config::values;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// The word that makes Web3Signer a signer for validators.
+pub(super) const MODE: &str = "eth2";
+
+/// An option with its value.
+#[derive(Clone)]
+pub(super) struct Given {
+    pub(super) option: &'static Opt,
+    pub(super) text: Zeroizing<String>,
+    pub(super) origin: Origin,
+}
+
+impl Given {
+    fn new(option: &'static Opt, text: &str, origin: Origin) -> Self {
+        Self { option, text: Zeroizing::new(text.to_owned()), origin }
+    }
+}
+
+impl fmt::Debug for Given {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}: {:?}", self.origin, self.option.meaning)
+    }
+}
+
+/// Web3Signer's part of a command line.
+#[derive(Debug, Clone, Default)]
+pub struct CommandLine {
+    pub(super) given: Vec<Given>,
+    pub(super) problems: Vec<Problem>,
+    /// Whether the word `eth2` is there.
+    pub is_eth2: bool,
+    /// Why this is a command of Web3Signer that starts no node.
+    pub other_command: Option<String>,
+}
+
+/// Whether these arguments of the program are Web3Signer's, not a command of ours.
+#[must_use]
+pub fn begins_command_line(words: &[OsString]) -> bool {
+    let Some(first) = words.first().map(|word| word.to_string_lossy()) else { return false };
+    let is_mode = |word: &OsString| word == MODE || word == "eth1";
+    match flag(&first) {
+        Some((name, _)) => options::find(name).is_some() || words.iter().any(is_mode),
+        None => is_mode(&words[0]),
+    }
+}
+
+/// Name and value of `--name`, `--name=value`, `-l` or `-lvalue`.
+fn flag(word: &str) -> Option<(&str, Option<&str>)> {
+    if let Some(long) = word.strip_prefix("--") {
+        return Some(long.split_once(['=', ' ']).map_or((long, None), |(name, value)| (name, Some(value))));
+    }
+    let (name, value) = word.strip_prefix('-')?.split_at_checked(1)?;
+    Some((name, (!value.is_empty()).then(|| value.trim_start_matches('='))))
+}
+
+fn is_command(word: &str) -> bool {
+    word == MODE || word == "help" || COMMANDS.iter().any(|(name, _)| *name == word)
+}
+
+impl CommandLine {
+    /// Takes Web3Signer's words and returns ours. `ours` knows our flags, and says whether one takes a value.
+    pub fn split(words: &[OsString], ours: impl Fn(&str) -> Option<bool>) -> (Self, Vec<OsString>) {
+        let mut line = Self::default();
+        let mut left = Vec::new();
+        let mut place = "at the beginning".to_owned();
+        let mut words = words.iter().peekable();
+        while let Some(original) = words.next() {
+            let word = original.to_string_lossy();
+            let Some((name, value)) = flag(&word) else {
+                match COMMANDS.iter().find(|(name, _)| *name == word) {
+                    Some((name, what)) => {
+                        line.other_command = Some(format!("Web3Signer's `{name}` is no command here: {what}"));
+                        break;
+                    }
+                    None if word == MODE => line.is_eth2 = true,
+                    None if word == "help" && ours("help").is_some() => left.push("--help".into()),
+                    None => line.complain_of_word(&place),
+                }
+                continue;
+            };
+            let spelled = format!("{}{}", if word.starts_with("--") { "--" } else { "-" }, name.escape_debug());
+            let mut next_if = |fits: &dyn Fn(&str) -> bool| words.next_if(|next| fits(&next.to_string_lossy()));
+            let is_plain = |next: &str| !next.starts_with('-') && !is_command(next);
+            if name.is_empty() && value.is_none() {
+                continue;
+            } else if let Some(option) = options::find(name) {
+                let following = match (value, option.shape) {
+                    (Some(_), _) => None,
+                    (None, Shape::Switch) => next_if(&is_plain),
+                    // The value of a key is quoted if it does not fit; only a password may begin like a flag.
+                    (None, _) if matches!(option.meaning, Meaning::Key(..)) => next_if(&|next| !next.starts_with("--")),
+                    (None, _) => next_if(&|next| flag(next).is_none_or(|(name, _)| !is_known(name, &ours))),
+                };
+                let following = following.map(|next| next.to_string_lossy());
+                line.take(option, value.or(following.as_deref()), &spelled);
+                // The only option that takes several words.
+                while name.starts_with("metrics-categor") && next_if(&is_plain).is_some() {}
+            } else if let Some(takes_value) = ours(name) {
+                left.push(original.clone());
+                if takes_value && value.is_none() {
+                    left.extend(next_if(&|next| !next.starts_with("--")).cloned());
+                }
+            } else {
+                if value.is_none() {
+                    next_if(&is_plain);
+                }
+                line.problems.push(Problem::new(Origin::Flag(spelled.clone()), "", unknown_flag(name)));
+            }
+            place = format!("after {spelled}");
+        }
+        (line, left)
+    }
+
+    fn complain_of_word(&mut self, place: &str) {
+        let what = format!("a word {place} belongs to no option: remove it, or put a value with spaces in quotes");
+        let problem = Problem::new(Origin::COMMAND_LINE, "", what);
+        if !self.problems.contains(&problem) {
+            self.problems.push(problem);
+        }
+    }
+
+    fn take(&mut self, option: &'static Opt, value: Option<&str>, spelled: &str) {
+        let origin = Origin::Flag(spelled.to_owned());
+        let Some(value) = value.or((option.shape == Shape::Switch).then_some("true")) else {
+            return self.problems.push(Problem::new(origin, "", format!("needs a value: {spelled}=VALUE")));
+        };
+        match (self.given.iter_mut().find(|given| given.option == option), option.shape) {
+            (None, _) => self.given.push(Given::new(option, value, origin)),
+            (Some(earlier), Shape::List(separator)) => earlier.text.extend([separator, value]),
+            (Some(earlier), _) if earlier.origin == origin && *earlier.text != value => {
+                self.problems.push(Problem::new(origin, "", "is given twice: keep one".to_owned()));
+            }
+            (Some(earlier), _) => *earlier = Given::new(option, value, origin),
+        }
+    }
+
+    /// What `--config-file` names: Web3Signer's file, or ours.
+    #[must_use]
+    pub fn config_file(&self) -> Option<PathBuf> {
+        config_file(&self.given)
+    }
+
+    /// Whether a node can be started without `--config`, or has something better to say than that it is missing.
+    #[must_use]
+    pub fn replaces_config(&self) -> bool {
+        self.is_eth2 || self.other_command.is_some() || self.config_file().is_some()
+    }
+}
+
+pub(super) fn config_file(given: &[Given]) -> Option<PathBuf> {
+    given.iter().find(|given| given.option.meaning == Meaning::File).map(|given| PathBuf::from(given.text.as_str()))
+}
+
+fn is_known(name: &str, ours: impl Fn(&str) -> Option<bool>) -> bool {
+    name.len() > 1 && (options::find(name).is_some() || ours(name).is_some())
+}
+
+fn unknown_flag(name: &str) -> String {
+    let ours: Vec<String> = KEYS.iter().map(keys::Key::flag).chain(["config", "dry-run"].map(str::to_owned)).collect();
+    let theirs: Vec<&str> = options::all().flat_map(Opt::names).filter(|name| name.len() > 1).collect();
+    match nearest(name, ours.iter().map(String::as_str).chain(theirs)) {
+        Some(near) if near == name => "is no option of Web3Signer: set it in the file that is written".to_owned(),
+        Some(near) => format!("unknown option; did you mean --{near}?"),
+        None => "unknown option; `consigner run --help` lists them".to_owned(),
+    }
+}
+
+/// The options that variables set, and a remark on each `WEB3SIGNER_` variable that sets none.
+pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<String>) {
+    let mut given = Vec::new();
+    let mut remarks = Vec::new();
+    for (name, text) in environment.iter().filter(|(name, text)| name.starts_with("WEB3SIGNER_") && !text.is_empty()) {
+        // Kubernetes sets these for every service: WEB3SIGNER_METRICS_PORT=tcp://.. for one named web3signer-metrics.
+        let is_of_service = text.starts_with("tcp://") || name.contains("_SERVICE_") || name.contains("_TCP_");
+        match options::all().find(|option| option.variables().any(|known| known == *name)) {
+            _ if is_of_service => {}
+            Some(option) => given.push(Given::new(option, text, Origin::Variable(name.clone()))),
+            None => {
+                let known: Vec<String> = options::all().flat_map(Opt::variables).collect();
+                let near = nearest(name, known.iter().map(String::as_str));
+                let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                let name = name.escape_debug();
+                remarks.push(format!("environment variable {name} names no option of Web3Signer's eth2{hint}"));
+            }
+        }
+    }
+    (given, remarks)
+}
+
+fn top_keys(tree: &Tree) -> impl Iterator<Item = &str> {
+    let entries = if let Value::Map(entries) = &tree.value { entries.as_slice() } else { &[] };
+    entries.iter().map(|(name, _)| name.as_str())
+}
+
+/// Whether a file has a key that only ours has.
+pub(super) fn has_our_keys(tree: &Tree) -> bool {
+    top_keys(tree).any(|name| name != "network" && (keys::is_section(name) || keys::find(name).is_some()))
+}
+
+/// Whether a file is Web3Signer's, whatever flag names it.
+pub(super) fn is_web3signers(tree: &Tree) -> bool {
+    let is_theirs = |name: &str| {
+        matches!(name.split('.').next(), Some(MODE | "eth1")) || (name != "network" && options::find(name).is_some())
+    };
+    !has_our_keys(tree) && top_keys(tree).any(is_theirs)
+}
+
+/// The options of Web3Signer's file. Those of its other commands are passed over, as it does.
+pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec<Given> {
+    let at = |line| Origin::File { file: file.to_owned(), line };
+    let Value::Map(entries) = &tree.value else {
+        let what = "Web3Signer's file is YAML with lines such as `eth2.network: mainnet`".to_owned();
+        problems.push(Problem::new(at(tree.line), "", what));
+        return Vec::new();
+    };
+    if entries.is_empty() {
+        problems.push(Problem::new(at(0), "", "is empty: fill it, or leave --config-file out".to_owned()));
+    }
+    let mut given = Vec::new();
+    for (name, entry) in flattened(entries) {
+        let is_other = name.split('.').take(2).any(|word| COMMANDS.iter().any(|(command, _)| *command == word));
+        let option = options::all().find(|option| option.file_keys().any(|key| key == name));
+        // A line that lacks its colon runs into the next key, value and all.
+        let shown = name.split(['=', ' ', ':']).next().unwrap_or_default().escape_debug().to_string();
+        match option.map(|option| (option, text(&entry.value, option.shape))) {
+            _ if is_other || (option.is_some() && entry.value == Value::Null) => {}
+            Some((option, Some(text))) => given.push(Given { option, text, origin: at(entry.line) }),
+            Some((_, None)) => problems.push(Problem::new(at(entry.line), &shown, "takes one plain value".to_owned())),
+            None => problems.push(Problem::new(at(entry.line), &shown, unknown_key(&shown))),
+        }
+    }
+    given
+}
+
+/// With the keys below `eth2:` as `eth2.network`.
+fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
+    let mut flat = Vec::new();
+    for (name, entry) in entries {
+        if let (MODE, Value::Map(below)) = (name.as_str(), &entry.value) {
+            flat.extend(below.iter().map(|(name, entry)| (format!("{MODE}.{name}"), entry)));
+        } else {
+            flat.push((name.clone(), entry));
+        }
+    }
+    flat
+}
+
+fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
+    let plain = |tree: &Tree| if let Value::Text(text) = &tree.value { Some(text.clone()) } else { None };
+    let text = match (value, shape) {
+        (Value::Text(text), _) => text.clone(),
+        (Value::List(items), Shape::List(by)) => items.iter().map(plain).collect::<Option<Vec<_>>>()?.join(by),
+        (Value::Map(pairs), Shape::List(by)) => {
+            let pairs = pairs.iter().map(|(name, value)| Some(format!("{name}={}", plain(value)?)));
+            pairs.collect::<Option<Vec<_>>>()?.join(by)
+        }
+        _ => return None,
+    };
+    Some(Zeroizing::new(text))
+}
+
+fn unknown_key(name: &str) -> String {
+    if matches!(name, "services" | "apiVersion") {
+        return "a compose file or manifest is read by `consigner config from-web3signer --from FILE`".to_owned();
+    }
+    let known: Vec<String> = options::all().flat_map(Opt::file_keys).collect();
+    let moved = options::find(name.trim_start_matches("eth2.")).and_then(|option| option.file_keys().next());
+    match moved.as_deref().or_else(|| nearest(name, known.iter().map(String::as_str))) {
+        Some(near) => format!("no key of Web3Signer's file; did you mean \"{near}\"?"),
+        None => "no key of Web3Signer's file".to_owned(),
+    }
+}
+
+/// The value of a switch; an empty one is off, as in Web3Signer.
+pub(super) fn switch(text: &str) -> Option<bool> {
+    if text.trim().is_empty() { Some(false) } else { values::switch(text.trim()) }
+}

@@ -1,0 +1,284 @@
+//! Finds Web3Signer's command line and variables in what starts it: a compose file, a Kubernetes manifest, a systemd unit
+//! or a script.
+
+use super::given::MODE;
+use super::shell;
+use crate::config::error::{Origin, Problem};
+use crate::config::tree::Tree;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+
+/// A rendered chart with its dashboards.
+const BYTES_MAX: u64 = 8 << 20;
+
+/// Variables of a script, and the length of one; they can be made of each other.
+const CONSTANTS_MAX: usize = 200;
+const CONSTANT_BYTES_MAX: usize = 4096;
+
+type Variables = Vec<(String, String)>;
+
+/// How Web3Signer is started.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct Launch {
+    /// Without the program.
+    pub(super) words: Vec<String>,
+    pub(super) variables: Variables,
+    /// Variables that count where nothing else is said.
+    pub(super) defaults: Variables,
+    pub(super) remarks: Vec<String>,
+    /// Paths in the container, and where they are here.
+    volumes: Vec<(PathBuf, PathBuf)>,
+    /// Names and contents of the files of config maps.
+    files: Variables,
+}
+
+impl Launch {
+    /// Of words as a shell passes them, or of the whole line in one.
+    pub(super) fn of_words(words: &[String], environment: &[(String, String)]) -> Self {
+        let mut launch = Self::default();
+        match words {
+            [line] if line.split_whitespace().any(|word| word == MODE) => launch.take_script(line, environment),
+            _ => launch.take_command(words.to_vec()),
+        }
+        launch
+    }
+
+    pub(super) fn read(file: &Path, environment: &[(String, String)]) -> Result<Self, Problem> {
+        let problem =
+            |line, what: &str| Problem::new(Origin::File { file: file.to_owned(), line }, "", what.to_owned());
+        let text = consigner_base::text::read(file, BYTES_MAX);
+        let text = text.map_err(|error| problem(0, &format!("cannot be read: {error}")))?;
+        let dir = file.parent().unwrap_or(Path::new(""));
+        let is_yaml = text.lines().any(|line| line.starts_with("services:") || line.starts_with("apiVersion:"));
+        let mut found = Vec::new();
+        match serde_saphyr::from_multiple::<Value>(&text) {
+            _ if is_yaml && text.contains("{{") && text.contains(".Values") => {
+                return Err(problem(0, "is a template: pass what `helm template` makes of the chart"));
+            }
+            Ok(documents) if is_yaml || documents.iter().any(|document| document.get("services").is_some()) => {
+                let environment = [environment, &variables_file(&dir.join(".env"))].concat();
+                documents.iter().for_each(|document| containers(document, dir, &environment, &mut found));
+                found.iter_mut().for_each(|launch| launch.files = config_maps(&documents));
+            }
+            // The parser's own message quotes the file, passwords included.
+            Err(error) if is_yaml => {
+                let line = error.location().and_then(|location| usize::try_from(location.line()).ok());
+                return Err(problem(
+                    line.unwrap_or(0),
+                    "is not YAML that can be read: pass what `docker compose config` prints",
+                ));
+            }
+            Ok(_) | Err(_) => {
+                let mut launch = Self::default();
+                launch.take_script(&text, environment);
+                found.push(launch);
+            }
+        }
+        found.retain(|launch| starts_signer(&launch.words));
+        found.dedup();
+        let several = "starts several Web3Signers with different options: pass a copy that has only one";
+        let none = "starts no `web3signer .. eth2`: pass the script that does, or the command line after --, or \
+                    Web3Signer's own YAML file after --config-file";
+        match found.pop() {
+            Some(launch) if found.is_empty() => Ok(launch),
+            Some(_) => Err(problem(0, several)),
+            None => Err(problem(0, none)),
+        }
+    }
+
+    /// Web3Signer's own file, by the path that it has in the container.
+    pub(super) fn config_file(&self, path: PathBuf) -> super::File {
+        if let Some((_, text)) = self.files.iter().find(|(name, _)| path.ends_with(name)) {
+            let at = |line| Origin::File { file: path.clone(), line };
+            let tree = Tree::parse(text).map_err(|error| Problem::new(at(error.line), "", error.what));
+            return (path, tree);
+        }
+        let mounted = self.volumes.iter().find_map(|(inside, here)| Some(here.join(path.strip_prefix(inside).ok()?)));
+        let (file, mut tree) = super::read(mounted.map_or(path, |path| path.components().collect()));
+        if let Err(problem) = &mut tree
+            && !file.exists()
+        {
+            problem.what.push_str("; name a copy of it in --config-file, before any --");
+        }
+        (file, tree)
+    }
+
+    fn take_script(&mut self, script: &str, environment: &[(String, String)]) {
+        let commands = shell::commands(script);
+        let constants = constants(&commands, environment);
+        for words in commands {
+            let known = [&constants, environment, &self.variables].concat();
+            // Scripts collect the arguments in a variable: FLAGS=".. eth2 ..".
+            let collected = assignment(&words).map(|(_, value)| shell::commands(value).concat());
+            let words = collected.filter(|words| words.len() > 1 && starts_signer(words)).unwrap_or(words);
+            let words: Vec<String> = words.iter().map(|word| expanded(word, &known)).collect();
+            if starts_signer(&words) && self.words.is_empty() {
+                self.take_command(words);
+            } else if words.iter().any(|word| word.starts_with("EnvironmentFile=")) {
+                self.remarks.push(not_read("EnvironmentFile="));
+            } else {
+                self.take_assignments(&words);
+            }
+        }
+    }
+
+    /// Drops what stands before Web3Signer's arguments: variables, `exec`, `docker run` with its flags, the program.
+    fn take_command(&mut self, mut words: Vec<String>) {
+        let is_image = |word: &String| {
+            word.contains("/web3signer")
+                && !word.starts_with(['/', '.', '-'])
+                && !word.contains(":/")
+                && !word.contains('=')
+        };
+        let is_runner = |word: &String| word.ends_with("docker") || word.ends_with("podman");
+        let leading =
+            words.iter().take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1").count();
+        let image = words.iter().position(is_image).filter(|_| words[..leading].iter().any(is_runner));
+        if image.is_some() {
+            self.in_container();
+        }
+        let arguments = words.split_off(image.map_or(leading, |image| image + 1));
+        self.take_assignments(&words);
+        for word in arguments {
+            let is_unset =
+                word.starts_with("${") && self.words.last().is_none_or(|last| last.contains('=') || last == MODE);
+            if is_unset {
+                self.remarks.push(format!("{} has no value here: options in it are not read", word.escape_debug()));
+            } else if !word.is_empty() || self.words.last().is_some_and(|last| !last.contains('=') && last != MODE) {
+                self.words.push(word);
+            }
+        }
+    }
+
+    fn take_assignments(&mut self, words: &[String]) {
+        let assigned = words.iter().filter_map(|word| word.trim_start_matches("Environment=").split_once('='));
+        for (name, value) in assigned.filter(|(name, _)| name.starts_with("WEB3SIGNER_")) {
+            self.variables.insert(0, (name.to_owned(), value.to_owned()));
+        }
+    }
+
+    /// Web3Signer's image sets these.
+    fn in_container(&mut self) {
+        for name in ["WEB3SIGNER_HTTP_LISTEN_HOST", "WEB3SIGNER_METRICS_HOST"] {
+            self.defaults.push((name.to_owned(), "0.0.0.0".to_owned()));
+        }
+    }
+
+    fn of_container(container: &Value, dir: &Path, environment: &[(String, String)]) -> Self {
+        let mut launch = Self::default();
+        launch.in_container();
+        for (name, value) in ["environment", "env"].iter().flat_map(|key| pairs(&container[key])) {
+            match value {
+                Some(value) => launch.variables.push((name, expanded(&value, environment))),
+                None if name.starts_with("WEB3SIGNER_") => launch.remarks.push(not_read(&name)),
+                None => {}
+            }
+        }
+        let elsewhere = ["env_file", "envFrom"].into_iter().filter(|key| !container[key].is_null());
+        launch.remarks.extend(elsewhere.map(not_read));
+        // eth-docker's entrypoint turns this variable into `--network`.
+        if let Some((_, network)) = launch.variables.iter().find(|(name, _)| name == "NETWORK") {
+            launch.defaults.push(("WEB3SIGNER_ETH2_NETWORK".to_owned(), network.clone()));
+        }
+        for volume in items(&container["volumes"]) {
+            let long = volume["source"].as_str().zip(volume["target"].as_str());
+            let Some((here, inside)) = long.or_else(|| volume.as_str()?.split_once(':')) else { continue };
+            launch.volumes.push((inside.split(':').next().unwrap_or(inside).into(), dir.join(here)));
+        }
+        let known = [&launch.variables, environment].concat();
+        let words: Vec<String> =
+            ["entrypoint", "command", "args"].iter().flat_map(|key| words(&container[key])).collect();
+        match words.iter().find(|word| word.split_whitespace().skip(1).any(|word| word == MODE)) {
+            Some(script) => launch.take_script(script, &known),
+            None => launch.take_command(words.iter().map(|word| expanded(word, &known)).collect()),
+        }
+        launch
+    }
+}
+
+/// Whether a command runs the signer, and not one of its tools or something that only speaks of it.
+fn starts_signer(words: &[String]) -> bool {
+    let is_tool = |word: &String| super::options::COMMANDS.iter().any(|(name, _)| name == word);
+    words.iter().any(|word| word == MODE)
+        && !words.iter().any(is_tool)
+        && words.first().is_some_and(|word| word != "echo")
+}
+
+/// Name and value, if a command only sets a variable.
+fn assignment(words: &[String]) -> Option<(&str, &str)> {
+    match words {
+        [word] => word.split_once('='),
+        [first, word] if first == "export" => word.split_once('='),
+        _ => None,
+    }
+}
+
+/// The variables that a script sets once. Which of several values holds, only running it would tell.
+fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Variables {
+    let assigned: Vec<_> = commands.iter().filter_map(|words| assignment(words)).collect();
+    let mut constants = Variables::new();
+    for (name, value) in assigned.iter().take(CONSTANTS_MAX) {
+        let value = expanded(value, &[&constants, environment].concat());
+        if assigned.iter().filter(|(other, _)| other == name).count() == 1 && value.len() <= CONSTANT_BYTES_MAX {
+            constants.push(((*name).to_owned(), value));
+        }
+    }
+    constants
+}
+
+fn not_read(what: &str) -> String {
+    format!("{} is not read: if it sets options of Web3Signer, export them and run this again", what.escape_debug())
+}
+
+fn expanded(text: &str, variables: &[(String, String)]) -> String {
+    shell::expanded(text, &|name| variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone()))
+}
+
+/// What a `.env` file sets; nothing if there is none.
+fn variables_file(file: &Path) -> Variables {
+    let text = consigner_base::text::read(file, BYTES_MAX).unwrap_or_default();
+    let words = text.lines().rev().flat_map(shell::commands).flatten();
+    words.filter_map(|word| word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))).collect()
+}
+
+/// Every mapping with a command, at any depth.
+fn containers(value: &Value, dir: &Path, environment: &[(String, String)], found: &mut Vec<Launch>) {
+    if ["entrypoint", "command", "args"].iter().any(|key| !value[key].is_null()) {
+        return found.push(Launch::of_container(value, dir, environment));
+    }
+    let below = value.as_object().into_iter().flat_map(|map| map.values()).chain(items(value));
+    below.for_each(|value| containers(value, dir, environment, found));
+}
+
+fn config_maps(documents: &[Value]) -> Variables {
+    let files = documents.iter().filter(|document| document["kind"] == "ConfigMap").flat_map(|map| pairs(&map["data"]));
+    files.filter_map(|(name, text)| Some((name, text?))).collect()
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    let other = || (value.is_number() || value.is_boolean()).then(|| value.to_string());
+    value.as_str().map(str::to_owned).or_else(other)
+}
+
+/// A command as a list, or as one text, in which a line break is a space.
+fn words(value: &Value) -> Vec<String> {
+    match value.as_str() {
+        Some(text) => shell::commands(text).concat(),
+        None => items(value).filter_map(scalar).collect(),
+    }
+}
+
+/// Names with their values, from a mapping, a list of `NAME=value`, or a list of `name` and `value`.
+fn pairs(value: &Value) -> Vec<(String, Option<String>)> {
+    let of_item = |item: &Value| match item.as_str().map(|text| (text, text.split_once('='))) {
+        Some((_, Some((name, value)))) => Some((name.to_owned(), Some(value.to_owned()))),
+        Some((name, None)) => Some((name.to_owned(), None)),
+        None => Some((scalar(&item["name"])?, scalar(&item["value"]))),
+    };
+    let of_map = value.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), scalar(value)));
+    of_map.chain(items(value).filter_map(of_item)).collect()
+}

@@ -1,0 +1,160 @@
+//! Web3Signer's command line, variables and YAML file as settings of ours: for a start, or to be written down.
+
+mod given;
+mod launcher;
+mod options;
+mod shell;
+#[cfg(test)]
+mod tests;
+mod translate;
+
+pub use given::{CommandLine, begins_command_line};
+pub use options::help;
+
+use super::error::{Origin, Problem};
+use super::keys::KEYS;
+use super::settings::{FlagValue, Settings};
+use super::tree::Tree;
+use given::{Given, is_web3signers};
+use launcher::Launch;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use translate::Purpose;
+
+/// Web3Signer's file, and what it holds.
+type File = (PathBuf, Result<Tree, Problem>);
+
+/// What `consigner run` is told. `config` is our file, from `--config` if `is_flag`, else from its variable.
+///
+/// Web3Signer's variables count only beside the word `eth2` or its file: elsewhere they are left over from something else.
+#[must_use]
+pub fn gather(
+    config: Option<&Path>,
+    is_flag: bool,
+    environment: &[(String, String)],
+    flags: &[FlagValue],
+    line: &CommandLine,
+) -> Settings {
+    let mut settings = Settings::default();
+    let (variables, remarks) = given::variables(environment);
+    let named = line.config_file().or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
+    let mut theirs = named.map(read);
+    let is_ours = |(_, tree): &mut File| match tree {
+        _ if is_flag || line.config_file().is_none() => false,
+        Ok(tree) if line.is_eth2 => given::has_our_keys(tree),
+        Ok(tree) => !is_web3signers(tree),
+        Err(_) => !line.is_eth2,
+    };
+    if let Some((file, tree)) = theirs.take_if(is_ours).or_else(|| config.map(Path::to_owned).map(read)) {
+        settings.take_read(&file, unless_theirs(&file, tree));
+    }
+    settings.take_environment(environment.iter().cloned());
+    settings.take_flags(flags);
+    settings.problems.extend(line.problems.iter().cloned());
+    if !line.is_eth2 && theirs.is_none() {
+        let unread = |given: &Given| format!("{} is not read: only a command line with `eth2` reads it", given.origin);
+        settings.remarks.extend(variables.iter().map(unread));
+        translate::apply(&mut settings, &line.given, Purpose::Flags);
+        return settings;
+    }
+    settings.remarks.extend(remarks);
+    let given = merged(line, variables, theirs, &mut settings.problems);
+    translate::apply(&mut settings, &given, Purpose::Start);
+    if settings.unread.is_none() && KEYS.iter().any(|key| key.required && !settings.is_set(key.path)) {
+        let what = "a node needs more than Web3Signer's options: an id, certificates and a master key, from --config FILE \
+                    or CONSIGNER_* variables. `consigner config from-web3signer --to DIR -- OPTIONS` makes them all";
+        settings.problems.push(Problem::new(Origin::COMMAND_LINE, "", what.to_owned()));
+    }
+    settings
+}
+
+/// Refuses Web3Signer's file where ours is expected, in one message instead of one for each key.
+pub(super) fn unless_theirs(file: &Path, read: Result<Tree, Problem>) -> Result<Tree, Problem> {
+    if !read.as_ref().is_ok_and(is_web3signers) {
+        return read;
+    }
+    let what = "is Web3Signer's file: name it in --config-file beside ours, or make ours from it with \
+                `consigner config from-web3signer --config-file FILE --to DIR`";
+    Err(Problem::new(Origin::File { file: file.to_owned(), line: 0 }, "", what.to_owned()))
+}
+
+/// Web3Signer's set-up in our keys.
+#[derive(Debug)]
+pub struct Converted {
+    /// The keys, and in `remarks`, `warnings` and `problems` what did not become one.
+    pub settings: Settings,
+    /// Its slashing database, as `--web3signer-db` takes it.
+    pub database: Option<String>,
+}
+
+/// Translates a command line, which may begin with the program, or the one that `launcher` starts. `config_file` takes the
+/// place of the file that it names.
+///
+/// # Errors
+/// There is no command line of a signer for validators.
+pub fn convert(
+    words: &[String],
+    launcher: Option<&Path>,
+    config_file: Option<&Path>,
+    environment: &[(String, String)],
+) -> Result<Converted, Problem> {
+    let usage = |what: &str| Problem::new(Origin::COMMAND_LINE, "", what.to_owned());
+    let launch = match launcher {
+        Some(file) => Launch::read(file, environment)?,
+        None => Launch::of_words(words, environment),
+    };
+    let words: Vec<OsString> = launch.words.iter().map(OsString::from).collect();
+    let (line, _) = CommandLine::split(&words, |_| None);
+    if let Some(why) = &line.other_command {
+        return Err(usage(why));
+    }
+    let (variables, remarks) = given::variables(&[&launch.variables, environment].concat());
+    let named = line.config_file().or_else(|| given::config_file(&variables));
+    let file = config_file.map(Path::to_owned).map(read).or_else(|| named.map(|file| launch.config_file(file)));
+    if words.is_empty() && variables.is_empty() && file.is_none() {
+        return Err(usage(
+            "say what Web3Signer was told: its command line after --, --config-file FILE or --from FILE",
+        ));
+    }
+    let mut settings = Settings::default();
+    settings.remarks = [remarks, launch.remarks].concat();
+    settings.problems.clone_from(&line.problems);
+    let mut given = merged(&line, variables, file, &mut settings.problems);
+    if config_file.is_some() && given.is_empty() && !settings.problems.is_empty() {
+        settings
+            .problems
+            .push(usage("--config-file is for Web3Signer's own YAML; a compose file or manifest goes after --from"));
+    }
+    add(&mut given, given::variables(&launch.defaults).0);
+    translate::apply(&mut settings, &given, Purpose::Conversion);
+    Ok(Converted { settings, database: translate::import_url(&given) })
+}
+
+fn read(file: PathBuf) -> File {
+    let tree = super::read_tree(&file);
+    (file, tree)
+}
+
+/// Each option once, as Web3Signer has it: a flag wins over a variable, and that over the file.
+fn merged(line: &CommandLine, variables: Vec<Given>, file: Option<File>, problems: &mut Vec<Problem>) -> Vec<Given> {
+    let mut given = line.given.clone();
+    add(&mut given, variables);
+    match file {
+        Some((file, Ok(tree))) if given::has_our_keys(&tree) => {
+            let what = "has keys of Consigner's own file, which goes after --config; Web3Signer's is expected here";
+            problems.push(Problem::new(Origin::File { file, line: 0 }, "", what.to_owned()));
+        }
+        Some((file, Ok(tree))) => add(&mut given, given::file(&file, &tree, problems)),
+        Some((_, Err(problem))) => problems.push(problem),
+        None => {}
+    }
+    given
+}
+
+fn add(given: &mut Vec<Given>, weaker: Vec<Given>) {
+    for one in weaker {
+        if !given.iter().any(|known| known.option == one.option) {
+            given.push(one);
+        }
+    }
+}

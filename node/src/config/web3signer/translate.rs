@@ -1,0 +1,256 @@
+//! From Web3Signer's options to our keys, notes and refusals.
+
+use super::given::{self, Given};
+use super::options::{Login, Meaning, Part, Shape};
+use crate::config::error::{Origin, Problem};
+use crate::config::keys::{self, Form, Key};
+use crate::config::settings::{Settings, Target};
+use consigner_keys::remote::SecretText;
+use std::path::Path;
+
+/// Web3Signer's default.
+const METRICS_PORT: &str = "9001";
+
+/// Our longest timer, for Web3Signer's 0, which means none.
+const DAY_IN_SECONDS: &str = "86400";
+
+/// What the options are read for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Flags beside our file: relative paths start at its directory.
+    Flags,
+    /// A whole command line of Web3Signer: they start at the working directory.
+    Start,
+    /// A file of ours: what a start refuses is left out, with a note.
+    Conversion,
+}
+
+struct Translation<'s> {
+    settings: &'s mut Settings,
+    /// What our own file, variables and flags say.
+    own: Settings,
+    given: &'s [Given],
+    purpose: Purpose,
+    /// Each with the options that it is about.
+    notes: Vec<(String, Vec<String>)>,
+}
+
+/// Lays the options over the settings. Flags override our configuration; Web3Signer's variables and file only add to it.
+pub(super) fn apply(settings: &mut Settings, given: &[Given], purpose: Purpose) {
+    let own = settings.clone();
+    let mut translation = Translation { settings, own, given, purpose, notes: Vec::new() };
+    given.iter().for_each(|given| translation.take(given));
+    translation.log_in();
+    if purpose != Purpose::Flags {
+        translation.keep_metrics_port();
+    }
+    let notes = translation.notes.into_iter().map(|(note, about)| format!("{}: {note}", about.join(", ")));
+    settings.remarks.extend(notes);
+}
+
+impl<'s> Translation<'s> {
+    fn take(&mut self, given: &Given) {
+        let switch = given::switch(&given.text).filter(|_| given.option.shape == Shape::Switch);
+        if given.option.shape == Shape::Switch && switch.is_none() {
+            return self.complain(given, "must be true or false");
+        }
+        match given.option.meaning {
+            Meaning::Key(path, part) => {
+                let text = switch.map_or_else(|| given.text.trim().to_owned(), |is_on| is_on.to_string());
+                self.set(given, path, part, text);
+            }
+            Meaning::Ignored(_) | Meaning::Refused(_) if switch == Some(false) => {}
+            Meaning::Off(_) if switch == Some(true) => {}
+            Meaning::Ignored(note) => self.note(given, note),
+            Meaning::Refused(reason) | Meaning::Off(reason) => self.refuse(given, reason),
+            Meaning::Replaced(reason) => self.complain(given, reason),
+            Meaning::DataPath => self.data_path(given),
+            Meaning::Database => self.database(given),
+            Meaning::Credential(_) | Meaning::File => {}
+        }
+    }
+
+    fn set(&mut self, given: &Given, path: &str, part: Part, text: String) {
+        let Some(key) = keys::find(path) else { return self.complain(given, "is not known to this build") };
+        // What does not fit a key is quoted, and a URL may hold a password.
+        if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
+            return self.complain(given, &format!("this URL is not taken; {path} is {}", key.form.allowed()));
+        }
+        let unset = text.split_once("${").and_then(|(_, rest)| rest.split('}').next());
+        if let Some(name) = unset.filter(|_| self.purpose == Purpose::Conversion) {
+            let name = name.escape_debug();
+            return self.complain(given, &format!("the variable {name} has no value here: set it, and run this again"));
+        }
+        let (target, text) = match part {
+            Part::Whole => (Target::Key(key), self.located(key, text)),
+            Part::Host => (Target::ListenHost(key), text),
+            Part::Port => (Target::ListenPort(key), text),
+            Part::Seconds => (Target::Seconds(key), if text == "0" { DAY_IN_SECONDS.to_owned() } else { text }),
+        };
+        if matches!(given.origin, Origin::Flag(_)) || !self.own.is_set(path) {
+            return self.settings.set(target, &text, given.origin.clone());
+        }
+        let mut overridden = self.own.clone();
+        overridden.set(target, &text, given.origin.clone());
+        if overridden.get(key).map(|setting| setting.texts) != self.own.get(key).map(|setting| setting.texts) {
+            self.note(given, &format!("not used, because {} sets {path}", self.own.origin(path)));
+        }
+    }
+
+    /// Makes a path absolute, so that it does not start at the directory of our file.
+    fn located(&self, key: &Key, text: String) -> String {
+        let is_named = keys::NETWORKS.iter().any(|name| text.eq_ignore_ascii_case(name));
+        let is_network_file = !is_named && (text.contains(['/', '.']) || Path::new(&text).is_file());
+        let is_path = key.form == Form::Path || (key.form == Form::Network && is_network_file);
+        match std::path::absolute(&text) {
+            Ok(path) if is_path && self.purpose != Purpose::Flags => path.display().to_string(),
+            Ok(_) | Err(_) => text,
+        }
+    }
+
+    fn data_path(&mut self, given: &Given) {
+        const KEY: &str = "node.data-dir";
+        const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the slashing \
+                           protection and must last";
+        let Some(key) = keys::find(KEY) else { return };
+        let text = given.text.trim().to_owned();
+        let dir = self.settings.base().join(self.located(key, text.clone()));
+        // What cannot be looked into is left to the checks of the data directory, which say why.
+        let has_state = dir.join("initialized").try_exists().unwrap_or(true);
+        if self.purpose == Purpose::Conversion || !has_state {
+            let what =
+                format!("{WHY}. Leave this out, and name a directory on a lasting disk in {KEY} (--node-data-dir)");
+            return self.refuse(given, &what);
+        }
+        self.set(given, KEY, Part::Whole, text);
+        if self.settings.origin(KEY) == given.origin {
+            let dir = dir.display();
+            self.warn(
+                given,
+                &format!("{WHY}: see that nothing cleans {dir} up, and name it in {KEY} (--node-data-dir)"),
+            );
+        }
+    }
+
+    fn database(&mut self, given: &Given) {
+        let url = import_url(self.given).unwrap_or_default();
+        let what = format!(
+            "THE HISTORY IN THIS DATABASE IS NOT READ, and nothing here stops a Web3Signer that uses it. Before a \
+             validator client signs here, stop every such Web3Signer for good and run `consigner history import \
+             --web3signer-db {url}`; then leave this option out. Until then keys are protected only by the clock, \
+             and those that were disabled in the database sign too (docs/MIGRATION.md)"
+        );
+        self.warn(given, &what);
+    }
+
+    fn credential(&self, login: Login) -> Option<&'s Given> {
+        self.given.iter().find(|given| given.option.meaning == Meaning::Credential(login))
+    }
+
+    fn log_in(&mut self) {
+        let mode = self.credential(Login::AwsMode);
+        let is_mode = |word: &str| mode.is_some_and(|mode| mode.text.trim().eq_ignore_ascii_case(word));
+        if let Some(mode) = mode.filter(|_| !is_mode("specified") && !is_mode("environment")) {
+            self.complain(mode, "must be SPECIFIED or ENVIRONMENT");
+        }
+        let secret = |given: &Given| SecretText::from(given.text.as_str().to_owned());
+        match (self.credential(Login::AwsKeyId), self.credential(Login::AwsSecret)) {
+            _ if is_mode("environment") => {}
+            (Some(id), Some(key)) => {
+                self.settings.logins.aws = Some((secret(id), secret(key)));
+                self.note_secret(
+                    key,
+                    "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or keys.source.aws-secrets.profile",
+                );
+            }
+            (Some(half), None) | (None, Some(half)) => {
+                self.refuse(
+                    half,
+                    "give both --aws-secrets-access-key-id and --aws-secrets-secret-access-key, or \
+                                   neither and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+                );
+            }
+            (None, None) => {}
+        }
+        if let Some(given) = self.credential(Login::AzureSecret) {
+            self.settings.logins.azure = Some(secret(given));
+            self.note_secret(given, "AZURE_CLIENT_SECRET or keys.source.azure-vault.client-secret-file");
+        }
+    }
+
+    fn note_secret(&mut self, given: &Given, ours: &str) {
+        if self.purpose == Purpose::Conversion {
+            self.note(given, &format!("secrets are not written into the file: give the node {ours}"));
+        } else if matches!(given.origin, Origin::Flag(_)) {
+            self.note(given, &format!("the list of processes shows this secret: prefer {ours}"));
+        }
+    }
+
+    /// Whoever switched metrics on without a port has a scrape job for Web3Signer's default.
+    fn keep_metrics_port(&mut self) {
+        const KEY: &str = "metrics.listen";
+        let sets = |meaning| self.given.iter().find(|given| given.option.meaning == meaning);
+        let enabled = sets(Meaning::Key("metrics.enabled", Part::Whole));
+        let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true)) else { return };
+        if sets(Meaning::Key(KEY, Part::Port)).is_some() || self.own.is_set(KEY) {
+            return;
+        }
+        let has_it =
+            |key: &&str| self.settings.text(key).is_some_and(|text| text.ends_with(&format!(":{METRICS_PORT}")));
+        let listeners = ["api.listen", "peer.listen", "admin.listen", "keymanager.listen", "token-door.listen"];
+        match listeners.into_iter().find(has_it) {
+            Some(other) => {
+                let ours = self.settings.text(KEY).unwrap_or_default();
+                self.note(enabled, &format!("metrics are at {ours}, because {other} has port {METRICS_PORT}"));
+            }
+            None => self.set(enabled, KEY, Part::Port, METRICS_PORT.to_owned()),
+        }
+    }
+
+    fn note(&mut self, given: &Given, note: &str) {
+        match self.notes.iter_mut().find(|(known, _)| known == note) {
+            Some((_, about)) => about.push(named(given)),
+            None => self.notes.push((note.to_owned(), vec![named(given)])),
+        }
+    }
+
+    fn warn(&mut self, given: &Given, what: &str) {
+        self.settings.warnings.push(format!("{}: {what}", named(given)));
+    }
+
+    fn refuse(&mut self, given: &Given, reason: &str) {
+        if self.purpose == Purpose::Conversion { self.note(given, reason) } else { self.complain(given, reason) }
+    }
+
+    fn complain(&mut self, given: &Given, what: &str) {
+        self.settings.problems.push(problem(given, what));
+    }
+}
+
+/// A line of a file is told with its key.
+fn problem(given: &Given, what: &str) -> Problem {
+    let key = given.option.file_keys().next().filter(|_| matches!(given.origin, Origin::File { .. }));
+    Problem::new(given.origin.clone(), &key.unwrap_or_default(), what.to_owned())
+}
+
+fn named(given: &Given) -> String {
+    problem(given, "").to_string().trim_end_matches(": ").to_owned()
+}
+
+/// Web3Signer's database as `--web3signer-db` takes it, if one is named. Only plain names get into it: a JDBC URL can
+/// hold the password in several places.
+pub(super) fn import_url(given: &[Given]) -> Option<String> {
+    let url = given.iter().find(|given| given.option.meaning == Meaning::Database)?;
+    let is_plain =
+        |text: &&str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let place = || {
+        let rest = url.text.trim().strip_prefix("jdbc:postgresql://")?.split(['?', ';']).next()?;
+        let (authority, database) = rest.rsplit('@').next()?.split_once('/')?;
+        let (host, port) = authority.split_once(':').unwrap_or((authority, "5432"));
+        let port: u16 = port.parse().ok()?;
+        [host, database].iter().all(is_plain).then(|| format!("{host}:{port}/{database}"))
+    };
+    let user = given.iter().find(|given| given.option.names().any(|name| name == "slashing-protection-db-username"));
+    let user = user.map(|user| user.text.as_str()).filter(is_plain).unwrap_or("USER");
+    Some(format!("postgres://{user}@{}", place().as_deref().unwrap_or("HOST:PORT/DATABASE")))
+}

@@ -1,0 +1,101 @@
+//! Web3Signer's command line: it starts a node, and so does what `config from-web3signer` makes of it.
+
+use super::Process;
+use super::common::{self, consigner, output};
+use std::path::Path;
+
+const PASSWORD: &str = "hunter2";
+
+fn command_line(port: u16, hosts: &str) -> Vec<String> {
+    let line = format!(
+        "--http-listen-port {port} --http-host-allowlist={hosts} --metrics-port={} --metrics-enabled eth2 --network=hoodi \
+         --slashing-protection-db-url=jdbc:postgresql://db/w3s?password={PASSWORD} \
+         --slashing-protection-db-password={PASSWORD} --slashing-protection-pruning-enabled=true",
+        port + 1
+    );
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+fn convert(flags: &[&str], line: &[String]) -> (i32, String, String) {
+    let line: Vec<&str> = line.iter().map(String::as_str).collect();
+    output(&[&["config", "from-web3signer"], flags, &["--", "/opt/web3signer/bin/web3signer"], &line].concat())
+}
+
+/// The command of the notes that begins so.
+fn step<'n>(notes: &'n str, beginning: &str) -> Vec<&'n str> {
+    let command = notes.split('`').find(|part| part.starts_with(beginning)).unwrap_or_else(|| panic!("{notes}"));
+    command.split(' ').skip(1).collect()
+}
+
+#[test]
+fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
+    // The second list shuts out the administrator, who then gets a listener of its own.
+    for hosts in ["*", "signer.example"] {
+        let dir = tempfile::tempdir().unwrap();
+        let line = command_line(common::free_base_port(1), hosts);
+        let (code, yaml, notes) = convert(&["--to", dir.path().to_str().unwrap()], &line);
+        assert_eq!(code, 0, "{notes}");
+        assert!(!notes.contains("mend this"), "{notes}");
+        assert_eq!(std::fs::read_to_string(dir.path().join("consigner.yaml")).unwrap(), yaml);
+        let log = dir.path().join("log");
+        let mut run = consigner();
+        run.args(step(&notes, "consigner run")).env("CONSIGNER_DISK_STOP_PERCENT", "99");
+        if hosts == "*" {
+            run.args(&line);
+        }
+        let _node = Process(run.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
+        let init = step(&notes, "consigner cluster init");
+        common::eventually("a cluster", common::START, || (output(&init).0 == 0).then_some(()));
+        let read = || std::fs::read_to_string(&log).unwrap();
+        let warning = "consigner history import --web3signer-db postgres://USER@db:5432/w3s";
+        assert!(yaml.contains(warning), "{yaml}");
+        common::eventually("the warning", common::START, || (hosts != "*" || read().contains(warning)).then_some(()));
+        assert!(![yaml, notes, read()].concat().contains(PASSWORD));
+    }
+}
+
+#[test]
+fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = ["--to", dir.path().to_str().unwrap()];
+    let file = dir.path().join("consigner.yaml");
+    let line = command_line(9000, "localhost");
+    let (code, yaml, notes) = convert(&[], &line);
+    assert!(code == 0 && notes.contains("--to DIR") && yaml.contains("127.0.0.1:9001"), "{yaml}{notes}");
+    std::fs::write(&file, &yaml).unwrap();
+    assert_eq!(convert(&to, &line).0, 0);
+    let (code, _, stderr) = output(&["config", "check", "--config", file.to_str().unwrap()]);
+    assert_eq!(code, 0, "{stderr}");
+
+    let kept =
+        || ["consigner.yaml", "master.key", "certs/ca.pem"].map(|name| std::fs::read(dir.path().join(name)).unwrap());
+    let before = kept();
+    assert_eq!(convert(&to, &line).0, 0);
+    let (code, stdout, stderr) = convert(&to, &command_line(9500, "localhost"));
+    assert!(code == 2 && stdout.is_empty() && stderr.contains("is there already"), "{stderr}");
+    assert_eq!(kept(), before);
+
+    // Where the machine has a file system in memory.
+    let mounts = std::fs::read_to_string("/proc/mounts").unwrap();
+    if let (true, Ok(memory)) = (mounts.contains(" /dev/shm tmpfs "), tempfile::tempdir_in(Path::new("/dev/shm"))) {
+        let data = memory.path().join("data");
+        let run = ["run", "--dry-run", "--config", file.to_str().unwrap(), "--node-data-dir", data.to_str().unwrap()];
+        let (code, _, stderr) = output(&run);
+        assert!(code == 0 && stderr.contains("lies in memory"), "{stderr}");
+    }
+}
+
+#[test]
+fn what_starts_no_node_names_our_counterpart() {
+    for (line, counterpart) in [
+        ("eth2 --network hoodi", "consigner config from-web3signer"),
+        ("--logging=INFO eth2 --slashing-protection-db-url=x export --to f", "consigner history export"),
+        ("eth2 import --from f", "consigner history import"),
+        ("run eth2 watermark-repair --epoch 1 --slot 32", "consigner history watermark"),
+        ("--key-store-path=k eth1 --chain-id 1", "only validators' keys"),
+        ("config from-web3signer -- eth2 --netwrok=hoodi", "did you mean --network?"),
+    ] {
+        let (code, stdout, stderr) = output(&line.split(' ').collect::<Vec<_>>());
+        assert!(code == 2 && stdout.is_empty() && stderr.contains(counterpart), "{line}: {code}: {stderr}");
+    }
+}
