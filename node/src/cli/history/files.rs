@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub(in crate::cli) enum HistoryFileError {
     #[error("{} cannot be read", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{}", path.display())]
+    #[error("{} is no history (EIP-3076) that can be used; mend it, or export it again", path.display())]
     Content { path: PathBuf, source: InterchangeError },
     #[error("{} is for another chain than the files before it: leave out those of other networks", path.display())]
     MixedChains { path: PathBuf },
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20]));
         assert_eq!(slots(&[dir.path().into(), dir.path().join("more.txt")]), Ok(vec![11, 20, 30]));
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
-        assert!(named.ends_with("_0.json: metadata: missing"), "{named}");
+        assert!(named.ends_with("export it again: metadata: missing"), "{named}");
     }
 
     #[test]
@@ -143,15 +143,15 @@ mod tests {
         assert!(slots(&paths).unwrap_err().starts_with("no interchange file"));
         std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
         for (content, why) in [
-            ("", "b.json: the interchange file is not valid JSON"),
-            (&history(7, 2, 20)[..100], "b.json: the interchange file is not valid JSON"),
-            (r#"{"message": "Unauthorized"}"#, "b.json: metadata: missing"),
-            (&format!("[{}]", history(7, 2, 20)), "b.json: file: expected an object"),
-            (&history(8, 2, 20), "b.json is for another chain"),
+            ("", "the interchange file is not valid JSON"),
+            (&history(7, 2, 20)[..100], "the interchange file is not valid JSON"),
+            (r#"{"message": "Unauthorized"}"#, "metadata: missing"),
+            (&format!("[{}]", history(7, 2, 20)), "file: expected an object"),
+            (&history(8, 2, 20), "for another chain"),
         ] {
             std::fs::write(dir.path().join("b.json"), content).unwrap();
             let said = slots(&paths).unwrap_err();
-            assert!(said.contains(why), "{said}");
+            assert!(said.contains("b.json is ") && said.contains(why), "{said}");
         }
     }
 }

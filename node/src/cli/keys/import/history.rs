@@ -109,6 +109,6 @@ mod tests {
         assert!(History::read(&files).unwrap().doubt().unwrap().contains("holds no record of 1 validators"));
         assert!(History::read(&[dir.path().join("gone")]).unwrap_err().contains("gone cannot be read"));
         std::fs::write(&file, "{").unwrap();
-        assert!(History::read(&files).unwrap_err().contains("history.json: "));
+        assert!(History::read(&files).unwrap_err().contains("history.json is no history"));
     }
 }
