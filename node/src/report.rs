@@ -20,6 +20,14 @@ pub fn one_line(error: &(dyn Error + 'static)) -> String {
     text
 }
 
+/// What to add when a YAML text is refused: web pages put a space into copied text that YAML does not take for one.
+#[must_use]
+pub fn no_break_space_hint(yaml: &str) -> String {
+    let has_one = |line: &str| line.split('#').next().unwrap_or_default().contains('\u{a0}');
+    let hint = |index| format!("; line {} has a no-break space (U+00A0): type a plain one", index + 1);
+    yaml.lines().position(has_one).map(hint).unwrap_or_default()
+}
+
 /// `2026-01-31T12:00:00Z` of milliseconds since 1970.
 #[must_use]
 pub fn date(unix_ms: u64) -> String {

@@ -339,5 +339,7 @@ fn read_tree(file: &Path) -> Result<Tree, Problem> {
     };
     let text = consigner_base::text::read(file, FILE_BYTES_MAX)
         .map_err(|error| whole_file(0, format!("cannot be read: {error}"), findings::may_pass(&error)))?;
-    Tree::parse(&text).map_err(|error| whole_file(error.line, error.what, text.is_empty()))
+    Tree::parse(&text).map_err(|error| {
+        whole_file(error.line, error.what + &crate::report::no_break_space_hint(&text), text.is_empty())
+    })
 }

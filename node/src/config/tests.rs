@@ -88,6 +88,8 @@ fn a_file_that_windows_saved_means_the_same() {
     std::fs::write(&file, b"node:\n  name: Z\xfcrich\n").unwrap();
     let refusal = load(&file, [], &[]).unwrap_err().to_string();
     assert!(refusal.contains("line 2 is not UTF-8 or UTF-16 text"), "{refusal}");
+    let refusal = loaded("node:\n  id:\u{a0}1\n  name: a\n", &[], &[]).unwrap_err().to_string();
+    assert!(refusal.contains("line 2 has a no-break space"), "{refusal}");
 }
 
 #[test]

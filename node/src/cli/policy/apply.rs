@@ -4,6 +4,7 @@ use super::first_to_answer;
 use crate::cli::access::AccessArgs;
 use crate::cli::{Exit, fail, output};
 use crate::client::policy::{self, Applied};
+use crate::report::no_break_space_hint;
 use clap::Args;
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
@@ -92,7 +93,9 @@ pub fn read(file: &Path) -> Result<(String, Policy), String> {
     let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
     match Policy::parse(&text) {
         Ok(policy) => Ok((text.to_string(), policy)),
-        Err(error) => Err(format!("{name}:{}:{}: {}", error.line, error.column, error.what)),
+        Err(error) => {
+            Err(format!("{name}:{}:{}: {}{}", error.line, error.column, error.what, no_break_space_hint(&text)))
+        }
     }
 }
 
