@@ -21,20 +21,24 @@ impl Readings {
     }
 
     /// Eight digits fit both readings; `all` versions of the file, from genesis on, may tell which is meant.
-    ///
-    /// A file is decimal only if some version cannot be hexadecimal. So whatever a release that knows hexadecimal alone
-    /// has read is read alike or refused, and a cluster's domains never change unnoticed.
     pub(super) fn settle(self, all: &[&str]) -> Option<Version> {
         if self.hexadecimal.is_none() || self.decimal.is_none() {
             return self.hexadecimal.or(self.decimal);
         }
         let has_decimal = all.iter().any(|text| Self::of(text).hexadecimal.is_none());
-        match (has_decimal, lacks_prefixes(all)) {
+        match (has_decimal || differ_in_first_byte(all), lacks_prefixes(all)) {
             (true, false) => self.decimal,
             (false, true) => self.hexadecimal,
             (true, true) | (false, false) => None,
         }
     }
+}
+
+/// Whether these are decimal versions of a network that counts its forks in the first byte, as most do.
+fn differ_in_first_byte(all: &[&str]) -> bool {
+    let end = |text: &&str| Readings::of(text).decimal.map(|Version([_, end @ ..])| end);
+    let [genesis, later @ ..] = all else { return false };
+    !later.is_empty() && later.iter().all(|text| text != genesis && end(text).is_some() && end(text) == end(genesis))
 }
 
 /// Whether these are hexadecimal versions without `0x`.

@@ -146,6 +146,7 @@ fn versions_are_read_as_other_programs_save_them() {
     for (saved, meant) in [
         (&["0", "16777216", "100663296"][..], &["0x00000000", "0x01000000", "0x06000000"][..]),
         (&["16871424", "'33648640'", "100757504"], &["0x01017000", "0x02017000", "0x06017000"]),
+        (&["16871424", "33648640"], &["0x01017000", "0x02017000"]),
         (&["100", "16777316"], &["0x00000064", "0x01000064"]),
         (&["2415919209"], &["0x90000069"]),
         (&["\"0X0000006F\"", "'0x0100006f'"], &["0x0000006f", "0x0100006f"]),
@@ -162,7 +163,7 @@ fn versions_are_read_as_other_programs_save_them() {
 #[test]
 fn a_version_with_two_readings_or_none_is_refused() {
     assert_eq!(
-        with_versions(&["16871424", "33648640"]).unwrap_err(),
+        with_versions(&["16871424", "33648641"]).unwrap_err(),
         "GENESIS_FORK_VERSION: 16871424 is 0x01017000 if a program saved it as a decimal number, or 0x16871424 without \
          its prefix; write each fork version with 0x, as the network's own config.yaml does"
     );
