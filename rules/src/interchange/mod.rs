@@ -124,6 +124,9 @@ pub enum Problem {
         /// The name of the unknown field, shortened.
         found: String,
     },
+    /// A key manager's answer says that a deletion failed.
+    #[error("the other signer could not delete this key and may still sign with it: repeat the deletion there")]
+    NotDeleted,
     /// The field has another JSON type.
     #[error("expected {expected}, got {found}")]
     Type {

@@ -29,6 +29,7 @@ impl Interchange {
         let root = Path::Root;
         let mut file = object(text, &root)?;
         if let (Given::Missing, Given::Value(Scalar::Text(inner))) = (&file.metadata, &file.slashing_protection) {
+            check_deleted(&file.data)?;
             file = object(inner.as_bytes(), &root.field("slashing_protection"))?;
         }
         let genesis_validators_root = metadata(file.metadata, &root.field("metadata"))?;
@@ -68,6 +69,21 @@ impl Interchange {
 
 fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
     require(serde_json::from_slice(text).map_err(InterchangeError::Json)?, path, "an object")
+}
+
+/// Refuses the answer of a key manager that could not delete a key.
+fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeError> {
+    let Given::Value(List(keys)) = data else { return Ok(()) };
+    let has_failed = |key: &Given<raw::Validator>| match key {
+        Given::Value(raw::Validator { status: Given::Value(Scalar::Text(status)), .. }) => {
+            status.eq_ignore_ascii_case("error")
+        }
+        Given::Value(_) | Given::Missing | Given::Null | Given::Other(_) => false,
+    };
+    match keys.iter().position(has_failed) {
+        Some(index) => Err(Path::Root.field("data").index(index).refuse(Problem::NotDeleted)),
+        None => Ok(()),
+    }
 }
 
 /// Checks the version first: the fields of another version may have other names.

@@ -60,7 +60,9 @@ pub(super) struct Validator {
     pub(super) pubkey: Given<Scalar>,
     pub(super) signed_blocks: Given<List<Block>>,
     pub(super) signed_attestations: Given<List<Attestation>>,
-    /// The name of the first other field.
+    /// What became of a key, in a key manager's answer to a deletion.
+    pub(super) status: Given<Scalar>,
+    /// The name of the first field that EIP-3076 does not have.
     pub(super) unknown: Option<String>,
 }
 
@@ -152,7 +154,7 @@ impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
 // By hand: serde's way to collect unknown fields holds all their content in memory.
 impl<'de> Accept<'de> for Validator {
     fn is_whole(&self) -> bool {
-        matches!(self.pubkey, Given::Value(_))
+        matches!(self.pubkey, Given::Value(_)) || matches!(self.status, Given::Value(_))
     }
 
     fn object<A: MapAccess<'de>>(mut entries: A) -> Result<Given<Self>, A::Error> {
@@ -165,7 +167,11 @@ impl<'de> Accept<'de> for Validator {
                     validator.signed_attestations.set("signed_attestations", entries.next_value()?)?
                 }
                 _ => {
-                    entries.next_value::<IgnoredAny>()?;
+                    if name == "status" {
+                        validator.status = entries.next_value()?;
+                    } else {
+                        entries.next_value::<IgnoredAny>()?;
+                    }
                     validator.unknown.get_or_insert(name);
                 }
             }

@@ -121,6 +121,10 @@ fn the_answer_to_a_deletion_is_read_as_the_file_in_it() {
         let answer = serde_json::json!({"data": [{"status": "deleted"}], field: inner});
         assert_eq!(Interchange::parse(answer.to_string()).unwrap(), Interchange::parse(&inner).unwrap());
     }
+    let failed =
+        serde_json::json!({"data": [{"status": "deleted"}, {"status": "error"}], "slashing_protection": inner});
+    let refusal = Interchange::parse(failed.to_string()).unwrap_err().to_string();
+    assert!(refusal.starts_with("data[1]: the other signer could not delete"), "{refusal}");
 }
 
 #[test]

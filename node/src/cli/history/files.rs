@@ -1,11 +1,13 @@
 //! Reads interchange files (EIP-3076): one, several, or a directory with one for each key.
 
-use crate::cli::output;
 use consigner_base::text;
 use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange, InterchangeError};
 use serde::de::IgnoredAny;
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// Also ends a circle of links.
+const DEPTH_MAX: usize = 4;
 
 /// Why nothing of the files is used.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +18,7 @@ pub(in crate::cli) enum HistoryFileError {
     Content { path: PathBuf, source: InterchangeError },
     #[error("{} is for another chain than the files before it: leave out those of other networks", path.display())]
     MixedChains { path: PathBuf },
-    #[error("no interchange file (*.json) in {places}: name the files themselves")]
+    #[error("no interchange file (EIP-3076) in {places}")]
     NoFile { places: String },
 }
 
@@ -28,7 +30,7 @@ pub(in crate::cli) fn read_histories(paths: &[PathBuf]) -> Result<Interchange, H
     let mut all: Option<Interchange> = None;
     for named in paths {
         let mut found = false;
-        for path in files_of(named)? {
+        for path in files_of(named, 0)? {
             let text = text::read(&path, FILE_BYTES_MAX as u64).map_err(unreadable(&path))?;
             let file = match Interchange::parse(text.as_bytes()) {
                 Ok(file) => file,
@@ -48,28 +50,30 @@ pub(in crate::cli) fn read_histories(paths: &[PathBuf]) -> Result<Interchange, H
     all.ok_or_else(|| HistoryFileError::NoFile { places: "the command line".to_owned() })
 }
 
-/// The file itself, or the JSON files of a directory. Says what else lies there.
-fn files_of(path: &Path) -> Result<Vec<PathBuf>, HistoryFileError> {
+/// The file itself, or the files of a directory and of its folders that may be histories, without hidden ones.
+fn files_of(path: &Path, depth: usize) -> Result<Vec<PathBuf>, HistoryFileError> {
     if !path.is_dir() {
-        return Ok(vec![path.to_owned()]);
+        return Ok(if depth == 0 || may_be_history(path) { vec![path.to_owned()] } else { Vec::new() });
     }
-    let mut entries = Vec::new();
+    if depth > DEPTH_MAX {
+        return Err(unreadable(path)(io::Error::other(format!("more than {DEPTH_MAX} folders deep"))));
+    }
+    let mut files = Vec::new();
     for entry in std::fs::read_dir(path).map_err(unreadable(path))? {
         let entry = entry.map_err(unreadable(path))?;
         if !entry.file_name().as_encoded_bytes().starts_with(b".") {
-            entries.push(entry.path());
+            files.extend(files_of(&entry.path(), depth + 1)?);
         }
     }
-    entries.sort();
-    let is_json = |path: &PathBuf| path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
-    let (files, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_json);
-    if let Some(first) = others.first() {
-        output::complain(&format!(
-            "warning: {} file(s) or folder(s) are not *.json and are not read, {first:?} first: name those that hold a history",
-            others.len()
-        ));
-    }
+    files.sort();
     Ok(files)
+}
+
+/// By its name, which includes `history.json.txt` and `history.json.gz`, or else by its content.
+fn may_be_history(file: &Path) -> bool {
+    let has_format = |text: text::Text| text.contains("interchange_format");
+    file.file_name().unwrap_or_default().to_string_lossy().to_lowercase().contains(".json")
+        || (file.is_file() && text::read(file, FILE_BYTES_MAX as u64).is_ok_and(has_format))
 }
 
 /// Whether this is a keystore or deposit data: tools write histories into the folder that has these.
@@ -129,9 +133,11 @@ mod tests {
         write("keystore-m_12381_3600_0_0_0.json", br#"{"crypto": {}, "version": 4}"#);
         write("deposit_data-1.json", br#"[{"deposit_data_root": "00"}]"#);
         write("._a.json", b"\0\x05\x16\x07");
-        write("more.txt", history(7, 3, 30).as_bytes());
-        assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20]));
-        assert_eq!(slots(&[dir.path().into(), dir.path().join("more.txt")]), Ok(vec![11, 20, 30]));
+        write("password.txt", b"secret");
+        std::fs::create_dir(dir.path().join("newer")).unwrap();
+        write("newer/export", history(7, 3, 30).as_bytes());
+        assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20, 30]));
+        assert_eq!(slots(&[dir.path().join("c.json"), dir.path().join("newer")]), Ok(vec![10, 30]));
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
         assert!(named.ends_with("export it again: metadata: missing"), "{named}");
     }
