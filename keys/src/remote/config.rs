@@ -38,12 +38,16 @@ pub enum ConfigError {
     },
 }
 
+#[cfg(feature = "vault")]
+pub(super) use files::unusable;
 #[cfg(any(feature = "azure", feature = "gcp", feature = "vault"))]
-pub(super) use files::{bytes, text};
+pub(super) use files::{authorities, bytes, text};
 
 #[cfg(any(feature = "azure", feature = "gcp", feature = "vault"))]
 mod files {
     use super::ConfigError;
+    use consigner_base::pem::{self, PemError};
+    use reqwest::Certificate;
     use std::fs::File;
     use std::os::unix::fs::PermissionsExt;
     use std::path::Path;
@@ -81,6 +85,20 @@ mod files {
         let problem = "not one line of printable text";
         let text = text.ok_or_else(|| ConfigError::Content { what, path: path.to_path_buf(), problem })?;
         Ok(Zeroizing::new(text.to_owned()))
+    }
+
+    /// The certificates of a CA file.
+    pub(crate) fn authorities(what: &'static str, path: &Path) -> Result<Vec<Certificate>, ConfigError> {
+        let bundle = pem::certificates(path).map_err(|error| unusable(what, error))?;
+        let bad = |_| ConfigError::Content { what, path: path.to_path_buf(), problem: "a certificate is malformed" };
+        bundle.iter().map(|der| Certificate::from_der(der).map_err(bad)).collect()
+    }
+
+    pub(crate) fn unusable(what: &'static str, error: PemError) -> ConfigError {
+        if let PemError::Read { path, source } = error {
+            return ConfigError::Read { what, path, source };
+        }
+        ConfigError::Value { what, problem: error.to_string() }
     }
 
     const fn is_visible(byte: u8) -> bool {

@@ -6,7 +6,7 @@ use super::error::SourceError;
 use super::files::Warning;
 use super::remote::AzureVaultSource;
 use crate::remote::cloud::session::{Cures, Session, number, unix_time};
-use crate::remote::cloud::{AzureVault, SecretText, azure, http};
+use crate::remote::cloud::{AzureAuthMode, AzureVault, SecretText, azure, http};
 use crate::remote::guard::Call;
 use crate::remote::{CallError, ConfigError, Failure};
 use reqwest::Url;
@@ -51,6 +51,20 @@ impl Client {
     pub(super) fn new(vault: &AzureVault) -> Result<Self, ConfigError> {
         Ok(Self { session: Session::new(azure::service(vault, &http::variable)?)?, name: vault.name.clone() })
     }
+
+    /// A key file may name any address if it brings its own credentials.
+    pub(super) fn of_key_file(vault: &AzureVault) -> Result<Self, ConfigError> {
+        let has_own_secret = vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
+        if vault.authority.is_some() && !has_own_secret {
+            let problem = "needs clientSecret in the same file; else set AZURE_AUTHORITY_HOST".to_owned();
+            return Err(ConfigError::Value { what: "authorityHostOverride", problem });
+        }
+        let client = Self::new(vault)?;
+        if !has_own_secret {
+            client.session.check_vendor(&azure::DOMAINS)?;
+        }
+        Ok(client)
+    }
 }
 
 #[derive(Deserialize)]
@@ -82,10 +96,14 @@ impl Store for Client {
 
     async fn page(&self, tags: &Self::Filter, next: Option<&str>) -> Result<Page, CallError> {
         let call = Call { name: "keyvault:GetSecrets", key: &self.name };
-        let url = match next {
-            None => http::below(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]),
-            Some(link) => Url::parse(link).map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))?,
-        };
+        let mut url = http::below(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]);
+        let link = next.map(Url::parse).transpose();
+        match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))? {
+            Some(link) if link.origin() == url.origin() => url = link,
+            // Behind a gateway the vault names its own host. No other than the configured one gets the token.
+            Some(link) => url.set_query(link.query()),
+            None => {}
+        }
         let list: List = self.session.get(call, &url, &CURES).await?;
         let has_tags = |item: &Item| tags.iter().all(|(name, value)| item.tags[name].as_str() == Some(value));
         let wanted = list.value.iter().filter(|item| item.managed != Some(true) && has_tags(item));

@@ -3,8 +3,8 @@
 use super::Candidate;
 use super::error::SourceError;
 use super::lines::{self, SECRETS_MAX};
-use crate::remote::CallError;
 use crate::remote::cloud::http;
+use crate::remote::{CallError, Failure};
 use futures::stream::{self, StreamExt as _};
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -72,7 +72,15 @@ pub(super) async fn fetch(store: &impl Store, name: &str) -> Vec<Candidate> {
         let origin = format!("{:.80}", name.escape_debug().to_string());
         return vec![Candidate::failed(origin, None, SourceError::Unsupported(error.to_string()))];
     }
-    store.keys(name).await.unwrap_or_else(|error| vec![lines::failed(name, error)])
+    store.keys(name).await.unwrap_or_else(|error| {
+        let is_withdrawn = matches!(error.failure, Failure::Disabled | Failure::NotFound);
+        let mut error = SourceError::from(error);
+        // Such a secret may stay so for years: it is no reason to fetch all others again and again.
+        if let SourceError::Remote { may_pass, .. } = &mut error {
+            *may_pass &= !is_withdrawn;
+        }
+        vec![Candidate::failed(name, None, error)]
+    })
 }
 
 /// The keys in the value of a secret, which may have been uploaded from a file of any editor.

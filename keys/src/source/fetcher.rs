@@ -49,11 +49,15 @@ impl Clients {
             #[cfg(not(feature = "aws"))]
             RemoteSecret::Aws(spec) => vec![not_compiled(&spec.secret_name, "aws")],
             #[cfg(feature = "azure")]
-            RemoteSecret::Azure(vault, name) => from_cloud(&self.azure, *vault, super::azure::Client::new, &name).await,
+            RemoteSecret::Azure(vault, name) => {
+                from_cloud(&self.azure, *vault, super::azure::Client::of_key_file, &name).await
+            }
             #[cfg(not(feature = "azure"))]
             RemoteSecret::Azure(_, name) => vec![not_compiled(&name, "azure")],
             #[cfg(feature = "gcp")]
-            RemoteSecret::Gcp(project, name) => from_cloud(&self.gcp, *project, super::gcp::Client::new, &name).await,
+            RemoteSecret::Gcp(project, name) => {
+                from_cloud(&self.gcp, *project, super::gcp::Client::of_key_file, &name).await
+            }
             #[cfg(not(feature = "gcp"))]
             RemoteSecret::Gcp(_, name) => vec![not_compiled(&name, "gcp")],
             #[cfg(feature = "vault")]

@@ -51,6 +51,12 @@ impl Client {
     pub(super) fn new(project: &GcpProject) -> Result<Self, ConfigError> {
         Ok(Self { session: Session::new(gcp::service(project, &http::variable)?)?, project: project.id.clone() })
     }
+
+    pub(super) fn of_key_file(project: &GcpProject) -> Result<Self, ConfigError> {
+        let client = Self::new(project)?;
+        client.session.check_vendor(&["googleapis.com"])?;
+        Ok(client)
+    }
 }
 
 //= google/cloud/secretmanager/v1/service.proto: ListSecrets and AccessSecretVersion. Empty fields are left out.

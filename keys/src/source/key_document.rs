@@ -41,6 +41,8 @@ const FIELDS: &[&str] = &[
     "accessKeyId",
     "secretAccessKey",
     "endpointOverride",
+    "authorityHostOverride",
+    "trustCertificateOverride",
     "vaultName",
     "tenantId",
     "clientId",

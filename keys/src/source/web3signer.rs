@@ -136,7 +136,7 @@ impl KeyConfigSource {
             }
             "hashicorp" => plain(Material::Remote(RemoteSecret::Vault(Box::new(self.vault(document)?)))),
             "aws-secret" => plain(Material::Remote(RemoteSecret::Aws(Box::new(aws(document)?)))),
-            "azure-secret" => plain(Material::Remote(azure(document)?)),
+            "azure-secret" => plain(Material::Remote(azure(document, &self.directory)?)),
             "gcp-secret" => plain(Material::Remote(gcp(document)?)),
             other => Err(SourceError::Unsupported(refusal(other))),
         }
@@ -225,7 +225,7 @@ fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
     })
 }
 
-fn azure(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
+fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, SourceError> {
     let text = |field| document.optional(field).map(str::to_owned);
     let mode = document.optional("authenticationMode").map_or(Some(AzureAuthMode::ClientSecret), AzureAuthMode::named);
     let unknown =
@@ -237,6 +237,8 @@ fn azure(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
     let vault = AzureVault {
         name: document.required("vaultName")?.to_owned(),
         endpoint: text("endpointOverride"),
+        authority: text("authorityHostOverride"),
+        ca: document.optional("trustCertificateOverride").map(|file| directory.join(file)),
         auth_mode: mode.ok_or_else(unknown)?,
         tenant_id: text("tenantId"),
         client_id: text("clientId"),

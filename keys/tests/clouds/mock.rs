@@ -72,7 +72,7 @@ fn login(request: &Request, path: &str, query: &HashMap<String, String>, account
         |fields: &HashMap<String, String>, name: &str, value: &str| fields.get(name).is_some_and(|it| it == value);
     let is_managed = |version| has(query, "api-version", version) && has(query, "resource", "https://vault.azure.net");
     let is_right = match (request.method.as_str(), path) {
-        ("POST", "/tenant/oauth2/v2.0/token") => {
+        ("POST", "/tenant/oauth2/v2.0/token" | "/own/tenant/oauth2/v2.0/token") => {
             let is_federated = has(&form, "client_assertion", "federated")
                 && has(&form, "client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
             has(&form, "grant_type", "client_credentials")

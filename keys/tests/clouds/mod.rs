@@ -46,6 +46,8 @@ fn logins(mock: &Fake) -> Vec<Request> {
 fn azure(address: &str) -> AzureVaultSource {
     let vault = AzureVault {
         name: "vault".to_owned(),
+        authority: None,
+        ca: None,
         endpoint: Some(address.to_owned()),
         auth_mode: AzureAuthMode::ClientSecret,
         tenant_id: None,
@@ -79,6 +81,8 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
         let index = (0..8).find(|index| one.public_key == Some(interop_secret(*index).public_key()));
         let what =
             if let Outcome::Failed(error) = &one.outcome { told(error) } else { format!("key {}", index.unwrap()) };
+        let is_read_again = matches!(&one.outcome, Outcome::Failed(SourceError::Remote { may_pass: true, .. }));
+        assert!(!(is_read_again && *origin == "disabled"), "{what}");
         let what = one.warnings.iter().fold(what, |what, warning| format!("{what}; {warning}"));
         assert!(one.origin.ends_with(origin) && what.contains(words), "{}: {what}", one.origin);
     }
@@ -151,6 +155,31 @@ async fn key_files_share_their_logins_also_a_refused_one() {
     std::fs::write(folder.path().join("keys.yaml"), text.join("---\n")).unwrap();
     let candidates = KeyConfigSource { directory: folder.path().to_owned() }.read().unwrap();
     expect(candidates, &documents.map(|(_, name, words)| (name, words))).await;
+}
+
+#[tokio::test]
+async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice() {
+    let mock = healthy();
+    let test = "a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice";
+    let Some(address) = child(test, &mock, &[]) else {
+        let [login] = logins(&mock).try_into().unwrap();
+        return assert!(login.path.starts_with("/own/"), "{login:?}");
+    };
+    let azure = "type: azure-secret\nvaultName: v\nsecretName: one";
+    let gcp = "type: gcp-secret\nprojectId: project\nsecretName: one";
+    let own_login = format!("endpointOverride: {address}\nauthorityHostOverride: {address}/own");
+    // The mock again, by a name that does not count as this machine.
+    let foreign = address.replace("http://127.0.0.1", "https://0.0.0.0");
+    let documents = [
+        (format!("{azure}\nendpointOverride: {foreign}"), "would get this machine's token"),
+        (format!("{gcp}\nendpointOverride: {foreign}"), "would get this machine's token"),
+        (format!("{azure}\n{own_login}"), "needs clientSecret in the same file"),
+        (format!("{azure}\n{own_login}\nclientSecret: '{CLIENT_SECRET}'"), "key 1"),
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("keys.yaml"), documents.clone().map(|(text, _)| text).join("\n---\n")).unwrap();
+    let candidates = KeyConfigSource { directory: folder.path().to_owned() }.read().unwrap();
+    expect(candidates, &documents.map(|(_, words)| ("one", words))).await;
 }
 
 #[tokio::test]
@@ -273,7 +302,7 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         return assert!(elsewhere.requests().is_empty());
     };
     for (fault, words) in [
-        ("link", "which gets no token"),
+        ("link", "does not end"),
         ("redirect", "a redirect is not followed"),
         ("rejects", "a new token is refused too"),
         ("huge", "larger than 16 MiB"),

@@ -211,6 +211,8 @@ impl Resolver<'_> {
             true => {
                 let name = self.needed("keys.source.azure-vault.name", name)?;
                 let vault = AzureVault {
+                    authority: None,
+                    ca: None,
                     name,
                     endpoint,
                     auth_mode: auth_mode?,

@@ -12,7 +12,7 @@ const AUTHORITY: &str = "https://login.microsoftonline.com";
 /// The Instance Metadata Service of a virtual machine.
 const METADATA_SERVICE: &str = "http://169.254.169.254";
 /// The domains of vaults, which are also what tokens are asked for: the public cloud first.
-const DOMAINS: [&str; 3] = ["vault.azure.net", "vault.azure.cn", "vault.usgovcloudapi.net"];
+pub(crate) const DOMAINS: [&str; 3] = ["vault.azure.net", "vault.azure.cn", "vault.usgovcloudapi.net"];
 const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
 /// The vault and its login. Reads the files of the login, and calls nobody.
@@ -34,7 +34,14 @@ pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Se
         AzureAuthMode::SystemAssignedManagedIdentity => identity.managed(None),
         AzureAuthMode::UserAssignedManagedIdentity => identity.managed(Some(&identity.client_id()?)),
     };
-    Ok(Service { label: "azure-vault", address, login: login?, headers: HeaderMap::new(), deadline: vault.timeout })
+    Ok(Service {
+        label: "azure-vault",
+        address,
+        ca: vault.ca.clone(),
+        login: login?,
+        headers: HeaderMap::new(),
+        deadline: vault.timeout,
+    })
 }
 
 struct Identity<'a> {
@@ -75,10 +82,11 @@ impl Identity<'_> {
         let tenant = self.vault.tenant_id.clone().or_else(|| (self.variables)("AZURE_TENANT_ID"));
         let tenant =
             tenant.ok_or_else(|| missing("tenant id", "tenant-id (tenantId in a key file) or AZURE_TENANT_ID"))?;
-        let authority = (self.variables)("AZURE_AUTHORITY_HOST").unwrap_or_else(|| AUTHORITY.to_owned());
+        let authority = self.vault.authority.clone().or_else(|| (self.variables)("AZURE_AUTHORITY_HOST"));
+        let authority = authority.unwrap_or_else(|| AUTHORITY.to_owned());
         // Some of Azure's SDKs take a bare host.
         let authority = if authority.contains("://") { authority } else { format!("https://{authority}") };
-        let authority = http::address("AZURE_AUTHORITY_HOST", &authority)?;
+        let authority = http::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
         let url = http::below(&authority, &[http::name("tenant id", &tenant, "-.")?, "oauth2", "v2.0", "token"], &[]);
         fields.push(("grant_type", "client_credentials".to_owned()));
         fields.push(("client_id", self.client_id()?));
@@ -144,6 +152,8 @@ mod tests {
     fn addresses(auth_mode: AzureAuthMode, endpoint: Option<&str>, variables: &[(&str, &str)]) -> String {
         let vault = AzureVault {
             name: "keys".to_owned(),
+            authority: None,
+            ca: None,
             endpoint: endpoint.map(str::to_owned),
             auth_mode,
             tenant_id: None,

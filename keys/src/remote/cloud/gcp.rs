@@ -42,7 +42,7 @@ pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<
         }
         None => of_machine(variables)?,
     };
-    Ok(Service { label: "gcp-secrets", address, login, headers, deadline: DEADLINE })
+    Ok(Service { label: "gcp-secrets", address, ca: None, login, headers, deadline: DEADLINE })
 }
 
 /// What `gcloud auth application-default login` writes.

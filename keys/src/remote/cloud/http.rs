@@ -1,7 +1,7 @@
 //! One request to a cloud service: where it may go, and what its answer means.
 
 use super::settings::SecretText;
-use crate::remote::config::ConfigError;
+use crate::remote::config::{self, ConfigError};
 use crate::remote::failure::{self, CallError, Failure};
 use crate::remote::guard::{Call, retry_after};
 use reqwest::header::{HeaderValue, RETRY_AFTER};
@@ -10,6 +10,7 @@ use reqwest::{Client, RequestBuilder, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -51,11 +52,14 @@ fn checked(what: &'static str, text: &str, may_be_plain: impl Fn(&str) -> bool) 
         return Err(wrong("an address with a password or a query"));
     }
     let fits = |url: &Url| {
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-        url.scheme() == "https" || (url.scheme() == "http" && (is_loopback || may_be_plain(host)))
+        let host = url.host_str().unwrap_or_default();
+        url.scheme() == "https" || (url.scheme() == "http" && (is_loopback(host) || may_be_plain(host)))
     };
     Url::parse(text).ok().filter(fits).ok_or_else(|| wrong(&format!("{text:?}")))
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 /// A name that becomes part of an address: letters, digits, and these `marks` after the first character.
@@ -82,11 +86,13 @@ pub(crate) fn below(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Ur
 }
 
 /// A client for one server. It follows no redirect, which would carry credentials elsewhere.
-pub(super) fn client(server: &Url) -> Result<Client, ConfigError> {
+pub(super) fn client(server: &Url, ca: Option<&Path>) -> Result<Client, ConfigError> {
     let mut builder = Client::builder().tls_backend_rustls().connect_timeout(CONNECT_DEADLINE).redirect(Policy::none());
     if server.scheme() == "http" {
         // A proxy would read everything, and no CA is needed.
         builder = builder.no_proxy().tls_certs_only([]);
+    } else if let Some(file) = ca {
+        builder = builder.tls_certs_only(config::authorities("CA file", file)?);
     }
     builder.build().map_err(|error| {
         let problem = format!("{}; install the system's CAs, or name a file in SSL_CERT_FILE", failure::causes(&error));

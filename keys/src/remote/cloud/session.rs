@@ -10,6 +10,7 @@ use reqwest::{Client, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -46,6 +47,8 @@ pub(crate) struct Service {
     /// The label of its metrics.
     pub(super) label: &'static str,
     pub(super) address: Url,
+    /// Other CAs than the system's.
+    pub(super) ca: Option<PathBuf>,
     pub(super) login: Login,
     /// Sent with every call.
     pub(super) headers: HeaderMap,
@@ -86,12 +89,26 @@ struct Token {
 impl Session {
     /// Calls nobody yet.
     pub(crate) fn new(service: Service) -> Result<Self, ConfigError> {
-        let client = http::client(&service.address)?;
-        let login_client = http::client(&service.login.url)?;
+        let client = http::client(&service.address, service.ca.as_deref())?;
+        let login_client = http::client(&service.login.url, service.ca.as_deref())?;
         let [address, login] = [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
         let endpoint = format!("{address} (with its login at {login})");
         let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
         Ok(Self { service, client, login_client, guard, state: State::LoggedOut.into() })
+    }
+
+    /// Refuses to bring this machine's own token to another address than one of the vendor's `domains`, or this machine.
+    /// For addresses from key files: who may add one such file must not get at all other keys.
+    pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), ConfigError> {
+        let host = self.address().host_str().unwrap_or_default();
+        if http::is_loopback(host) || domains.iter().any(|domain| host.ends_with(&format!(".{domain}"))) {
+            return Ok(());
+        }
+        let problem = format!(
+            "{host} is not below {} and would get this machine's token; name it under keys.source instead",
+            domains.join(" or ")
+        );
+        Err(ConfigError::Value { what: "endpointOverride", problem })
     }
 
     /// Where the service is.
@@ -99,17 +116,13 @@ impl Session {
         &self.service.address
     }
 
-    /// Reads `url`, again where that can help. Only the service itself ever gets the token.
+    /// Reads a `url` of this service, again where that can help.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         call: Call<'_>,
         url: &Url,
         cures: &Cures<'_>,
     ) -> Result<T, CallError> {
-        if url.origin() != self.address().origin() {
-            let cause = format!("it points at {}, which gets no token", url.origin().ascii_serialization());
-            return Err(Fault::new(Failure::Malformed, cause).of(call, self.address(), ""));
-        }
         self.guard.call(call, || self.attempt(call, url, cures)).await
     }
 

@@ -13,6 +13,10 @@ pub struct AzureVault {
     pub name: String,
     /// Another address than `https://NAME.vault.azure.net`.
     pub endpoint: Option<String>,
+    /// Another address of the login.
+    pub authority: Option<String>,
+    /// Other CAs than the system's.
+    pub ca: Option<PathBuf>,
     /// How to log in.
     pub auth_mode: AzureAuthMode,
     /// The directory of the application.

@@ -3,16 +3,16 @@
 //! vaultrs describes the requests; they are sent here. Its own client needs the system's CAs and trusts them beside the
 //! configured ones, follows redirects anywhere, hides `Retry-After`, and insists on fields that servers leave out.
 
-use super::super::config::{self, ConfigError};
+use super::super::config::{self, ConfigError, unusable};
 use super::super::guard::retry_after;
 use super::errors::{Refusal, VaultError};
 use super::{Pins, VaultAuth, VaultConfig};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use consigner_base::pem::{self, PemError};
+use consigner_base::pem;
 use reqwest::header::RETRY_AFTER;
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Identity, Url};
+use reqwest::{Identity, Url};
 use rustify::Endpoint;
 use rustls::pki_types::PrivateKeyDer;
 use serde::Deserialize;
@@ -136,7 +136,7 @@ fn http_client(
     if let Some(pins) = pins {
         builder = builder.tls_backend_preconfigured(pins.tls()?);
     } else if let Some(path) = &config.ca {
-        builder = builder.tls_certs_only(authorities(path)?);
+        builder = builder.tls_certs_only(config::authorities("CA file of the Vault server", path)?);
     } else if !secure {
         // Without TLS no CA is needed, and a machine without any would refuse to build the client.
         builder = builder.tls_certs_only([]);
@@ -151,13 +151,6 @@ fn http_client(
         }
         ConfigError::Value { what: "Vault client", problem }
     })
-}
-
-fn authorities(path: &Path) -> Result<Vec<Certificate>, ConfigError> {
-    let what = "CA file of the Vault server";
-    let bundle = pem::certificates(path).map_err(|error| unusable(what, error))?;
-    let bad = |_| ConfigError::Content { what, path: path.to_path_buf(), problem: "a certificate is malformed" };
-    bundle.iter().map(|der| Certificate::from_der(der).map_err(bad)).collect()
 }
 
 /// reqwest takes an identity as PEM only, so it gets what was read in the plainest form.
@@ -182,11 +175,4 @@ fn identity(cert: &Path, key: &Path) -> Result<Identity, ConfigError> {
 fn section(label: &str, der: &[u8]) -> Zeroizing<String> {
     let body = Zeroizing::new(STANDARD.encode(der));
     Zeroizing::new(["-----BEGIN ", label, "-----\n", &body, "\n-----END ", label, "-----\n"].concat())
-}
-
-fn unusable(what: &'static str, error: PemError) -> ConfigError {
-    if let PemError::Read { path, source } = error {
-        return ConfigError::Read { what, path, source };
-    }
-    ConfigError::Value { what, problem: error.to_string() }
 }

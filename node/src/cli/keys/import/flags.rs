@@ -246,6 +246,8 @@ impl AzureArgs {
         let Some(name) = self.azure_vault.clone() else { return Ok(None) };
         compiled(cfg!(feature = "azure"), "--azure-vault", "azure")?;
         let vault = AzureVault {
+            authority: None,
+            ca: None,
             name,
             endpoint: self.azure_endpoint.clone(),
             auth_mode: self.azure_auth_mode.unwrap_or(AzureAuthMode::ClientSecret),
