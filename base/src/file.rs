@@ -66,7 +66,6 @@ fn too_large(bytes_max: u64) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

@@ -170,8 +170,10 @@ fn content(section: &Section) -> Result<Vec<u8>, Fault> {
         return Err(fault(IS_PKCS7));
     }
     if section.label == TRUSTED {
-        if der::rejects_a_use(rest) {
-            return Err(fault("this certificate is marked as rejected: remove it, or the mark (openssl x509)"));
+        if der::is_restricted(rest) {
+            return Err(fault(
+                "this certificate is marked as rejected or not for TLS: remove it, or the mark (openssl x509)",
+            ));
         }
     } else if !rest.is_empty() && !KEYS.contains(&section.label.as_str()) {
         return Err(damaged());

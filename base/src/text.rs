@@ -83,7 +83,6 @@ fn not_text(before: &[u8]) -> NotText {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     const SAMPLE: &str = "name: Zoë 🔑\r\nport: 9000\n";

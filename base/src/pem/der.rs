@@ -5,6 +5,8 @@ const OID: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
 /// In OpenSSL's trust settings.
 const REJECTED_USES: u8 = 0xa0;
+/// serverAuth, clientAuth, anyExtendedKeyUsage.
+const TLS_USES: [&[u8]; 3] = [&[0x2b, 6, 1, 5, 5, 7, 3, 1], &[0x2b, 6, 1, 5, 5, 7, 3, 2], &[0x55, 0x1d, 0x25, 0]];
 
 /// Tag and content of the first element, and what follows it.
 fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
@@ -44,14 +46,21 @@ fn signature(bytes: &[u8]) -> Option<&[u8]> {
     (tag == BIT_STRING && rest.is_empty()).then_some(signature)
 }
 
-/// Whether the trust settings behind a `TRUSTED CERTIFICATE` forbid anything.
-pub(super) fn rejects_a_use(settings: &[u8]) -> bool {
-    let mut rest = sequence(settings).map_or(&[][..], |(content, _)| content);
-    while let Some((tag, content, behind)) = element(rest) {
-        if tag == REJECTED_USES && !content.is_empty() {
-            return true;
-        }
-        rest = behind;
-    }
-    false
+/// Whether the trust settings behind a `TRUSTED CERTIFICATE` forbid anything, or allow only other uses than TLS.
+pub(super) fn is_restricted(settings: &[u8]) -> bool {
+    let content = sequence(settings).map_or(&[][..], |(content, _)| content);
+    elements(content).any(|(tag, uses)| match tag {
+        _ if uses.is_empty() => false,
+        REJECTED_USES => true,
+        SEQUENCE => !elements(uses).any(|(_, allowed)| TLS_USES.contains(&allowed)),
+        _ => false,
+    })
+}
+
+fn elements(mut bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    std::iter::from_fn(move || {
+        let (tag, content, rest) = element(bytes)?;
+        bytes = rest;
+        Some((tag, content))
+    })
 }

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -79,11 +77,16 @@ fn keys_and_lists_are_read_in_the_same_forms_and_beside_each_other() {
 }
 
 #[test]
-fn other_labels_count_unless_the_certificate_is_marked_as_rejected() {
-    let with_settings = |tag| section(TRUSTED, &[item(2), vec![0x30, 5, tag, 3, 6, 1, 1]].concat());
-    let text = section("X509 CERTIFICATE", &item(1)) + &with_settings(0x30) + &section(TRUSTED, &item(3));
+fn other_labels_count_unless_the_certificate_is_marked_as_not_for_tls() {
+    let with_settings = |tag, usage| {
+        section(TRUSTED, &[item(2), vec![0x30, 12, tag, 10, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, usage]].concat())
+    };
+    let text = section("X509 CERTIFICATE", &item(1)) + &with_settings(0x30, 2) + &section(TRUSTED, &item(3));
     assert_eq!(found(text.as_bytes()), Ok(vec![item(1), item(2), item(3)]));
-    assert!(found(with_settings(0xa0).as_bytes()).unwrap_err().contains("line 1: this certificate is marked"));
+    // Rejected for clients; trusted for e-mail alone.
+    for marked in [with_settings(0xa0, 2), with_settings(0x30, 4)] {
+        assert!(found(marked.as_bytes()).unwrap_err().contains("line 1: this certificate is marked"));
+    }
 }
 
 #[test]
