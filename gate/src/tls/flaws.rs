@@ -102,7 +102,7 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
 
 fn of_signature(certificate: &X509Certificate<'_>) -> Option<String> {
     let algorithm = certificate.signature_algorithm.algorithm.to_id_string();
-    (!SIGNATURES.contains(&algorithm.as_str())).then(|| {
+    (!SIGNATURES.iter().chain(ML_DSA).any(|good| *good == algorithm)).then(|| {
         format!("has a weak or unsupported signature ({algorithm}), such as SHA-1: have it signed with SHA-256")
     })
 }

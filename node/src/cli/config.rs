@@ -81,5 +81,6 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
             count => output::line(&format!("{file}: the node would start, with {count} warning(s)")),
         }
     }
-    if starts && (warnings.is_empty() || !strict) { Exit::Done } else { Exit::Usage }
+    let is_clean = warnings.iter().all(|warning| warning.ends_with(config::Findings::NOT_STRICT));
+    if starts && (is_clean || !strict) { Exit::Done } else { Exit::Usage }
 }

@@ -17,6 +17,9 @@ pub struct Findings<'s> {
 }
 
 impl<'s> Findings<'s> {
+    /// Ends a warning about what may well be right.
+    pub const NOT_STRICT: &'static str = " (--strict lets this pass)";
+
     /// Nothing yet.
     #[must_use]
     pub const fn new(settings: &'s Settings) -> Self {

@@ -114,12 +114,13 @@ fn what_others_will_refuse_is_a_warning() {
     let api = |more: &str| CONFIG.replace("  clients:", &format!("  {more}\n  clients:"));
     let (code, stdout, _) = place.ask(&node("data-dir: new/data, pid-file: new/pid"), &["config", "check", "--strict"]);
     assert!(code == 0 && stdout.contains("no problem found"), "the node makes these directories: {stdout}");
+    let (code, _, stderr) = place.ask(&showing(API, "foreign"), &["config", "check", "--strict"]);
+    assert!(code == 0 && stderr.contains("comes without its issuer CN=other"), "that may be a root: {code} {stderr}");
     for (text, what) in [
         (showing(PEER, "server"), ":8: peer.tls.cert: the certificate of node1 lacks clientAuth"),
         (showing(PEER, "caller"), ":8: peer.tls.cert: the certificate of node1 lacks serverAuth"),
         (showing(API, "caller"), ":5: api.tls.cert: the certificate of node1 lacks serverAuth"),
         (showing(API, "nameless"), ":5: api.tls.cert: the certificate of node1 has no subjectAltName"),
-        (showing(API, "foreign"), ":5: api.tls.cert: the certificate of node1 comes without its issuer CN=other"),
         (showing(PEER, "enciphers"), ":8: peer.tls.cert: the certificate CN=node1 lacks digitalSignature"),
         (showing(API, "revoked").replace("client-ca:", "crl: [own.crl], client-ca:"), "node1 is revoked"),
         (showing(PEER, "foreign"), "ca.pem refuse the certificate of node1"),

@@ -115,8 +115,9 @@ fn check_chains(doors: &[(&'static str, Arc<ReloadableTls>)], findings: &mut Fin
         if let Some(issuer) = certificate.absent_issuer.filter(|issuer| !authorities.contains(issuer)) {
             warn(format!(
                 "the certificate of {name} comes without its issuer {}, which is in no CA file of this node: if that is \
-                 an intermediate CA, clients refuse it; append the issuer's certificate",
-                issuer.escape_debug()
+                 an intermediate CA, clients refuse it; append the issuer's certificate{}",
+                issuer.escape_debug(),
+                Findings::NOT_STRICT
             ));
         }
     }
