@@ -10,7 +10,7 @@
 //! left out, repeated, moved, or taken for the end. The salt is random, so no two files share a key.
 //! Deliberately absent: compression (sealed keys do not compress) and files.
 
-use crate::secret_file::{Reading, Readings, SecretFile, Unclear};
+use crate::secret_file::{Reading, Readings, SecretFile};
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
 use sha2::{Digest, Sha256};
@@ -46,9 +46,6 @@ pub enum BackupFileError {
     /// Not what a passphrase file holds.
     #[error("the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}")]
     PassphraseLength,
-    /// A passphrase file with several lines.
-    #[error(transparent)]
-    Unclear(Unclear),
     /// No salt without randomness.
     #[error("the operating system gives no random bytes: {0}")]
     Randomness(String),
@@ -97,12 +94,11 @@ pub enum BackupFileError {
 /// A passphrase for backups, erased when dropped.
 pub struct BackupPassphrase {
     readings: Readings,
-    /// Why it only opens backups.
-    flaw: Option<BackupFileError>,
+    is_as_typed: bool,
 }
 
 impl BackupPassphrase {
-    /// Takes a passphrase file: what was typed into it, or all bytes but a line end if they are no text.
+    /// Takes a passphrase file: what was typed into it, or all bytes but a line end if that is not one line of text.
     ///
     /// # Errors
     /// [`BackupFileError::PassphraseLength`].
@@ -110,22 +106,15 @@ impl BackupPassphrase {
         let bytes = file.bytes();
         let saved = bytes.strip_suffix(b"\r\n").or_else(|| bytes.strip_suffix(b"\n")).unwrap_or(bytes);
         let fits = |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
-        let plain = match file.typed() {
-            Ok(typed) if fits(typed.as_bytes()) => Ok(typed.as_bytes()),
-            _ if !fits(saved) => return Err(BackupFileError::PassphraseLength),
-            Ok(_) => Err(BackupFileError::PassphraseLength),
-            Err(Unclear::NotText(_)) => Ok(saved),
-            Err(why @ Unclear::SecondLine(_)) => Err(BackupFileError::Unclear(why)),
-        };
-        Ok(Self { readings: file.passphrases(plain.as_ref().ok().copied(), saved), flaw: plain.err() })
+        let typed = file.typed().ok().map(str::as_bytes).filter(|typed| fits(typed));
+        let plain = typed.or(fits(saved).then_some(saved)).ok_or(BackupFileError::PassphraseLength)?;
+        Ok(Self { readings: file.passphrases(Some(plain), saved), is_as_typed: typed.is_some() })
     }
 
-    /// Whether a new backup can be made with it.
-    ///
-    /// # Errors
-    /// [`BackupFileError::Unclear`], [`BackupFileError::PassphraseLength`].
-    pub fn check_for_new(&self) -> Result<(), BackupFileError> {
-        self.flaw.clone().map_or(Ok(()), Err)
+    /// Whether a new backup opens with the line that was typed into the file.
+    #[must_use]
+    pub const fn is_as_typed(&self) -> bool {
+        self.is_as_typed
     }
 }
 
@@ -135,7 +124,7 @@ impl BackupPassphrase {
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
         let mut readings = Readings::default();
         readings.add(Reading::Plain, bytes);
-        Self { readings, flaw: None }
+        Self { readings, is_as_typed: true }
     }
 }
 
@@ -148,7 +137,7 @@ impl fmt::Debug for BackupPassphrase {
 /// Encrypts the content of a backup. Takes half a second and 128 MiB: for a blocking thread.
 ///
 /// # Errors
-/// [`BackupFileError::Randomness`], or those of [`BackupPassphrase::check_for_new`].
+/// [`BackupFileError::Randomness`].
 pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, BackupFileError> {
     encrypt_at_cost(passphrase, plain, LOG_N)
 }
@@ -158,7 +147,6 @@ pub(super) fn encrypt_at_cost(
     plain: &[u8],
     log_n: u8,
 ) -> Result<Vec<u8>, BackupFileError> {
-    passphrase.check_for_new()?;
     let mut salt = [0_u8; 16];
     getrandom::fill(&mut salt).map_err(|error| BackupFileError::Randomness(error.to_string()))?;
     let keys = Keys::derive(passphrase.readings.first(), &salt, log_n)?;

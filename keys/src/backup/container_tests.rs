@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::container::{BackupFileError, BackupPassphrase, decrypt, encrypt_at_cost};
-use crate::secret_file::{Reading, SecretFile, Unclear};
+use crate::secret_file::{Reading, SecretFile};
 use proptest::prelude::*;
 
 /// Cheap, because nobody attacks a test.
@@ -140,13 +140,14 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
 
     let two_lines = format!("{typed}\nsince May");
     let unclear = passphrase(&format!("{two_lines}\n"));
-    assert_eq!(made(&unclear), Err(BackupFileError::Unclear(Unclear::SecondLine(2))));
+    assert!(good().is_as_typed() && !unclear.is_as_typed());
+    assert_eq!(held(&BackupPassphrase::verbatim(two_lines.as_bytes()), &made(&unclear).unwrap()), Ok(Reading::Plain));
     assert_eq!(held(&unclear, &made(&good()).unwrap()), Ok(Reading::FirstLine));
     let old = made(&BackupPassphrase::verbatim(two_lines.as_bytes())).unwrap();
-    assert_eq!(held(&unclear, &old), Ok(Reading::Saved));
+    assert_eq!(held(&unclear, &old), Ok(Reading::Plain));
     assert_eq!(held(&passphrase(&two_lines.replace('\n', "\r\n")), &old), Ok(Reading::AllLines));
 
-    assert_eq!(made(&of(&utf16("\u{feff}too short".to_owned()))), Err(BackupFileError::PassphraseLength));
+    assert!(!of(&utf16("\u{feff}too short".to_owned())).is_as_typed());
     let random = b"\x93\xc1\n\xfe random bytes are no text";
     assert_eq!(held(&BackupPassphrase::verbatim(random), &made(&of(random)).unwrap()), Ok(Reading::Plain));
 }

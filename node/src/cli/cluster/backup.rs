@@ -143,7 +143,13 @@ pub(super) async fn main(args: &BackupArgs) -> Exit {
 
 async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary, BackupFault> {
     let passphrase = read_passphrase(passphrase_file)?;
-    passphrase.check_for_new().map_err(|source| BackupFault::File { path: passphrase_file.to_owned(), source })?;
+    // No refusal: a nightly backup must not stop over this.
+    if !passphrase.is_as_typed() {
+        output::complain(&format!(
+            "warning: {} is not one line of 16 or more characters, so all its bytes are the passphrase: keep this very file",
+            passphrase_file.display()
+        ));
+    }
     if to.exists() {
         return Err(BackupFault::Exists(to.to_owned()));
     }
