@@ -55,6 +55,12 @@ fn a_marked_passphrase_never_makes_other_keys_silently() {
     }
     let (code, _, said) = generate(&files, "new", marked, &["--start-index=1", "--dir", cluster]);
     assert!(code == 1 && said.contains("keys of both exist"), "{said}");
+
+    let retyped = (PASSWORD, "open sesame\n");
+    let (code, _, said) = generate(&files, "old", retyped, &["--start-index=2"]);
+    assert!(code == 1 && said.contains("--mnemonic-passphrase-as marked"), "{said}");
+    let (_, made, said) = generate(&files, "old", retyped, &["--start-index=2", "--mnemonic-passphrase-as=marked"]);
+    assert_eq!(made["pubkey"], saved(2), "{said}");
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub(super) enum ReadAs {
     Typed,
     /// With its byte-order mark and all lines, as earlier versions read it
     Saved,
+    /// With a byte-order mark that the file no longer has
+    Marked,
 }
 
 /// A passphrase, which may be empty.
@@ -34,6 +36,8 @@ pub(super) struct Passphrase {
     text: Zeroizing<String>,
     /// The file as saved, if that differs and nobody has chosen.
     saved: Option<Zeroizing<String>>,
+    /// The text as an earlier copy of the file may have had it, if nobody has chosen.
+    marked: Option<Zeroizing<String>>,
 }
 
 /// Where keys of the same mnemonic may be.
@@ -49,7 +53,7 @@ impl Passphrase {
         let file = path.display();
         let saved = std::str::from_utf8(content.bytes()).ok().map(|text| text.trim_end_matches(['\r', '\n']));
         let text = match (chosen, content.typed(), saved) {
-            (Some(ReadAs::Saved), _, Some(text)) | (Some(ReadAs::Typed) | None, Ok(text), _) => text,
+            (Some(ReadAs::Saved), _, Some(text)) | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
                 return Err(format!("{file} is not UTF-8, so it can only be read as typed"));
             }
@@ -67,7 +71,13 @@ impl Passphrase {
         }
         let saved = saved.filter(|saved| chosen.is_none() && *saved != text);
         let owned = |text: &str| Zeroizing::new(text.to_owned());
-        Ok(Self { path: path.to_owned(), text: owned(text), saved: saved.map(owned) })
+        let marked = || Zeroizing::new(["\u{feff}", text].concat());
+        Ok(Self {
+            path: path.to_owned(),
+            text: if chosen == Some(ReadAs::Marked) { marked() } else { owned(text) },
+            saved: saved.map(owned),
+            marked: chosen.is_none().then(marked),
+        })
     }
 
     /// The seed. Where the file has two readings, says both and which one is used.
@@ -81,7 +91,10 @@ impl Passphrase {
         earlier: Option<Earlier<'_>>,
     ) -> Result<Seed, String> {
         let typed = words.seed(&self.text);
-        let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else { return Ok(typed) };
+        let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
+            self.check_lost_mark(words, &typed, start, earlier).await?;
+            return Ok(typed);
+        };
         let both = format!(
             "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it has two readings: key {start} \
              is {} as typed, and {} as saved, which is how earlier versions read it",
@@ -102,14 +115,39 @@ impl Passphrase {
         output::complain(&format!("warning: {both}; it is read as {used}; {CHOOSE}"));
         Ok(seed)
     }
+
+    /// Refuses a plain file if the keys that exist were made while it had a byte-order mark.
+    async fn check_lost_mark(
+        &self,
+        words: &Mnemonic,
+        typed: &Seed,
+        start: u32,
+        earlier: Option<Earlier<'_>>,
+    ) -> Result<(), String> {
+        let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else { return Ok(()) };
+        // A plain file must make keys while the cluster is away, too.
+        let known = earlier.keys().await.unwrap_or_else(|_| earlier.keys_in_out());
+        if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
+            return Ok(());
+        }
+        Err(format!(
+            "the keys that exist were made with a byte-order mark before the passphrase, which {} does not have: go on \
+             with --mnemonic-passphrase-as marked, or make other keys with typed",
+            self.path.display()
+        ))
+    }
 }
 
 impl Earlier<'_> {
-    async fn keys(&self) -> Result<BTreeSet<PublicKey>, String> {
+    fn keys_in_out(&self) -> BTreeSet<PublicKey> {
         let paths = std::fs::read_dir(self.out).into_iter().flatten().flatten().map(|entry| entry.path());
         let named =
             |path: PathBuf| Keystore::named_in(&consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?);
-        let mut known: BTreeSet<PublicKey> = paths.filter(|path| path.is_file()).filter_map(named).collect();
+        paths.filter(|path| path.is_file()).filter_map(named).collect()
+    }
+
+    async fn keys(&self) -> Result<BTreeSet<PublicKey>, String> {
+        let mut known = self.keys_in_out();
         if let Some(access) = self.cluster {
             let client = access.admin().map_err(|error| one_line(&error))?;
             let held = keys::list(&client).await;
