@@ -216,7 +216,10 @@ fn other_json_files_do_not_hide_the_keystores_below() {
     let empty = ("empty.json".to_owned(), Some("the keystore is empty".to_owned()));
     let below = (keystore_of(1).display().to_string(), None);
     assert_eq!(outcomes(root, &read(root, Passwords::Beside)), [below, empty.clone()]);
-    // Keystores in the directory itself are the ones that are meant.
+    // Keystores in the directory itself are the ones that are meant, also while one is being written.
+    write(&root.join("a.json"), r#"{"crypto": {"kdf": "#);
+    let names: Vec<String> = outcomes(root, &read(root, Passwords::Beside)).into_iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["a.json", "empty.json"]);
     write(&root.join("a.json"), keystore(2, "p").to_json());
     write(&root.join("a.txt"), "p");
     assert_eq!(outcomes(root, &read(root, Passwords::Beside)), [("a.json".to_owned(), None), empty]);

@@ -12,7 +12,7 @@
 
 use super::error::SourceError;
 use super::files::{self, list};
-use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore};
+use crate::keystore::KEYSTORE_BYTES_MAX;
 use consigner_rules::PublicKey;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ pub(super) fn find(path: &Path) -> Result<Found, SourceError> {
     let mut keystores = keystores(path)?;
     for folder in FOLDERS {
         let folder = path.join(folder);
-        if folder.is_dir() && !keystores.iter().any(is_keystore) {
+        if folder.is_dir() && !keystores.iter().any(may_be_keystore) {
             // The other JSON files stay in the list: one may be a damaged keystore, which is reported.
             keystores.splice(..0, self::keystores(&folder)?);
         }
@@ -78,10 +78,16 @@ pub(super) fn find(path: &Path) -> Result<Found, SourceError> {
     Ok(Found::Keystores(keystores))
 }
 
-/// Whether it is a keystore by its place or its content, and not just any JSON file.
-fn is_keystore(file: &KeystoreFile) -> bool {
-    let read = || files::read(&file.path, KEYSTORE_BYTES_MAX as u64);
-    file.path.parent() != Some(&file.root) || read().is_ok_and(|content| Keystore::parse(&content.bytes).is_ok())
+/// False only for what is plainly another JSON file. A keystore that is damaged or half written must not let in the keys
+/// of a folder beside it, which may be retired.
+fn may_be_keystore(file: &KeystoreFile) -> bool {
+    if file.path.parent() != Some(&file.root) {
+        return true;
+    }
+    match files::read(&file.path, KEYSTORE_BYTES_MAX as u64) {
+        Ok(content) => content.text(&file.path).ok().is_none_or(|text| text.contains("\"crypto\"")),
+        Err(error) => !matches!(error, SourceError::TooLarge { .. }),
+    }
 }
 
 fn wallets(path: &Path) -> Vec<KeystoreFile> {
