@@ -278,17 +278,21 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
 /// and one call a second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
-    let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let files = tempfile::tempdir().unwrap();
     // The ports of a second node are for the two listeners.
     let port = free_base_port(2);
-    let (own, plain) = (format!("127.0.0.1:{}", port + 10), format!("127.0.0.1:{}", port + 11));
-    let (token, overlay) = (files.path().join("token"), files.path().join("overlay.yaml"));
+    let own = format!("127.0.0.1:{}", port + 10);
+    let plain = format!("127.0.0.1:{}", port + 11);
+    let token = files.path().join("token");
+    let overlay = files.path().join("overlay.yaml");
     consigner_node::files::create(&token, b"0123456789abcdef0123456789abcdef\n", 0o600).unwrap();
     let settings = json!({
         "listen": own, "token-file": token, "tls": {"client-certificate": "optional"}, "rate": {"per-second": 1, "burst": 2},
     });
     std::fs::write(&overlay, format!("keymanager: {settings}\n")).unwrap();
-    let (port, overlay) = (port.to_string(), overlay.to_str().unwrap());
+    let port = port.to_string();
+    let overlay = overlay.to_str().unwrap();
     let flags = ["--nodes", "1", "--base-port", &port, "--validators", "1", "--config-overlay", overlay];
     let mut dev = Dev::start(dir.path(), &flags);
     dev.until_ready();

@@ -122,7 +122,8 @@ fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError>
                    (openssl x509 -req -extfile FILE)";
         return Err(bad_certificate(path, &why));
     }
-    let (subject, validity) = (parsed.subject().to_string(), parsed.validity());
+    let subject = parsed.subject().to_string();
+    let validity = parsed.validity();
     let now = x509_parser::time::ASN1Time::now();
     if now > validity.not_after {
         return Err(TlsError::Expired { path: path.into(), subject, not_after: validity.not_after.to_string() });

@@ -18,7 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// In the child, the address of the mock. In the parent `None`, after the child has passed.
 fn child(test: &str, mock: &Fake, variables: &[(&str, &str)]) -> Option<String> {
-    let (address, empty) = (mock.address(), tempfile::tempdir().unwrap());
+    let address = mock.address();
+    let empty = tempfile::tempdir().unwrap();
     let mut environment = vec![
         ("AZURE_AUTHORITY_HOST", address.as_str()),
         ("AZURE_POD_IDENTITY_AUTHORITY_HOST", &address),
@@ -184,7 +185,8 @@ async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice()
 
 #[tokio::test]
 async fn every_login_of_azure_is_as_microsoft_describes_it() {
-    let (mock, folder) = (healthy(), tempfile::tempdir().unwrap());
+    let mock = healthy();
+    let folder = tempfile::tempdir().unwrap();
     let [secret, federated] = [("secret", CLIENT_SECRET), ("federated", "federated")].map(|(name, text)| {
         std::fs::write(folder.path().join(name), format!("{text}\r\n")).unwrap();
         folder.path().join(name).display().to_string()
@@ -220,7 +222,8 @@ async fn both_kinds_of_googles_credential_files_log_in() {
     let test = "both_kinds_of_googles_credential_files_log_in";
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
     let public = key.public_key_raw().to_vec();
-    let (mock, folder) = (Fake::start(move |_, request| mock::answer(request, &public)), tempfile::tempdir().unwrap());
+    let mock = Fake::start(move |_, request| mock::answer(request, &public));
+    let folder = tempfile::tempdir().unwrap();
     let account = json!({
         "type": "service_account", "client_email": "signer@example.com", "private_key_id": "key",
         "private_key": key.serialize_pem(),

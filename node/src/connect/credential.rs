@@ -83,7 +83,6 @@ fn bearer(path: &Path) -> Result<HeaderValue, CredentialError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use crate::report::one_line;
     use std::os::unix::fs::PermissionsExt as _;

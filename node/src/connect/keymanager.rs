@@ -150,7 +150,8 @@ impl KeyManager {
             let answer = Response { status: head.status, headers: head.headers, body };
             // A node answers 429 before it reads the call, so this is no repetition.
             let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX) else {
-                let (node, status) = (channel.addr(), answer.status.as_u16());
+                let node = channel.addr();
+                let status = answer.status.as_u16();
                 tracing::info!(method = %passage.method, node, status, "a call of the key manager API was answered");
                 return Ok(answer);
             };

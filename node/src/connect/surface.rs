@@ -226,7 +226,8 @@ mod tests {
 
     #[test]
     fn the_key_managers_credential_goes_to_its_paths_only() {
-        let (both, alone) = (Offer { key_manager: true, ..SIGNING }, Offer { signing: false, key_manager: true });
+        let both = Offer { key_manager: true, ..SIGNING };
+        let alone = Offer { signing: false, key_manager: true };
         let cases = [
             ("DELETE", "//eth/v1/keystores/", both, Ok(true)),
             ("POST", "/eth/v1/remotekeys", alone, Ok(true)),

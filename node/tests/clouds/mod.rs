@@ -33,7 +33,9 @@ fn mock() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_and_the_import_read_azure_and_gcp() {
-    let (work, files, address) = (tempfile::tempdir().unwrap(), Files::new(), mock());
+    let work = tempfile::tempdir().unwrap();
+    let files = Files::new();
+    let address = mock();
     let variables = [
         ("AZURE_AUTHORITY_HOST", address.as_str()),
         ("AZURE_POD_IDENTITY_AUTHORITY_HOST", &address),

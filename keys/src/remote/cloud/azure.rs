@@ -144,8 +144,6 @@ fn missing(what: &'static str, ways: &str) -> ConfigError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     /// The addresses of vault and login as text, or the refusal.

@@ -152,8 +152,6 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> ConfigError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     /// The addresses of service and login as text, or the refusal, with this file in gcloud's place.

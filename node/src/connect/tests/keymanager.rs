@@ -21,7 +21,8 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut options = world.options(&[&signing.url]);
         options.listen = Listen::Tcp(free);
-        let (endpoints, credential) = (endpoints.clone(), credential.clone());
+        let endpoints = endpoints.clone();
+        let credential = credential.clone();
         options.key_manager = Some(KeyManagerOptions { listen: Listen::Tcp(free), endpoints, credential });
         if let Ok(sidecar) = Sidecar::start(options).await {
             return sidecar;
@@ -62,7 +63,8 @@ async fn on_one_address_each_side_shows_its_own_credential() {
 async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
     for (manner, said) in [(Manner::Dies, "may or may not have been carried out"), (NOT_NOW, "no leader")] {
         let world = World::new();
-        let (first, second) = (FakeNode::start(&world, manner).await, FakeNode::start(&world, DONE).await);
+        let first = FakeNode::start(&world, manner).await;
+        let second = FakeNode::start(&world, DONE).await;
         let sidecar = sidecar(&world, &second, &[&first.url, &second.url]).await;
         let answer = world.send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}").await;
         assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
@@ -76,7 +78,8 @@ async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_go_past_a_node_that_is_gone_and_never_to_another_cluster() {
     let world = World::new();
-    let (ours, theirs) = (FakeNode::start(&world, DONE).await, FakeNode::start(&world, DONE).await);
+    let ours = FakeNode::start(&world, DONE).await;
+    let theirs = FakeNode::start(&world, DONE).await;
     ours.join("0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a");
     theirs.join("0x0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b");
     let gone = super::routing::nobody();
