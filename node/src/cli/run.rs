@@ -166,8 +166,10 @@ pub fn main(args: &RunArgs) -> Exit {
         tracing::warn!("{warning}");
     }
     // These are about the slashing protection: a quiet log must not hide them.
-    if prepared.config.log.level == "error" {
-        settings.warnings.iter().for_each(|warning| tracing::error!("{warning}"));
+    match prepared.config.log.level.as_str() {
+        "error" => settings.warnings.iter().for_each(|warning| tracing::error!("{warning}")),
+        "off" => settings.warnings.iter().for_each(|warning| output::complain(warning)),
+        _ => {}
     }
     // Boxed for the same reason as other commands.
     let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());

@@ -60,7 +60,7 @@ pub fn begins_command_line(words: &[OsString]) -> bool {
 /// Name and value of `--name`, `--name=value`, `-l` or `-lvalue`.
 fn flag(word: &str) -> Option<(&str, Option<&str>)> {
     if let Some(long) = word.strip_prefix("--") {
-        return Some(long.split_once(['=', ' ']).map_or((long, None), |(name, value)| (name, Some(value))));
+        return Some(long.split_once(['=', ' ', ':']).map_or((long, None), |(name, value)| (name, Some(value))));
     }
     let (name, value) = word.strip_prefix('-')?.split_at_checked(1)?;
     Some((name, (!value.is_empty()).then(|| value.trim_start_matches('='))))
@@ -171,6 +171,9 @@ fn is_known(name: &str, ours: impl Fn(&str) -> Option<bool>) -> bool {
 fn unknown_flag(name: &str) -> String {
     let ours: Vec<String> = KEYS.iter().map(keys::Key::flag).chain(["config", "dry-run"].map(str::to_owned)).collect();
     let theirs: Vec<&str> = options::all().flat_map(Opt::names).filter(|name| name.len() > 1).collect();
+    if matches!(name, "to" | "from") {
+        return "belongs to `config from-web3signer`, before Web3Signer's command line".to_owned();
+    }
     match nearest(name, ours.iter().map(String::as_str).chain(theirs)) {
         Some(near) if near == name => "is no option of Web3Signer: set it in the file that is written".to_owned(),
         Some(near) => format!("unknown option; did you mean --{near}?"),

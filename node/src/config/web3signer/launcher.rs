@@ -28,7 +28,7 @@ pub(super) struct Launch {
     pub(super) remarks: Vec<String>,
     /// Paths in the container, and where they are here.
     volumes: Vec<(PathBuf, PathBuf)>,
-    /// Names and contents of the files of config maps.
+    /// Names and contents of the files of config maps and secrets.
     files: Variables,
 }
 
@@ -58,7 +58,7 @@ impl Launch {
             Ok(documents) if is_yaml || documents.iter().any(|document| document.get("services").is_some()) => {
                 let environment = [environment, &variables_file(&dir.join(".env"))].concat();
                 documents.iter().for_each(|document| containers(document, dir, &environment, &mut found));
-                found.iter_mut().for_each(|launch| launch.files = config_maps(&documents));
+                found.iter_mut().for_each(|launch| launch.files = embedded_files(&documents));
             }
             // The parser's own message quotes the file, passwords included.
             Err(error) if is_yaml => {
@@ -70,7 +70,7 @@ impl Launch {
             }
             Ok(_) | Err(_) => {
                 let mut launch = Self::default();
-                launch.take_script(&text, environment);
+                launch.take_script(&service_lines(&text).unwrap_or_else(|| text.to_string()), environment);
                 found.push(launch);
             }
         }
@@ -88,9 +88,17 @@ impl Launch {
 
     /// Web3Signer's own file, by the path that it has in the container.
     pub(super) fn config_file(&self, path: PathBuf) -> super::File {
-        if let Some((_, text)) = self.files.iter().find(|(name, _)| path.ends_with(name)) {
-            let at = |line| Origin::File { file: path.clone(), line };
-            let tree = Tree::parse(text).map_err(|error| Problem::new(at(error.line), "", error.what));
+        let mut texts = self.files.iter().filter(|(name, _)| path.ends_with(name)).map(|(_, text)| text);
+        if let Some(text) = texts.next() {
+            let problem = |line, what| Problem::new(Origin::File { file: path.clone(), line }, "", what);
+            let tree = if texts.all(|other| other == text) {
+                Tree::parse(text).map_err(|error| problem(error.line, error.what))
+            } else {
+                Err(problem(
+                    0,
+                    "the manifest has several files of this name: name a copy of it in --config-file".into(),
+                ))
+            };
             return (path, tree);
         }
         let mounted = self.volumes.iter().find_map(|(inside, here)| Some(here.join(path.strip_prefix(inside).ok()?)));
@@ -133,16 +141,17 @@ impl Launch {
         let is_runner = |word: &String| word.ends_with("docker") || word.ends_with("podman");
         let leading =
             words.iter().take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1").count();
-        let image = words.iter().position(is_image).filter(|_| words[..leading].iter().any(is_runner));
-        if image.is_some() {
+        let is_run = words[..leading].iter().any(is_runner);
+        let program = words.iter().position(is_image).filter(|_| is_run).or_else(|| program(&words));
+        if is_run && program.is_some() {
             self.in_container();
         }
-        let arguments = words.split_off(image.map_or(leading, |image| image + 1));
+        let arguments = words.split_off(program.map_or(leading, |program| leading.max(program + 1)));
         self.take_assignments(&words);
         for word in arguments {
             let is_unset =
                 word.starts_with("${") && self.words.last().is_none_or(|last| last.contains('=') || last == MODE);
-            if is_unset {
+            if is_unset || word == "$@" || word == "$*" {
                 self.remarks.push(format!("{} has no value here: options in it are not read", word.escape_debug()));
             } else if !word.is_empty() || self.words.last().is_some_and(|last| !last.contains('=') && last != MODE) {
                 self.words.push(word);
@@ -194,6 +203,27 @@ impl Launch {
         }
         launch
     }
+}
+
+/// The lines of a systemd unit that say how its service starts. Comments may stand amid a continued line.
+fn service_lines(text: &str) -> Option<String> {
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
+    let joined = lines.join("\n").replace("\\\n", " ");
+    let wanted = joined.lines().filter(|line| line.starts_with("ExecStart=") || line.starts_with("Environment"));
+    lines.contains(&"[Service]").then(|| wanted.collect::<Vec<_>>().join("\n"))
+}
+
+/// Where the program is, behind what starts it with flags of its own: `sudo -u web3signer`, `java -Xmx2g`.
+fn program(words: &[String]) -> Option<usize> {
+    let is_option = |word: &String| {
+        let name = word.strip_prefix("--").and_then(|rest| rest.split('=').next());
+        word == MODE || name.and_then(super::options::find).is_some()
+    };
+    let is_program = |word: &String| {
+        let name = word.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
+        !word.starts_with('-') && (name == Some("web3signer") || word.ends_with("Web3SignerApp"))
+    };
+    words[..words.iter().position(is_option).unwrap_or(words.len())].iter().rposition(is_program)
 }
 
 /// Whether a command runs the signer, and not one of its tools or something that only speaks of it.
@@ -250,8 +280,12 @@ fn containers(value: &Value, dir: &Path, environment: &[(String, String)], found
     below.for_each(|value| containers(value, dir, environment, found));
 }
 
-fn config_maps(documents: &[Value]) -> Variables {
-    let files = documents.iter().filter(|document| document["kind"] == "ConfigMap").flat_map(|map| pairs(&map["data"]));
+fn embedded_files(documents: &[Value]) -> Variables {
+    let files = documents.iter().flat_map(|document| match document["kind"].as_str() {
+        Some("ConfigMap") => pairs(&document["data"]),
+        Some("Secret") => pairs(&document["stringData"]),
+        Some(_) | None => Vec::new(),
+    });
     files.filter_map(|(name, text)| Some((name, text?))).collect()
 }
 

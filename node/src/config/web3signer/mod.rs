@@ -119,8 +119,9 @@ pub fn convert(
     let mut settings = Settings::default();
     settings.remarks = [remarks, launch.remarks].concat();
     settings.problems.clone_from(&line.problems);
+    let is_yaml = file.as_ref().is_some_and(|(_, tree)| tree.is_ok());
     let mut given = merged(&line, variables, file, &mut settings.problems);
-    if config_file.is_some() && given.is_empty() && !settings.problems.is_empty() {
+    if config_file.is_some() && is_yaml && given.is_empty() && !settings.problems.is_empty() {
         settings
             .problems
             .push(usage("--config-file is for Web3Signer's own YAML; a compose file or manifest goes after --from"));

@@ -267,12 +267,13 @@ spec:
 
 const UNIT: &str = "\
 [Unit]
-Description=Web3Signer
+Description=Web3Signer eth2 signer
 [Service]
 Environment=\"WEB3SIGNER_LOGGING=DEBUG\"
 # It's started by hand.
 ExecStart=/opt/web3signer/bin/web3signer --http-listen-host=0.0.0.0 \\
   --http-listen-port 9500 --key-store-path '/keys' \\
+# --logging=INFO \\
   eth2 --network=hoodi
 ";
 
@@ -284,14 +285,44 @@ const ENTRYPOINT: &str = "ROOT=/\nKEYS=${ROOT}keys\nexport WEB3SIGNER_LOGGING=DE
                           FLAGS=\"--key-store-path=$KEYS --http-listen-host 0.0.0.0 --http-listen-port=9500 \\\n\
                           eth2 --network=${CHAIN:-hoodi}\"\nexec web3signer $FLAGS\n}\n";
 
+const WRAPPED: &str = "sudo -u web3signer WEB3SIGNER_LOGGING=DEBUG java -Xmx2g tech.pegasys.web3signer.Web3SignerApp \
+                       --data-path /var/lib/web3signer --http-listen-host 0.0.0.0 --http-listen-port=9500 \
+                       --key-store-path=/keys eth2 --network hoodi \"$@\"";
+
+#[test]
+fn options_that_ran_together_are_refused_without_their_text() {
+    let password = format!("--slashing-protection-db-password={PASSWORD}");
+    for (word, is_refused) in
+        [(format!("--keystores-path=/keys {password}"), true), (password.replace('=', ":"), false)]
+    {
+        let settings = convert(&["eth2".to_owned(), word], None, None, &[]).unwrap().settings;
+        assert_eq!(!settings.problems.is_empty(), is_refused, "{settings:?}");
+        assert!(!format!("{settings:?}").contains(PASSWORD), "{settings:?}");
+    }
+}
+
+#[test]
+fn a_manifest_with_two_files_of_one_name_is_refused() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("{MANIFEST}---\nkind: Secret\nstringData: {{signer.yaml: 'logging: WARN'}}\n"))
+        .unwrap();
+    let problems = convert(&[], Some(file.path()), None, &[]).unwrap().settings.problems;
+    assert!(problems[0].what.contains("several files of this name"), "{problems:?}");
+}
+
 #[test]
 fn the_command_line_is_found_in_what_starts_it() {
     let site = Site::new("", "http-listen-port: 9500");
     std::fs::write(site.0.path().join(".env"), "# The chain.\nCHAIN=hoodi\n").unwrap();
     let file = site.0.path().join("launcher");
-    for (text, environment) in
-        [(COMPOSE, &[][..]), (MANIFEST, &[]), (UNIT, &[]), (ENTRYPOINT, &[]), (SCRIPT, &[("CHAIN", "hoodi")])]
-    {
+    for (text, environment) in [
+        (COMPOSE, &[][..]),
+        (MANIFEST, &[]),
+        (UNIT, &[]),
+        (WRAPPED, &[]),
+        (ENTRYPOINT, &[]),
+        (SCRIPT, &[("CHAIN", "hoodi")]),
+    ] {
         std::fs::write(&file, text).unwrap();
         let settings = convert(&[], Some(&file), None, &pairs(environment)).unwrap().settings;
         assert_eq!(settings.problems, [], "{text}");

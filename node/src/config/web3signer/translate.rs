@@ -76,10 +76,24 @@ impl<'s> Translation<'s> {
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
             return self.complain(given, &format!("this URL is not taken; {path} is {}", key.form.allowed()));
         }
+        // The option that has run into this one may be a password.
+        if text
+            .split_whitespace()
+            .skip(1)
+            .any(|word| word.starts_with("--") || word.starts_with("eth2.") || word.contains("-password"))
+        {
+            return self.complain(given, "has another option in its value: give each its own word, item or line");
+        }
         let unset = text.split_once("${").and_then(|(_, rest)| rest.split('}').next());
         if let Some(name) = unset.filter(|_| self.purpose == Purpose::Conversion) {
             let name = name.escape_debug();
             return self.complain(given, &format!("the variable {name} has no value here: set it, and run this again"));
+        }
+        if self.purpose == Purpose::Conversion && key.form == Form::Path && Path::new(&text).is_relative() {
+            self.note(
+                given,
+                "a relative path starts at the directory in which this command runs: check it in the file",
+            );
         }
         let (target, text) = match part {
             Part::Whole => (Target::Key(key), self.located(key, text)),
