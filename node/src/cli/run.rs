@@ -55,8 +55,8 @@ Exit codes: 0 stopped in order, 1 failed and worth another try (a file, mount or
 
 const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or without the word `run`:
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
-With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. These options set
-a key; each of the others is taken with a note or refused with the reason (docs/MIGRATION.md):";
+With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
+not listed here are taken with a note or refused with the reason (docs/MIGRATION.md):";
 
 impl Args for RunArgs {
     fn augment_args(command: Command) -> Command {

@@ -235,12 +235,18 @@ pub(super) fn find(name: &str) -> Option<&'static Opt> {
     all().find(|option| option.names().any(|known| known == name))
 }
 
-/// The options that set a key of ours, for `--help`.
+/// The options that set a key of ours or are refused, for `--help`.
 #[must_use]
 pub fn help() -> String {
     let line = |option: &Opt| {
-        let Key(key, _) = option.meaning else { return None };
-        Some(format!("\n  --{:33}{key}", option.names().next()?))
+        let what = match option.meaning {
+            Key(key, _) => key,
+            DataPath => "node.data-dir, only if it holds a node's state",
+            Refused(_) if GLOBAL.contains(option) => "refused",
+            Refused(_) | Ignored(_) | Off(_) | Replaced(_) | Credential(_) | File | Database => return None,
+        };
+        let names: Vec<String> = option.names().filter(|name| name.len() > 1).map(|name| format!("--{name}")).collect();
+        Some(format!("\n  {:34} {what}", names.join(", ")))
     };
     all().filter_map(line).collect()
 }
