@@ -114,6 +114,7 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
 
 /// The sources whose login lacks something in this environment, each with its key of the configuration. Calls nobody.
 #[must_use]
+#[cfg_attr(not(any(feature = "azure", feature = "gcp")), expect(unused_variables, reason = "no such source"))]
 pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
     let checks: [(_, Option<Result<(), ConfigError>>); _] = [
         #[cfg(feature = "azure")]
