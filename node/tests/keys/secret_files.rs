@@ -64,6 +64,19 @@ fn a_marked_passphrase_never_makes_other_keys_silently() {
 }
 
 #[test]
+fn runs_in_the_same_second_keep_their_files_apart() {
+    let files = Files::new();
+    let out = files.path("out");
+    std::fs::create_dir(&out).unwrap();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    for time in now..now + 60 {
+        std::fs::write(out.join(format!("deposit_data-{time}.json")), "[]").unwrap();
+    }
+    let (code, _, said) = generate(&files, "out", (PASSWORD, "open sesame"), &[]);
+    assert_eq!((code, std::fs::read_dir(&out).unwrap().count()), (0, 62), "{said}");
+}
+
+#[test]
 fn nothing_is_made_of_a_file_with_a_second_line() {
     let files = Files::new();
     let two_lines = "correct horse battery\nsince May\n";

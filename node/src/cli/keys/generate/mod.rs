@@ -142,7 +142,11 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made, String> {
     let deposits: Vec<DepositData> =
         keys.iter().map(|keys| keys.deposit(&plan.terms)).collect::<Result<_, _>>().map_err(said)?;
     make_directory(&args.out).map_err(|error| format!("{}: {error}", args.out.display()))?;
-    let time = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let mut time = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    // The time is in every file's name, and a script can run twice in a second.
+    while args.out.join(deposit_data_file_name(time)).exists() {
+        time += 1;
+    }
     let data = write_keystores(&keys, plan, &args.out, time).await?;
     let deposit_data = args.out.join(deposit_data_file_name(time));
     write_private(&deposit_data, deposit_data_json(&deposits).as_bytes()).map_err(said)?;
