@@ -1,9 +1,8 @@
 //! Every answer that is not 200, and the only place that knows status codes.
 //!
-//! In: the errors of admission, rules, raft and keys. Out: a status, its headers, and an [`error_body`] saying what to
-//! do. Three kinds never mix (DESIGN 10): misuse (400, 401, 403, 404, 405,
-//! 406, 408, 413, 421, 429), refusal (412), could not (5xx).
-//! Deliberately absent: inner causes of 5xx, which go to the log; secrets, of which no error knows any.
+//! Each error becomes a status, its headers, and an [`error_body`] that says what to do. Three kinds never mix: misuse
+//! (400, 401, 403, 404, 405, 406, 408, 413, 421, 429), refusal (412), and failure (5xx). The cause of a failure goes to
+//! the log, not to the caller. No error holds a secret.
 
 use crate::admission::{Asked, BodyError, HostProblem};
 use crate::audit::AuditError;

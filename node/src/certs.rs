@@ -1,7 +1,7 @@
 //! Certificates of a development cluster or a first node: one CA, one per node, one for clients, one for administrators.
 //!
-//! In: a directory. Out: PEM files there, kept over restarts. Deliberately absent: renewal and revocation;
-//! certificates that need them come from the operator's own CA.
+//! They are PEM files in one directory, kept over restarts. Certificates that need renewal or revocation
+//! come from the operator's own CA.
 
 use crate::files;
 use consigner_base::pem::{self, PemError};

@@ -3,9 +3,9 @@
 //! ```text
 //! entrance: rate, certificate, token -> body (read once, erased) -> rules/interchange, keys/keystore -> raft
 //! ```
-//! In: keystores, passwords, public keys. Out: one status per item, in the order asked. Any node takes a call; the
-//! cluster decides, and an import or deletion holds on all nodes when it is answered. Deliberately absent: fee
-//! recipients, gas limits, graffiti and exits, which are a validator client's; where the token lies (`node`).
+//! An answer has one status per item, in the order asked. Any node takes a call; the cluster decides, and an import or
+//! deletion holds on all nodes when it is answered. Fee recipients, gas limits, graffiti and exits belong to the
+//! validator client.
 
 mod entrance;
 pub(crate) mod import;

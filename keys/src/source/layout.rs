@@ -7,8 +7,6 @@
 //! | Teku, Web3Signer | `<name>.json` | `<name>.txt` in a directory of passwords |
 //! | deposit CLI | `keystore-m_....json` beside `deposit_data-....json` | none |
 //! | Prysm | `direct/accounts/all-accounts.keystore.json`, all keys in one file | one file |
-//!
-//! In: a path. Out: paths of keystores.
 
 use super::error::SourceError;
 use super::files::{self, list};

@@ -98,6 +98,7 @@ impl KeyManager {
                 reasons.insert(node, reason);
             }
             if round < ROUNDS {
+                // The nodes may be electing a leader.
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
         }
@@ -155,6 +156,7 @@ impl KeyManager {
                 tracing::info!(method = %passage.method, node, status, "a call of the key manager API was answered");
                 return Ok(answer);
             };
+            // As long as the node asks for in Retry-After.
             tokio::time::sleep(wait).await;
             waited += wait;
         }

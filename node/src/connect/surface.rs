@@ -1,9 +1,9 @@
 //! What passes from the plain side to the cluster: Web3Signer's signing surface, the key manager API where it is
 //! offered, and nothing that administers.
 //!
-//! In: a request head. Out: a [`Passage`], or the [`Refusal`] that is answered here. Pure. Whoever reaches the plain
+//! A request becomes a [`Passage`], or a [`Refusal`] that is answered here. Whoever reaches the plain
 //! socket speaks with the sidecar's certificate, so this list is a permission, not a convenience: neither `/admin`, nor
-//! a way to spell it differently. Deliberately absent: what the cluster allows this certificate (its policy).
+//! a way to spell it differently. The cluster's policy applies on top of it.
 
 use consigner_gate::HostAllowlist;
 use http::header::{HOST, ORIGIN};

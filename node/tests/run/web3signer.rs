@@ -77,7 +77,9 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
 
     // Where the machine has a file system in memory.
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap();
-    if let (true, Ok(memory)) = (mounts.contains(" /dev/shm tmpfs "), tempfile::tempdir_in(Path::new("/dev/shm"))) {
+    if mounts.contains(" /dev/shm tmpfs ")
+        && let Ok(memory) = tempfile::tempdir_in(Path::new("/dev/shm"))
+    {
         let data = memory.path().join("data");
         let run = ["run", "--dry-run", "--config", file.to_str().unwrap(), "--node-data-dir", data.to_str().unwrap()];
         let (code, _, stderr) = output(&run);

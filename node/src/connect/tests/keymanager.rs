@@ -105,7 +105,7 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let stop = async {
         node.asked().await;
         let stopping = tokio::spawn(sidecar.stop());
-        // Longer than a request to sign would be waited for.
+        // Time itself is the condition: the call must outlast the wait that a request to sign gets.
         tokio::time::sleep(Duration::from_millis(1_500)).await;
         go.notify_one();
         stopping.await.unwrap();
