@@ -3,7 +3,7 @@
 use crate::files::{PrivateFileError, open_private};
 use bytes::Bytes;
 use consigner_api::{TOKEN_BYTES_MAX, TokenHash};
-use consigner_base::{file, text};
+use consigner_base::text;
 use consigner_gate::tls::{ALPN_API, ClientConfig, anonymous_client, client_config};
 use consigner_gate::{ClientTls, TlsError};
 use http::HeaderValue;
@@ -70,7 +70,7 @@ impl CredentialFiles {
 fn bearer(path: &Path) -> Result<HeaderValue, CredentialError> {
     let file = open_private(path)?;
     let read = || -> io::Result<HeaderValue> {
-        let token = text::decode(&file::read_open(&file, TOKEN_FILE_BYTES_MAX)?)?;
+        let token = text::read_open(&file, TOKEN_FILE_BYTES_MAX)?;
         // What no node would take is said at the start, not at the first import.
         TokenHash::of(&token).map_err(io::Error::other)?;
         let value = Zeroizing::new([b"Bearer ", token.trim().as_bytes()].concat());
