@@ -8,9 +8,9 @@ use crate::keymanager::{Entrance, KeyManagerPolicy};
 use crate::limits::{Limiter, Limits, Places};
 use crate::quiet::Lines;
 use crate::reload::Reloader;
-use consigner_gate::oauth::TokenVerifier;
-use consigner_gate::{Balancers, HostAllowlist};
 use consigner_keys::{Custody, DecryptPool, Keyring};
+use consigner_net::oauth::TokenVerifier;
+use consigner_net::{Balancers, HostAllowlist};
 use consigner_raft::Cluster;
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
@@ -46,7 +46,7 @@ pub struct App {
     /// Whose client certificates may sign and list keys on the API port; with a policy, those of them that it allows.
     pub clients: ClientPolicy,
     /// Whether a certificate counts for administration and key management only if the administrators' own CA issued it
-    /// ([`consigner_gate::PeerCertificate::from_admin_ca`]): where one is configured.
+    /// ([`consigner_net::PeerCertificate::from_admin_ca`]): where one is configured.
     pub admin_ca_required: bool,
     /// Whether `/admin/v1` is served on the API port: unless it has a listener of its own ([`crate::admin_router`]).
     pub admin_on_api: bool,

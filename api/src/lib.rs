@@ -1,7 +1,7 @@
 //! Translates HTTP to the handful of calls of the cluster, and back.
 //!
 //! ```text
-//! gate/door -> admission: path, Host, deadline, panic -> route -> admission: who, body -> rules, raft, keys
+//! net/door -> admission: path, Host, deadline, panic -> route -> admission: who, body -> rules, raft, keys
 //!           <- accept / error: content type, status  <---------------------------------------------/
 //! ```
 //!
@@ -29,8 +29,8 @@
 //! | `error` | every status code that is not 200 |
 //! | `metrics` | the names of what is counted |
 //!
-//! In: requests whose extensions hold the [`consigner_gate::Peer`]. Out: answers; no error text holds a secret.
-//! Deliberately absent: sockets and TLS (`gate`), verdicts (`rules`, `raft`), keys (`keys`), configuration (`node`).
+//! In: requests whose extensions hold the [`consigner_net::Peer`]. Out: answers; no error text holds a secret.
+//! Deliberately absent: sockets and TLS (`net`), verdicts (`rules`, `raft`), keys (`keys`), configuration (`node`).
 //! This crate alone names axum.
 
 mod accept;

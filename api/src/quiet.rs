@@ -3,7 +3,7 @@
 //! In: the wish to write one. Out: leave to write it, or, within a second, one line with the number of those that were
 //! not written. What is counted as a metric is counted whatever is logged. Deliberately absent: the texts.
 
-use consigner_gate::LogBudget;
+use consigner_net::LogBudget;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -10,7 +10,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::{get, post};
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, StatusCode, Version};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const KEY_DEADLINE: Duration = Duration::from_secs(600);
 /// says "again" is better. What was imported by then is not decrypted again.
 const KEY_DEADLINE_HTTP1: Duration = Duration::from_secs(110);
 
-/// The whole HTTP surface, to be served by a door of `gate`, which puts the [`consigner_gate::Peer`] into the
+/// The whole HTTP surface, to be served by a door of `net`, which puts the [`consigner_net::Peer`] into the
 /// extensions of every request. Without it, every endpoint that needs to know the caller answers 403.
 pub fn router(app: Arc<App>) -> Router {
     router_with_readiness(app, Arc::new(|| Ok(())))

@@ -5,7 +5,7 @@
 use super::*;
 use crate::audit::Auditor;
 use axum::body::Body;
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 use http::header::{ALLOW, CONNECTION, HOST, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Version};
 use http_body_util::BodyExt as _;

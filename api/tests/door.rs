@@ -6,9 +6,9 @@ mod support;
 
 use bytes::Bytes;
 use consigner_api::{KeyManagerDoor, KeyManagerProof, RateLimit, TokenHash, keymanager_router};
-use consigner_gate::tls::{ALPN_API, ClientAuth};
-use consigner_gate::{ClientTls, Door, DoorConfig, DoorLimits, HostAllowlist, ReloadableTls};
 use consigner_keys::development::interop_secret;
+use consigner_net::tls::{ALPN_API, ClientAuth};
+use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, HostAllowlist, ReloadableTls};
 use consigner_rules::{Network, Root};
 use http::Method;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST};

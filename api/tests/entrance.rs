@@ -7,7 +7,7 @@ mod support;
 use consigner_api::{
     KeyManagerDoor, KeyManagerPolicy, KeyManagerProof, RateLimit, TokenHash, keymanager_router, router,
 };
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 use consigner_rules::{Network, Root};
 use http::Method;
 use http::header::{ALLOW, HOST, RETRY_AFTER, WWW_AUTHENTICATE};

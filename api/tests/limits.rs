@@ -11,8 +11,8 @@ use consigner_api::{
     BackOff, ClientPolicy, DoorRates, KeyManagerDoor, KeyManagerProof, Limits, RateLimit, TokenHash, keymanager_router,
     router,
 };
-use consigner_gate::HostAllowlist;
 use consigner_keys::development::interop_secret;
+use consigner_net::HostAllowlist;
 use consigner_rules::policy::Policy;
 use consigner_rules::{Command, Outcome};
 use http::header::RETRY_AFTER;

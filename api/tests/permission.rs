@@ -11,8 +11,8 @@ use consigner_api::{
     AdminDoor, AdminProof, KeyManagerDoor, KeyManagerProof, TokenDoor, TokenHash, admin_router, keymanager_router,
     router, token_router,
 };
-use consigner_gate::{HostAllowlist, PeerCertificate};
 use consigner_keys::development::interop_secret;
+use consigner_net::{HostAllowlist, PeerCertificate};
 use http::Method;
 use http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
 use serde_json::json;

@@ -3,7 +3,7 @@
 //! In: arguments. Out: exit code and what was printed. Deliberately absent: a terminal; the commands print for files
 //! then.
 
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

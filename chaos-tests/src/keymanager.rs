@@ -8,9 +8,9 @@
 use crate::oracle::observation;
 use crate::oracle::{Courier, Marks, Promise};
 use bytes::Bytes;
-use consigner_gate::{ClientError, Response};
 use consigner_keys::keystore::Kdf;
 use consigner_keys::{Keystore, KeystoreError, Password, SecretKey};
+use consigner_net::{ClientError, Response};
 use consigner_rules::PublicKey;
 use http::Method;
 use serde::Deserialize;

@@ -12,7 +12,7 @@ use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
 use consigner_chaos::{binary, cluster::ports::Turn};
-use consigner_gate::with_causes;
+use consigner_net::with_causes;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

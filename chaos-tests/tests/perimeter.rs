@@ -16,7 +16,7 @@ mod world;
 
 use consigner_chaos::oracle::Courier;
 use consigner_chaos::storm::Steady;
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use row::{Door, Row};
 use rustix::process::Signal;
 use scene::{Phase, Scene};

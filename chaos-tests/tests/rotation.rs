@@ -9,7 +9,7 @@ use consigner_chaos::perimeter::credentials::CLIENT;
 use consigner_chaos::perimeter::relay::{Relay, Route};
 use consigner_chaos::perimeter::{Call, Caller, Credentials, Identity, Subject};
 use consigner_chaos::storm::Steady;
-use consigner_gate::{ClientTls, HttpsClient};
+use consigner_net::{ClientTls, HttpsClient};
 use http::Method;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};

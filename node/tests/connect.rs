@@ -5,11 +5,11 @@ mod common;
 
 use bytes::Bytes;
 use common::{Dev, END, START, STOP, attestation, consigner, deployment, eventually, free_base_port, mainnet, output};
-use consigner_gate::HttpsClient;
-use consigner_gate::tls::{ALPN_API, client_config};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::Kdf;
 use consigner_keys::{Keystore, Password};
+use consigner_net::HttpsClient;
+use consigner_net::tls::{ALPN_API, client_config};
 use consigner_node::client::signing::{Chain, Duty, public_keys};
 use consigner_node::client::{Deployment, faults};
 use consigner_node::dev::signal_pid;
@@ -83,7 +83,7 @@ struct Client {
 impl Client {
     fn new(cluster: &Deployment, url: &str) -> Self {
         let (cert, key, ca) = (cluster.client_cert.clone(), cluster.client_key.clone(), cluster.ca.clone());
-        let tls = client_config(&consigner_gate::ClientTls { cert, key, ca }, ALPN_API).unwrap();
+        let tls = client_config(&consigner_net::ClientTls { cert, key, ca }, ALPN_API).unwrap();
         // The certificate is never shown: the URL is http.
         Self { http: HttpsClient::new(tls, 4), url: url.to_owned(), chain: mainnet() }
     }

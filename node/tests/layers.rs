@@ -9,23 +9,23 @@ use std::path::Path;
 const LAYERS: &[(&str, u8, &[&str])] = &[
     ("base", 0, &[]),
     ("rules", 0, &[]),
-    ("gate", 1, &["base"]),
+    ("net", 1, &["base"]),
     ("keys", 1, &["base", "rules"]),
     ("storage", 1, &["base", "rules"]),
-    ("raft", 2, &["rules", "gate", "storage"]),
-    ("api", 3, &["rules", "gate", "keys", "raft"]),
-    ("node", 4, &["base", "rules", "gate", "keys", "storage", "raft", "api"]),
-    ("chaos-tests", 5, &["rules", "gate", "keys", "storage", "raft", "api", "node"]),
+    ("raft", 2, &["rules", "net", "storage"]),
+    ("api", 3, &["rules", "net", "keys", "raft"]),
+    ("node", 4, &["base", "rules", "net", "keys", "storage", "raft", "api"]),
+    ("chaos-tests", 5, &["rules", "net", "keys", "storage", "raft", "api", "node"]),
 ];
 
 /// Heavy dependency and the crates that may name it, in tests too.
 const OWNERS: &[(&str, &[&str])] = &[
-    ("tokio-rustls", &["gate"]),
+    ("tokio-rustls", &["net"]),
     // keys: the clients of key services have a TLS stack of their own. storage: Postgres.
-    ("rustls", &["gate", "keys", "storage"]),
+    ("rustls", &["net", "keys", "storage"]),
     ("tokio-postgres", &["storage"]),
     ("tokio-postgres-rustls", &["storage"]),
-    ("x509-parser", &["gate"]),
+    ("x509-parser", &["net"]),
     // The oracle verifies signatures by other means than the code that it judges.
     ("blst", &["keys", "chaos-tests"]),
     ("aes-gcm", &["keys"]),

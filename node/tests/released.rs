@@ -10,8 +10,8 @@ mod common;
 
 use bytes::Bytes;
 use common::{Dev, START, STOP, deployment, output, patiently, until};
-use consigner_gate::tls::{ALPN_API, client_config};
-use consigner_gate::{ClientTls, HttpsClient};
+use consigner_net::tls::{ALPN_API, client_config};
+use consigner_net::{ClientTls, HttpsClient};
 use consigner_node::client::signing::{Duty, Signed, public_keys};
 use consigner_node::client::{Deployment, admin};
 use consigner_rules::PublicKey;

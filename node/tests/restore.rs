@@ -4,7 +4,7 @@
 mod common;
 
 use common::{attestation, deployment, eventually, free_base_port, mainnet, output};
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use consigner_node::client::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_node::client::{ClusterClient, history};
 use consigner_raft::NodeStatus;

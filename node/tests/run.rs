@@ -13,8 +13,8 @@ mod web3signer;
 
 use bytes::Bytes;
 use common::{consigner, output};
-use consigner_gate::HttpsClient;
-use consigner_gate::tls::{ALPN_API, client_config};
+use consigner_net::HttpsClient;
+use consigner_net::tls::{ALPN_API, client_config};
 use http::{Method, StatusCode};
 use std::time::{Duration, Instant};
 
@@ -165,11 +165,11 @@ impl Drop for Process {
     }
 }
 
-fn client_tls(deployment: &consigner_node::client::Deployment) -> consigner_gate::ClientTls {
+fn client_tls(deployment: &consigner_node::client::Deployment) -> consigner_net::ClientTls {
     let cert = deployment.client_cert.clone();
     let key = deployment.client_key.clone();
     let ca = deployment.ca.clone();
-    consigner_gate::ClientTls { cert, key, ca }
+    consigner_net::ClientTls { cert, key, ca }
 }
 
 /// The metrics of the first node.

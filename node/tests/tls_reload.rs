@@ -4,7 +4,7 @@
 mod common;
 
 use common::{Dev, START, deployment, free_base_port, until};
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
 use consigner_node::client::ClusterClient;
 use http::StatusCode;

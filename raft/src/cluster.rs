@@ -30,7 +30,7 @@ use crate::same_network::SameNetwork;
 use crate::settle::OnSettle;
 use crate::typ::{Metrics, Raft};
 use crate::types::{Leadership, Member, Timing};
-use consigner_gate::tls::ClientConfig;
+use consigner_net::tls::ClientConfig;
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, State};

@@ -8,7 +8,7 @@ use crate::peer::wire;
 use crate::restore::{ClockBehind, check_clock};
 use crate::types::Member;
 use bytes::Bytes;
-use consigner_gate::tls::ClientConfig;
+use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::backup::{OldMember, Restored};

@@ -18,7 +18,7 @@ impl Counter {
         number
     }
 
-    /// Answers only after `gate` has opened.
+    /// Answers only after `net` has opened.
     async fn held(&self, gate: oneshot::Receiver<()>) -> u64 {
         let number = self.ask().await;
         gate.await.unwrap();

@@ -3,8 +3,8 @@
 
 mod support;
 
-use consigner_gate::tls::{ALPN_PEER, client_config};
-use consigner_gate::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
+use consigner_net::tls::{ALPN_PEER, client_config};
+use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
 use consigner_raft::restore::{NewNode, Source, combine, write};
 use consigner_raft::{
     AuthorizeError, Cluster, ClusterOptions, Leadership, Member, NotYet, PeerService, Timing, ask_old_members,

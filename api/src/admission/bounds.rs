@@ -2,10 +2,10 @@
 //!
 //! In: the policy of the replicated state. Out: lists that narrow this node's own. Read again only when the policy is
 //! another one. A list that this program does not understand allows nobody: `policy apply` refuses such a list, so only a
-//! newer version can have let it in. Deliberately absent: this node's own lists (`host`, `gate`).
+//! newer version can have let it in. Deliberately absent: this node's own lists (`host`, `net`).
 
 use crate::error::with_causes;
-use consigner_gate::{HostAllowlist, IpAllowlist};
+use consigner_net::{HostAllowlist, IpAllowlist};
 use consigner_raft::Cluster;
 use consigner_rules::State;
 use consigner_rules::policy::{Operation, Policy};
@@ -25,7 +25,7 @@ pub enum AddressGroup {
 }
 
 /// The addresses that the policy of this state lets through a door behind which these groups are served: the union of
-/// their lists, everybody if one of them has none. For [`consigner_gate::AddressRules::set_policy`], before a handshake;
+/// their lists, everybody if one of them has none. For [`consigner_net::AddressRules::set_policy`], before a handshake;
 /// each request is then held against the list of its own group.
 ///
 /// A list that this program does not understand lets nobody in.

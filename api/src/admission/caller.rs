@@ -18,7 +18,7 @@ use crate::app::App;
 use crate::audit::{Actor, Proof};
 use crate::error::{ApiError, with_causes};
 use crate::keymanager::TokenHash;
-use consigner_gate::{Peer, PeerCertificate};
+use consigner_net::{Peer, PeerCertificate};
 use consigner_rules::State;
 use consigner_rules::policy::{self, CertificateNames, Claims, TokenRecord};
 use http::request::Parts;

@@ -1,6 +1,6 @@
 //! Which door a router stands behind, and what that door asks of everybody.
 //!
-//! In: nothing. Out: a name for records, and which proofs count. Deliberately absent: sockets and TLS (`gate`).
+//! In: nothing. Out: a name for records, and which proofs count. Deliberately absent: sockets and TLS (`net`).
 
 /// A door of the HTTP surface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

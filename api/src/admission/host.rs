@@ -4,7 +4,7 @@
 //! `Host` or in an absolute request target; whoever sends several must have each of them allowed, so that no part of
 //! the program and no proxy can believe another one.
 
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 use http::header::HOST;
 use http::request::Parts;
 

@@ -4,7 +4,7 @@
 //! head -> route's operation -> certificate, address -> credentials (caller) -> permission -> Client | Admin | Manager
 //!              \____________________ refused: 401, 403, 404, 503, one line of the audit ____________/
 //! ```
-//! In: the [`Peer`] that `gate` put into the extensions, the route, the headers. Out: [`Client`], [`Admin`] or the key
+//! In: the [`Peer`] that `net` put into the extensions, the route, the headers. Out: [`Client`], [`Admin`] or the key
 //! manager's `Manager`. What a sign request needs beyond leave to sign at all is judged when it is understood
 //! ([`Client::may_sign`]). Deliberately absent: the rules themselves (`permission`).
 
@@ -22,7 +22,7 @@ use crate::permission::{Asking, Needs, needs, slot_of_clock};
 use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use consigner_gate::Peer;
+use consigner_net::Peer;
 use consigner_rules::policy::{AdminVerb, Operation, Permission, Rate};
 use consigner_rules::{SignRequest, Slot, State as Agreed};
 use http::request::Parts;

@@ -1,6 +1,6 @@
 //! What a request passes before an endpoint sees it.
 //!
-//! In: any request of a connection that `gate` let in. Out: the same request with a normalised path, from a caller who
+//! In: any request of a connection that `net` let in. Out: the same request with a normalised path, from a caller who
 //! named an allowed host; or the answer that turns it away. [`Client`] and [`Admin`] are the proofs that endpoints ask
 //! for: who it is ([`caller`], from the certificate and [`credentials`]), from where ([`bounds`]), and that it may.
 //! [`body`] reads bodies within their limits, [`drain`] what nobody read.

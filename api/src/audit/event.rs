@@ -1,6 +1,6 @@
 //! What can be told to the audit: who did what to which key, and what became of it.
 
-use consigner_gate::Peer;
+use consigner_net::Peer;
 use consigner_rules::{PublicKey, SigningType};
 use std::net::SocketAddr;
 
@@ -265,7 +265,7 @@ impl Outcome {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-    use consigner_gate::PeerCertificate;
+    use consigner_net::PeerCertificate;
     use std::sync::Arc;
 
     #[test]

@@ -1,6 +1,6 @@
 //! Who may call the key manager API: an extractor that succeeds only for a proven caller within its rate.
 //!
-//! In: the [`Peer`] that `gate` put into the extensions, the `Authorization` header. Out: [`Manager`], or 401, 403,
+//! In: the [`Peer`] that `net` put into the extensions, the `Authorization` header. Out: [`Manager`], or 401, 403,
 //! 404, 429 and an audit line. Which keys it may manage is asked of [`Manager::reach`].
 //!
 //! | port | without a policy | with a policy |
@@ -21,7 +21,7 @@ use crate::eth2::BARRIER_DEADLINE;
 use crate::limits::{Buckets, RateLimit, UsedUp, too_many};
 use crate::permission::Needs;
 use axum::extract::FromRequestParts;
-use consigner_gate::{HostAllowlist, Peer};
+use consigner_net::{HostAllowlist, Peer};
 use http::request::Parts;
 use std::sync::Arc;
 use std::time::Instant;

@@ -5,7 +5,7 @@ use super::{Buckets, DoorRates, Limits, RateLimit};
 use crate::admission::Door;
 use crate::error::ApiError;
 use crate::metrics;
-use consigner_gate::Peer;
+use consigner_net::Peer;
 use std::time::{Duration, Instant};
 
 /// The one bucket of a door.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::limits::BackOff;
-use consigner_gate::PeerCertificate;
+use consigner_net::PeerCertificate;
 use std::sync::Arc;
 
 fn limiter(limits: &Limits, door: Door) -> Limiter {

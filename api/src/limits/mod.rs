@@ -10,7 +10,7 @@
 //! In: what a request is, and whose. Out: a place, leave, or how long to wait; a count of each refusal.
 //! Each door counts for itself, and each node: a cluster of three nodes takes three times as much. Endpoints of health
 //! are limited by none of these: a balancer that is told 429 takes the node out of service. Deliberately absent: who the
-//! caller is and what it may do (`admission`), connections and handshakes (`gate`), the key manager API's own rate
+//! caller is and what it may do (`admission`), connections and handshakes (`net`), the key manager API's own rate
 //! ([`crate::KeyManagerPolicy`]), which stands on top.
 
 mod back_off;

@@ -12,9 +12,9 @@ pub mod policy;
 use axum::body::Body;
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ClientPolicy, FollowerRequests, KeyFloor, Limits, router};
-use consigner_gate::tls::{ALPN_PEER, client_config};
-use consigner_gate::{Door, DoorConfig, DoorLimits, HostAllowlist, Peer, PeerCertificate};
 use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal};
+use consigner_net::tls::{ALPN_PEER, client_config};
+use consigner_net::{Door, DoorConfig, DoorLimits, HostAllowlist, Peer, PeerCertificate};
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, KeyFeed, Member, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
@@ -176,7 +176,7 @@ impl Ask {
 
     /// As a balancer asks for itself, from an address that the lists do not hold.
     pub fn health_only(mut self) -> Self {
-        self.request = self.request.extension(consigner_gate::door::HealthOnly);
+        self.request = self.request.extension(consigner_net::door::HealthOnly);
         self
     }
 

@@ -1,7 +1,7 @@
 //! A certificate authority per test, its files in a temporary directory.
 
-use consigner_gate::tls::{ALPN_API, client_config};
-use consigner_gate::{ClientTls, HttpsClient, ReloadableTls, ServerTls};
+use consigner_net::tls::{ALPN_API, client_config};
+use consigner_net::{ClientTls, HttpsClient, ReloadableTls, ServerTls};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use std::path::PathBuf;
 use std::sync::Arc;

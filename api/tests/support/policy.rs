@@ -3,7 +3,7 @@
 use super::{Node, post};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use consigner_gate::oauth::{KeySet, OAuth, TokenVerifier};
+use consigner_net::oauth::{KeySet, OAuth, TokenVerifier};
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData as _, SigningKey as _};
 use serde_json::{Value, json};
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! `cluster.json`, as the contract of `consigner dev` describes it, read by an outsider.
 
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 

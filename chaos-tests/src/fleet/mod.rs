@@ -22,7 +22,7 @@ use crate::oracle::courier::Address;
 use crate::oracle::{Courier, History};
 use crate::perimeter::credentials::{Credentials, CredentialsError, lay};
 use crate::perimeter::pki::PkiError;
-use consigner_gate::{ClientTls, TlsError};
+use consigner_net::{ClientTls, TlsError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

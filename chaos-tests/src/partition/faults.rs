@@ -5,8 +5,8 @@ use super::network::Link;
 use super::site::Site;
 use super::{Error, Kind, clients};
 use crate::fleet::{self, FleetError};
-use consigner_gate::HttpsClient;
-use consigner_gate::tls::{ALPN_API, client_config};
+use consigner_net::HttpsClient;
+use consigner_net::tls::{ALPN_API, client_config};
 use rustix::process::Signal;
 use std::time::Duration;
 

@@ -6,8 +6,8 @@
 use super::outside::Tool;
 use super::relay::{Relay, Route};
 use bytes::Bytes;
-use consigner_gate::tls::{ALPN_API, ClientConfig, client_config};
-use consigner_gate::{ClientTls, HttpsClient, TlsError, with_causes};
+use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
+use consigner_net::{ClientTls, HttpsClient, TlsError, with_causes};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue, Method};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -16,7 +16,7 @@
 use super::pki::{Authority, Leaf, PkiError, Subject};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};

@@ -19,7 +19,7 @@ use crate::oracle::{Courier, Evidence, History, Watch};
 use crate::report::{Report, RunFacts};
 use crate::rng::Rng;
 use crate::storm::{Chain, Generator, Plan, Sent, Storm};
-use consigner_gate::TlsError;
+use consigner_net::TlsError;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! One plain HTTP/1.0 call: all that is needed to set up a service on loopback.
 //!
-//! In: method, URL parts, headers, body. Out: status and body. The client of `gate` is for nodes and wants their
+//! In: method, URL parts, headers, body. Out: status and body. The client of `net` is for nodes and wants their
 //! certificates, which do not exist yet when a service starts.
 
 use std::io;

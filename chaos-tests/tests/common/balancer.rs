@@ -3,7 +3,7 @@
 
 use consigner_chaos::fleet::DEADLINE;
 use consigner_chaos::oracle::Courier;
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

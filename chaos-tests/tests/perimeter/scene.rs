@@ -10,7 +10,7 @@ use consigner_chaos::oracle::Content;
 use consigner_chaos::perimeter::credentials::{self, ADMIN};
 use consigner_chaos::perimeter::jwt::{AUDIENCE, ISSUER, Issuer};
 use consigner_chaos::perimeter::{Authority, Call, Caller, Came, Identity, Subject, Tool};
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use consigner_rules::SigningType;
 use http::Method;
 use rustix::process::Signal;

@@ -2,8 +2,8 @@
 
 use crate::client::Deployment;
 use bytes::Bytes;
-use consigner_gate::HttpsClient;
-use consigner_gate::tls::{ALPN_API, client_config};
+use consigner_net::HttpsClient;
+use consigner_net::tls::{ALPN_API, client_config};
 use http::{Method, StatusCode};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub struct Counters {
 
 /// Asks every node; one that does not answer is left out.
 pub async fn all(deployment: &Deployment) -> Scraped {
-    let tls = consigner_gate::ClientTls {
+    let tls = consigner_net::ClientTls {
         cert: deployment.client_cert.clone(),
         key: deployment.client_key.clone(),
         ca: deployment.ca.clone(),

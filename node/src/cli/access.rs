@@ -5,7 +5,7 @@ use crate::client::{CallError, ClusterClient, Deployment};
 use crate::config::Problem;
 use crate::config::profile::Profile;
 use clap::Args;
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use std::path::PathBuf;
 
 /// Flags of every command that talks to a cluster.

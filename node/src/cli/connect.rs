@@ -7,7 +7,7 @@ use crate::config::{LogConfig, LogFormat, values};
 use crate::connect::{self, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen};
 use crate::serve::logging;
 use clap::Args;
-use consigner_gate::{ClientTls, HostAllowlist};
+use consigner_net::{ClientTls, HostAllowlist};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -12,8 +12,8 @@ use crate::report::one_line;
 use crate::serve::preflight;
 use crate::user::User;
 use clap::Args;
-use consigner_gate::HostAllowlist;
 use consigner_keys::LocalSealer;
+use consigner_net::HostAllowlist;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 

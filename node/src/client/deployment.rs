@@ -1,7 +1,7 @@
 //! `DIR/cluster.json`: what `consigner dev` says about the cluster that it runs (a stable contract, DESIGN 11).
 
 use super::{CallError, ClusterClient};
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 

@@ -290,8 +290,8 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
-    use consigner_gate::Response;
     use consigner_keys::development::interop_secret;
+    use consigner_net::Response;
     use http::{HeaderMap, StatusCode};
 
     #[test]

@@ -1,7 +1,7 @@
 //! The command line's way into a cluster: endpoints with mutual TLS, tried one after the other.
 //!
 //! In: endpoints and certificates, or the directory of `consigner dev`. Out: answers of the API. Deliberately absent:
-//! sockets and TLS (`gate`), what the answers mean ([`admin`], [`signing`]).
+//! sockets and TLS (`net`), what the answers mean ([`admin`], [`signing`]).
 
 pub mod admin;
 pub mod archive;
@@ -23,8 +23,8 @@ pub use deployment::{Deployment, NodeEntry};
 
 use bytes::Bytes;
 use consigner_api::INSTANCE_HEADER;
-use consigner_gate::tls::{ALPN_API, client_config};
-use consigner_gate::{ClientError, ClientTls, HttpsClient, Response, TlsError};
+use consigner_net::tls::{ALPN_API, client_config};
+use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};

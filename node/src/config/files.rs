@@ -9,9 +9,9 @@ use super::{Config, ConfigError, Findings, OwnDoor, PostgresPassword, PostgresSe
 use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
 use crate::report::one_line;
 use crate::user::{self, User};
-use consigner_gate::oauth::KeySet;
 use consigner_keys::remote::ClientSecret;
 use consigner_keys::source::{LooseFiles, Passwords};
+use consigner_net::oauth::KeySet;
 use std::fs::File;
 use std::path::Path;
 

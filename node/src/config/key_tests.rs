@@ -8,8 +8,8 @@ use super::tests::{MINIMAL, loaded};
 use super::vault::VaultAuth;
 use super::{Config, ConfigError, load};
 use crate::certs::CertificateDir;
-use consigner_gate::tls::ClientAuth;
 use consigner_keys::source::Passwords;
+use consigner_net::tls::ClientAuth;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use super::perimeter::Rate;
 use super::resolve::Resolver;
 use super::tls::TlsConfig;
 use super::values;
-use consigner_gate::tls::ClientAuth;
+use consigner_net::tls::ClientAuth;
 use std::path::PathBuf;
 
 /// The key manager API, where it is enabled.

@@ -49,10 +49,10 @@ pub use settings::{FlagValue, Settings};
 pub use source::{DecryptConfig, SourceConfig};
 pub use tls::{PeerTlsConfig, TlsConfig};
 
-use consigner_gate::HostAllowlist;
-use consigner_gate::door::{Balancers, IpAllowlist};
-use consigner_gate::oauth::OAuth;
 use consigner_keys::source::LooseFiles;
+use consigner_net::HostAllowlist;
+use consigner_net::door::{Balancers, IpAllowlist};
+use consigner_net::oauth::OAuth;
 use consigner_raft::Timing;
 use consigner_rules::primitives::{ClusterId, Root};
 use std::net::SocketAddr;

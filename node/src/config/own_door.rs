@@ -5,9 +5,9 @@ use super::keys::{self, KEYS, Key};
 use super::resolve::Resolver;
 use super::tls::TlsConfig;
 use super::values;
-use consigner_gate::HostAllowlist;
-use consigner_gate::door::{Balancers, IpAllowlist};
-use consigner_gate::tls::ClientAuth;
+use consigner_net::HostAllowlist;
+use consigner_net::door::{Balancers, IpAllowlist};
+use consigner_net::tls::ClientAuth;
 use std::net::SocketAddr;
 
 /// A listener of its own.

@@ -2,7 +2,7 @@
 
 use super::resolve::Resolver;
 use super::values;
-use consigner_gate::oauth::{KeySet, OAuth, OAuthError};
+use consigner_net::oauth::{KeySet, OAuth, OAuthError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

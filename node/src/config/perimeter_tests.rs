@@ -3,7 +3,7 @@
 
 use super::tests::{MINIMAL, loaded};
 use super::{BackOff, Config, ConfigError, Rate};
-use consigner_gate::oauth::KeySet;
+use consigner_net::oauth::KeySet;
 use std::time::Duration;
 
 fn with(lines: &str) -> Result<Config, ConfigError> {

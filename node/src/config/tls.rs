@@ -1,15 +1,15 @@
 //! `tls` sections: what a listener shows, whom it trusts, which versions and suites it speaks.
 //!
-//! In: settings. Out: a [`TlsConfig`] per listener and a [`PeerTlsConfig`], with everything that `gate` is told. What a
+//! In: settings. Out: a [`TlsConfig`] per listener and a [`PeerTlsConfig`], with everything that `net` is told. What a
 //! listener of its own does not say, the API port's section says. Deliberately absent: reading the files.
 
 use super::keys::STALE_CRL;
 use super::resolve::Resolver;
 use super::values;
-use consigner_gate::tls::{
+use consigner_net::tls::{
     CipherSuites, ClientAuth, ClientTrust, DoorTls, OutgoingTls, ServerIdentity, StaleCrl, TlsVersion, TlsVersions,
 };
-use consigner_gate::{ClientTls, ServerTls};
+use consigner_net::{ClientTls, ServerTls};
 use std::path::{Path, PathBuf};
 
 /// The one file of a section that must be its owner's alone.
@@ -270,7 +270,7 @@ impl Resolver<'_> {
     }
 }
 
-/// Why chosen suites and versions do not fit, as `gate` would say it at the start.
+/// Why chosen suites and versions do not fit, as `net` would say it at the start.
 fn misfit(versions: TlsVersions, suites: &CipherSuites) -> Option<String> {
     let names = suites.names();
     // IANA writes the key exchange into the names of the old suites only.

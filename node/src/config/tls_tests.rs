@@ -3,7 +3,7 @@
 
 use super::tests::{MINIMAL, loaded};
 use super::{Config, ConfigError, TlsConfig};
-use consigner_gate::tls::{ClientAuth, ClientTrust, ServerIdentity, StaleCrl, TlsVersion};
+use consigner_net::tls::{ClientAuth, ClientTrust, ServerIdentity, StaleCrl, TlsVersion};
 use std::net::IpAddr;
 use std::path::Path;
 

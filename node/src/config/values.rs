@@ -1,7 +1,7 @@
 //! From the text of one value to its type. The error says what was found; the caller adds what is allowed.
 
 use super::keys::Form;
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 

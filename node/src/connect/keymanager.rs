@@ -11,7 +11,7 @@ use super::pin::Seen;
 use crate::report::one_line;
 use bytes::Bytes;
 use consigner_api::INSTANCE_HEADER;
-use consigner_gate::{ChannelError, PeerChannel, Response};
+use consigner_net::{ChannelError, PeerChannel, Response};
 use http::header::{AUTHORIZATION, RETRY_AFTER};
 use http::{HeaderValue, Method, StatusCode};
 use std::collections::BTreeMap;

@@ -40,8 +40,8 @@ pub use credential::{CredentialError, CredentialFiles};
 pub use listen::Listen;
 
 use crate::serve::telemetry::{self as exporter, MetricsService};
-use consigner_gate::door::{CONNECTIONS_MAX, Door, DoorConfig, DoorLimits};
-use consigner_gate::{ClientTls, DoorError, HostAllowlist, TlsError};
+use consigner_net::door::{CONNECTIONS_MAX, Door, DoorConfig, DoorLimits};
+use consigner_net::{ClientTls, DoorError, HostAllowlist, TlsError};
 use dispatch::Dispatcher;
 use keymanager::KeyManager;
 use nodes::Nodes;

@@ -7,7 +7,7 @@
 //!
 //! In: requests of a door. Out: answers. Of a request pass method, path, body, `Accept` and `Content-Type`; of an
 //! answer status, body and the headers of [`PASSED_BACK`]. Deliberately absent: whom to ask (`dispatch`), sockets
-//! (`gate`, `unix`).
+//! (`net`, `unix`).
 
 use super::dispatch::{Dispatcher, Ending, Request};
 use super::keymanager::{self, KeyManager, Unanswered};
@@ -15,7 +15,7 @@ use super::surface::{self, Offer, Passage, Patience, Refusal};
 use super::telemetry::{self, Outcome};
 use bytes::Bytes;
 use consigner_api::error_body;
-use consigner_gate::{HostAllowlist, LogBudget, Response};
+use consigner_net::{HostAllowlist, LogBudget, Response};
 use futures::future::BoxFuture;
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};

@@ -5,7 +5,7 @@
 //! socket speaks with the sidecar's certificate, so this list is a permission, not a convenience: neither `/admin`, nor
 //! a way to spell it differently. The cluster's policy applies on top of it.
 
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 use http::header::{HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode, Uri};

@@ -1,8 +1,8 @@
 //! The listening doors of a configuration, as plain values.
 
 use super::plan::Plan;
-use consigner_gate::ServerTls;
-use consigner_gate::tls::{ClientAuth, ClientTrust, DoorTls, ServerIdentity};
+use consigner_net::ServerTls;
+use consigner_net::tls::{ClientAuth, ClientTrust, DoorTls, ServerIdentity};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

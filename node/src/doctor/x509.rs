@@ -1,7 +1,7 @@
 //! What an operator should know of a certificate: names, issuer, validity.
 //!
 //! In: PEM or DER. Out: [`Certificate`]s. Reads the few fields that it needs (RFC 5280, 4.1) and verifies nothing: whether
-//! certificates are good is decided by the TLS stack of `gate`, which `doctor` asks too. Deliberately absent: trust.
+//! certificates are good is decided by the TLS stack of `net`, which `doctor` asks too. Deliberately absent: trust.
 
 use consigner_base::pem;
 use std::net::IpAddr;

@@ -13,9 +13,9 @@ use consigner_api::audit::Auditor;
 use consigner_api::{
     App, ArchiveAccess, BackOff, ClientPolicy, DoorRates, KeyFloor, KeyManagerPolicy, Limits, RateLimit,
 };
-use consigner_gate::oauth::TokenVerifier;
-use consigner_gate::{ReloadableClientTls, ReloadableTls};
 use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions};
+use consigner_net::oauth::TokenVerifier;
+use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::restore::floor_of_running_epoch;
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention};
 use consigner_rules::Network;

@@ -5,9 +5,9 @@
 
 use super::readiness::Readiness;
 use consigner_api::describe_custody;
-use consigner_gate::tls::What;
-use consigner_gate::{ReloadableClientTls, ReloadableTls};
 use consigner_keys::Custody;
+use consigner_net::tls::What;
+use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::{CertificateEnd, Describe, Description};
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@
 
 use crate::config::{Config, OwnDoor};
 use consigner_api::{AddressGroup, policy_addresses};
-use consigner_gate::{AddressRules, IpAllowlist};
+use consigner_net::{AddressRules, IpAllowlist};
 use consigner_rules::State;
 use std::sync::Arc;
 

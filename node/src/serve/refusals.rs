@@ -1,7 +1,7 @@
 //! Refused connections, from the doors to the audit.
 
 use consigner_api::audit::{Actor, Auditor, Event, Flood, Operation, Outcome, Proof};
-use consigner_gate::{OnRefusal, Refusal, RefusalKind};
+use consigner_net::{OnRefusal, Refusal, RefusalKind};
 use std::sync::Arc;
 
 /// Tells of every connection that this door turns away, within what the audit takes from strangers.

@@ -9,8 +9,8 @@ use super::token::TokenFile;
 use crate::report::one_line;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use consigner_api::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
-use consigner_gate::tls::TlsHandle;
-use consigner_gate::{TlsReload, TlsWatcher};
+use consigner_net::tls::TlsHandle;
+use consigner_net::{TlsReload, TlsWatcher};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
 

@@ -4,8 +4,8 @@ mod process;
 
 use bytes::Bytes;
 use consigner_api::error_body;
-use consigner_gate::{DoorCounters, HostAllowlist};
 use consigner_keys::{CustodyStatus, Keyring};
+use consigner_net::{DoorCounters, HostAllowlist};
 use consigner_rules::primitives::ClusterId;
 use http::header::{ALLOW, CONTENT_TYPE, HOST};
 use http::{HeaderValue, Method, Request, Response, StatusCode};

@@ -1,7 +1,7 @@
 //! What a listener shows, whom it knows, and which versions it speaks.
 
 use crate::site::{Authority, CALL, Site, ran, tool, until, upcheck};
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use http::{Method, StatusCode};
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 
 use crate::common::eventually;
 use crate::site::{Authority, PATIENCE, Site, tool, until, upcheck};
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use http::StatusCode;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;

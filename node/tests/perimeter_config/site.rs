@@ -2,7 +2,7 @@
 
 use crate::common::{self, Dev, STOP, deployment, free_base_port};
 use bytes::Bytes;
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
 use consigner_node::client::{ClusterClient, Deployment};
 use http::header::CONTENT_TYPE;
@@ -122,8 +122,8 @@ impl Site {
 
     /// The value of a metric line that begins so.
     pub async fn metric(&self, line: &str) -> Option<String> {
-        let client = consigner_gate::HttpsClient::new(
-            consigner_gate::tls::client_config(&self.identity("client"), consigner_gate::tls::ALPN_API).unwrap(),
+        let client = consigner_net::HttpsClient::new(
+            consigner_net::tls::client_config(&self.identity("client"), consigner_net::tls::ALPN_API).unwrap(),
             1,
         );
         let url = self.deployment().nodes[0].metrics_url.clone();

@@ -2,7 +2,7 @@
 
 use crate::site::{CALL, Site, apply, post, ran, tool, until};
 use bytes::Bytes;
-use consigner_gate::ClientTls;
+use consigner_net::ClientTls;
 use consigner_node::client::ClusterClient;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, StatusCode};

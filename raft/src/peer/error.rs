@@ -2,7 +2,7 @@
 
 use crate::entry_gate::boots::BootRefusal;
 use bytes::Bytes;
-use consigner_gate::ChannelError;
+use consigner_net::ChannelError;
 use consigner_rules::codec;
 use http::{Response, StatusCode};
 

@@ -1,7 +1,7 @@
 //! Tells from its probes when a peer has gone and when it is back, each once.
 
 use crate::peer::error::CallError;
-use consigner_gate::ChannelError;
+use consigner_net::ChannelError;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 

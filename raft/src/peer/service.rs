@@ -12,7 +12,7 @@ use crate::peer::wire;
 use crate::typ::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::versions;
 use bytes::Bytes;
-use consigner_gate::{Entrance, LogBudget, Peer};
+use consigner_net::{Entrance, LogBudget, Peer};
 use consigner_rules::codec;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// Serves the peer door; a tower service to be handed to [`consigner_gate::Door::serve`].
+/// Serves the peer door; a tower service to be handed to [`consigner_net::Door::serve`].
 #[derive(Clone)]
 pub struct PeerService {
     cluster: Cluster,

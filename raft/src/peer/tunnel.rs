@@ -7,7 +7,7 @@ use super::link::Links;
 use super::wire;
 use crate::cluster::Cluster;
 use crate::types::Member;
-use consigner_gate::{Detour, Entrance, PeerChannel, Tunnel, tunnel_behind};
+use consigner_net::{Detour, Entrance, PeerChannel, Tunnel, tunnel_behind};
 use futures::future::select_ok;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;

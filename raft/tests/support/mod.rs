@@ -7,8 +7,8 @@ mod ports;
 pub mod rights;
 mod road;
 
-use consigner_gate::tls::{ALPN_PEER, client_config};
-use consigner_gate::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
+use consigner_net::tls::{ALPN_PEER, client_config};
+use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
 use consigner_raft::{
     AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership, Member, OpenError,
     OutboxOptions, Routing, Timing, join_token_hash,

@@ -2,7 +2,7 @@
 
 use super::super::finding::Verdict;
 use super::super::x509::Certificate;
-use consigner_gate::tls::{Expiry, What};
+use consigner_net::tls::{Expiry, What};
 
 const DAY: i64 = 86_400;
 

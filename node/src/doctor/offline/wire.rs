@@ -8,8 +8,8 @@ use crate::doctor::plan::Plan;
 use crate::doctor::points;
 use crate::doctor::x509::{Certificate, certificates_in};
 use crate::serve::preflight::usage_flaws;
-use consigner_gate::ReloadableTls;
-use consigner_gate::tls::{DoorTls, ServerIdentity};
+use consigner_net::ReloadableTls;
+use consigner_net::tls::{DoorTls, ServerIdentity};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(super) fn examine(plan: &Plan, doors: &[DoorPlan]) -> Vec<Finding> {

@@ -3,14 +3,14 @@
 use super::super::finding::Status::{self, Fail, Pass, Skip, Warn};
 use super::*;
 use crate::certs::CertificateDir;
-use consigner_gate::ReloadableTls;
-use consigner_gate::ServerTls;
-use consigner_gate::door::{Door, DoorConfig, DoorLimits};
-use consigner_gate::tls::{ALPN_API, ClientAuth, DoorTls, TlsVersion};
+use consigner_net::ReloadableTls;
+use consigner_net::ServerTls;
+use consigner_net::door::{Door, DoorConfig, DoorLimits};
+use consigner_net::tls::{ALPN_API, ClientAuth, DoorTls, TlsVersion};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// A door of `gate` that serves nothing; its address. It ends with the token.
+/// A door of `net` that serves nothing; its address. It ends with the token.
 async fn door(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop: &CancellationToken) -> String {
     let certificates = CertificateDir::new(dir.to_owned());
     certificates.ensure(std::iter::once("node1")).unwrap();

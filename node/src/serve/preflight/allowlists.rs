@@ -1,7 +1,7 @@
 //! Warns of address and host lists that would shut out the callers they are meant for.
 
 use crate::config::{Config, Findings};
-use consigner_gate::HostAllowlist;
+use consigner_net::HostAllowlist;
 
 pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
     let api = &config.api;

@@ -3,8 +3,8 @@
 use super::logged;
 use crate::config::{Config, Findings, TlsConfig};
 use crate::report::one_line;
-use consigner_gate::tls::{ALPN_API, ALPN_PEER, OwnCertificate, ServerIdentity, What};
-use consigner_gate::{ReloadableClientTls, ReloadableTls, TlsError};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, OwnCertificate, ServerIdentity, What};
+use consigner_net::{ReloadableClientTls, ReloadableTls, TlsError};
 use std::path::Path;
 use std::sync::Arc;
 

@@ -18,9 +18,9 @@ use super::super::{Exit, confirm::confirmed, fail, output};
 use crate::config::Config;
 use crate::serve::{network, sealers};
 use clap::Args;
-use consigner_gate::ReloadableClientTls;
-use consigner_gate::tls::ALPN_PEER;
 use consigner_keys::backup::{Resealed, Side, reseal_for};
+use consigner_net::ReloadableClientTls;
+use consigner_net::tls::ALPN_PEER;
 use consigner_raft::restore::{
     Combined, FloorError, NewNode, ResumeAt, check_clock, check_vacant, resume_floor, write,
 };
