@@ -1,5 +1,6 @@
 //! Reads the files that people bring, the same way for every crate.
 
 pub mod file;
+pub mod output;
 pub mod pem;
 pub mod text;

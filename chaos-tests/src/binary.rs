@@ -22,7 +22,7 @@ const TEST_BESIDE_THE_BINARY: &str = "dev";
 #[derive(Debug, thiserror::Error)]
 pub enum BinaryError {
     /// Not where it was said to be.
-    #[error("{} is not there; build it with `cargo build -p consigner-node` or set {VARIABLE}", .0.display())]
+    #[error("{} is not there; build it with `cargo build -p consigner-cli` or set {VARIABLE}", .0.display())]
     Missing(PathBuf),
     /// The place of this program is not below a target directory of cargo.
     #[error("cannot tell the target directory from {}; set {VARIABLE}", .0.display())]

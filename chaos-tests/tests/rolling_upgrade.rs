@@ -1,7 +1,7 @@
 //! Three nodes are rolled to a binary with newer rules, one at a time, and one of them back, under load: no duty fails,
 //! nobody judges by rules that another member does not know, and no signature offends another (DESIGN 10).
 //!
-//! `CONSIGNER_NEXT_BIN` names the next binary: `cargo build --bin consigner --features consigner-node/next-rules`, copied
+//! `CONSIGNER_NEXT_BIN` names the next binary: `cargo build --bin consigner --features consigner-cli/next-rules`, copied
 //! aside. Without it there is nothing to roll to, and the test says so.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 

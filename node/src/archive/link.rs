@@ -48,7 +48,7 @@ impl Link {
 }
 
 /// What it means for a cluster to write where another one did, for people.
-pub(crate) fn one_must_stop(other: &OtherWriter) -> String {
+pub fn one_must_stop(other: &OtherWriter) -> String {
     let OtherWriter { cluster_id, written_ms, keys, .. } = other;
     let written = iso_8601(UNIX_EPOCH + Duration::from_millis(*written_ms));
     let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
@@ -64,7 +64,7 @@ pub(crate) fn one_must_stop(other: &OtherWriter) -> String {
 }
 
 /// The first of many keys, for people.
-pub(crate) fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
+pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
     const NAMED_MAX: usize = 3;
     let mut named: Vec<String> = keys.into_iter().take(NAMED_MAX + 1).map(ToString::to_string).collect();
     if named.len() > NAMED_MAX {

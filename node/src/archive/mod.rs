@@ -37,5 +37,5 @@ mod survey;
 mod trouble;
 
 pub use access::{DatabaseArchive, start};
-pub(crate) use link::{first_few, one_must_stop};
-pub(crate) use trouble::SUCCESSOR_SILENT;
+pub use link::{first_few, one_must_stop};
+pub use trouble::SUCCESSOR_SILENT;

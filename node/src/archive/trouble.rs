@@ -10,7 +10,7 @@ use consigner_storage::archive::ArchiveError;
 use std::time::Duration;
 
 /// A newer cluster that has not written for so long is over: each validator votes once in an epoch.
-pub(crate) const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
+pub const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
 
 /// Why nothing moves.
 #[derive(Debug, Clone, PartialEq, Eq)]

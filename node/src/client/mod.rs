@@ -8,7 +8,6 @@ pub mod archive;
 pub mod audit;
 pub mod deployment;
 mod failover;
-pub mod faults;
 pub mod history;
 pub mod keys;
 pub mod members;

@@ -33,7 +33,7 @@ pub mod tls;
 #[cfg(test)]
 mod tls_tests;
 pub mod tree;
-pub(crate) mod values;
+pub mod values;
 pub mod vault;
 pub mod web3signer;
 
@@ -62,7 +62,7 @@ use std::time::Duration;
 use tree::Tree;
 
 /// A configuration is a few hundred lines; more is not a configuration.
-pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
+pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Everything a node is told.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,0 +1,149 @@
+//! How a command reaches a cluster: by flags, environment or profile, or by the directory of `consigner dev`.
+
+use super::output;
+use clap::Args;
+use consigner_net::ClientTls;
+use consigner_node::client::{CallError, ClusterClient, Deployment};
+use consigner_node::config::Problem;
+use consigner_node::config::profile::Profile;
+use std::path::PathBuf;
+
+/// Flags of every command that talks to a cluster.
+#[derive(Debug, Clone, Args)]
+pub struct AccessArgs {
+    /// URL of a node, e.g. https://node1.example:9000; several with commas, tried in this order [env: CONSIGNER_ENDPOINT]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    pub endpoint: Vec<String>,
+    /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
+    #[arg(long, value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+    /// The operator's certificate, PEM [env: CONSIGNER_CERT]
+    #[arg(long, value_name = "FILE")]
+    pub cert: Option<PathBuf>,
+    /// Its private key, PEM [env: CONSIGNER_KEY]
+    #[arg(long, value_name = "FILE")]
+    pub key: Option<PathBuf>,
+    /// YAML file with endpoint, ca, cert and key; a bare NAME is ~/.config/consigner/NAME.yaml [env: CONSIGNER_PROFILE]
+    /// [default: ~/.config/consigner/profile.yaml]
+    #[arg(long, value_name = "FILE|NAME")]
+    pub profile: Option<PathBuf>,
+    /// Directory of `consigner dev`, in place of the five above
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
+    pub dir: Option<PathBuf>,
+    /// Print JSON for scripts
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Why a cluster cannot be reached at all.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    /// Neither way was given.
+    #[error(
+        "say which cluster: --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, CONSIGNER_CA, CONSIGNER_CERT and \
+         CONSIGNER_KEY), --profile, or --dir of `consigner dev`"
+    )]
+    NotGiven,
+    /// Both ways were given.
+    #[error("--dir and --profile each name a cluster: give one of them")]
+    Twice,
+    /// Some of the four values were given.
+    #[error("{}", missing(.0))]
+    Incomplete(Vec<&'static str>),
+    /// A flag, a variable or the profile makes no sense.
+    #[error("{0}")]
+    Unusable(Problem),
+    /// The directory tells of no cluster.
+    #[error(transparent)]
+    Deployment(#[from] consigner_node::client::deployment::DeploymentError),
+    /// The certificates cannot be used.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl AccessArgs {
+    /// A client with the operator's certificate.
+    ///
+    /// # Errors
+    /// See [`AccessError`].
+    pub fn admin(&self) -> Result<ClusterClient, AccessError> {
+        if let Some(deployment) = self.deployment()? {
+            return Ok(deployment.admin()?);
+        }
+        let (endpoints, tls) = self.remote(true)?;
+        Ok(ClusterClient::new(endpoints, &tls, 1)?)
+    }
+
+    /// Whether a cluster is named in any way, for commands that can do without one. What is named wrongly counts, so that
+    /// [`Self::admin`] reports it.
+    #[must_use]
+    pub fn names_cluster(&self) -> bool {
+        self.dir.is_some() || !self.completed(true).is_ok_and(|profile| profile.endpoints.is_empty())
+    }
+
+    /// Whether the command line names a cluster. A check that can do without one must not find another by accident.
+    #[must_use]
+    pub fn flags_name_cluster(&self) -> bool {
+        self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()
+    }
+
+    /// The development cluster of `--dir`.
+    pub(super) fn deployment(&self) -> Result<Option<Deployment>, AccessError> {
+        match &self.dir {
+            Some(_) if self.profile.is_some() => Err(AccessError::Twice),
+            Some(dir) => Ok(Some(Deployment::read(dir)?)),
+            None => Ok(None),
+        }
+    }
+
+    /// Endpoints and certificates; `use_default`: also from the profile that nobody named.
+    pub(super) fn remote(&self, use_default: bool) -> Result<(Vec<String>, ClientTls), AccessError> {
+        match self.completed(use_default).map_err(AccessError::Unusable)? {
+            Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key) } if !endpoints.is_empty() => {
+                Ok((endpoints, ClientTls { cert, key, ca }))
+            }
+            profile if profile.endpoints.is_empty() => Err(AccessError::NotGiven),
+            profile => Err(AccessError::Incomplete(profile.missing())),
+        }
+    }
+
+    fn completed(&self, use_default: bool) -> Result<Profile, Problem> {
+        let Self { endpoint: endpoints, ca, cert, key, profile, .. } = self.clone();
+        Profile { endpoints, ca, cert, key }.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok())
+    }
+
+    /// Prints a value as JSON, if asked for; whether it was.
+    pub fn printed_json<T: serde::Serialize>(&self, value: &T) -> bool {
+        if self.json {
+            match serde_json::to_string_pretty(value) {
+                Ok(text) => output::line(&text),
+                Err(error) => output::complain(&error.to_string()),
+            }
+        }
+        self.json
+    }
+}
+
+fn missing(keys: &[&str]) -> String {
+    let ways =
+        keys.iter().map(|key| format!("--{key} (or CONSIGNER_{}, or `{key}` in the profile)", key.to_uppercase()));
+    format!("an endpoint needs certificates; missing: {}", ways.collect::<Vec<_>>().join(", "))
+}
+
+impl AccessError {
+    /// Usage or failure.
+    #[must_use]
+    pub const fn exit(&self) -> super::Exit {
+        match self {
+            Self::NotGiven | Self::Twice | Self::Incomplete(_) | Self::Unusable(_) => super::Exit::Usage,
+            Self::Deployment(_) | Self::Call(_) => super::Exit::Failed,
+        }
+    }
+
+    /// Says what is wrong and how the command ends.
+    #[must_use]
+    pub fn report(&self) -> super::Exit {
+        output::complain(&consigner_node::report::one_line(self));
+        self.exit()
+    }
+}

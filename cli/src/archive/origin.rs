@@ -1,0 +1,110 @@
+//! Whether the rows of a database tell what validators signed before the first row of their cluster.
+
+use consigner_node::archive::first_few;
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::{Change, PublicKey};
+use std::collections::BTreeSet;
+
+/// Follows the rows of clusters, one after the other. The histories of a restored cluster came with its backup and are
+/// in no row of it, so the rows of the cluster before it are needed, too.
+#[derive(Debug, Default)]
+pub(super) struct Origins {
+    /// Whether a cluster was seen that began with nothing.
+    is_known: bool,
+    seen: BTreeSet<PublicKey>,
+    /// Validators that were signing, or came without a history, before any row told what they had signed.
+    unknown: BTreeSet<PublicKey>,
+}
+
+impl Origins {
+    pub(super) fn add(&mut self, change: &Change) {
+        self.is_known |= matches!(change, Change::ClusterInitialised(_));
+        let (key, is_told) = if let Some(signed) = change.signed() {
+            (signed.public_key, false)
+        } else if let Change::KeyAdded(key) = change {
+            // In a restored cluster it may be one that comes back to a history of before.
+            (*key, self.is_known)
+        } else if let Change::HistoryMerged(history) = change {
+            (history.public_key, true)
+        } else {
+            return;
+        };
+        if self.seen.insert(key) && !is_told {
+            self.unknown.insert(key);
+        }
+    }
+
+    /// What is missing behind the last row of a cluster, in words; only these validators are named.
+    pub(super) fn missing(&self, cluster: &ClusterId, is_wanted: impl Fn(&PublicKey) -> bool) -> Option<String> {
+        let unknown: Vec<&PublicKey> = self.unknown.iter().filter(|&key| is_wanted(key)).collect();
+        if self.is_known && unknown.is_empty() {
+            return None;
+        }
+        let named = match unknown.len() {
+            0 => String::new(),
+            count => format!(", and for those with rows: {count} ({})", first_few(unknown)),
+        };
+        Some(format!(
+            "cluster {cluster} was restored, or has written nothing yet: what was signed before its first row is \
+             missing for all validators without a row{named}; export the cluster before it, too (without --lineage, \
+             from its own database, or from the disk of a node), or raise the watermarks of the next signer"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use consigner_rules::command::{ClusterIdentity, HistoryImport};
+    use consigner_rules::{AgreedDuty, Root};
+
+    const CLUSTER: ClusterId = ClusterId([7; 16]);
+
+    fn born() -> Change {
+        Change::ClusterInitialised(ClusterIdentity {
+            cluster_id: CLUSTER,
+            network: "mainnet".to_owned(),
+            genesis_validators_root: Root([9; 32]),
+        })
+    }
+
+    fn added(key: u8) -> Change {
+        Change::KeyAdded(PublicKey([key; 48]))
+    }
+
+    fn signed(key: u8) -> Change {
+        Change::SignedVia {
+            public_key: PublicKey([key; 48]),
+            duty: AgreedDuty::Block { slot: 77 },
+            signing_root: Root([1; 32]),
+            peer: "vc".to_owned(),
+            node: 1,
+        }
+    }
+
+    fn missing(rows: &[Change]) -> Option<String> {
+        let mut origins = Origins::default();
+        rows.iter().for_each(|change| origins.add(change));
+        origins.missing(&CLUSTER, |key| *key != PublicKey([8; 48]))
+    }
+
+    #[test]
+    fn rows_that_begin_with_a_cluster_lack_nothing() {
+        assert_eq!(missing(&[born(), added(1), signed(1), added(2)]), None);
+        // The second cluster goes on with the keys of the first, and gets one more.
+        assert_eq!(missing(&[born(), added(1), signed(1), signed(1), added(4), signed(4)]), None);
+    }
+
+    #[test]
+    fn a_restored_cluster_without_the_one_before_it_lacks_histories() {
+        let history = HistoryImport { public_key: PublicKey([3; 48]), block: None, attestation: None };
+        let alone = missing(&[signed(1), added(2), Change::HistoryMerged(history), added(3), signed(8)]).unwrap();
+        assert!(alone.contains("with rows: 2 (0x0101") && alone.contains(", 0x0202"), "{alone}");
+        assert!(!alone.contains("0x0303") && !alone.contains("0x0808"), "told, or not asked for: {alone}");
+        assert!(missing(&[]).unwrap().contains("without a row; export"));
+        // Another cluster than the one before it is there.
+        let strange = missing(&[born(), added(1), signed(1), signed(5)]).unwrap();
+        assert!(strange.contains("with rows: 1 (0x0505"), "{strange}");
+    }
+}

@@ -1,0 +1,51 @@
+//! Which keys a restore brings back: one that was deleted after its source was made signs elsewhere by now.
+
+use crate::output;
+use crate::progress::human;
+use consigner_raft::restore::{Combined, delete_keys};
+use consigner_rules::PublicKey;
+use std::time::Duration;
+
+/// A disk that was written so lately has every deletion that its cluster agreed on, if most of the members' disks are there.
+const FRESH_MS: u64 = 3_600_000;
+
+/// Keys that the question names.
+const NAMED_MAX: usize = 5;
+
+/// Deletes the keys that the operator names.
+pub(super) fn leave_out(combined: &mut Combined, deleted: &[PublicKey]) {
+    let (held, others): (Vec<PublicKey>, Vec<PublicKey>) = deleted.iter().partition(|key| combined.state.holds(key));
+    for key in others {
+        output::complain(&format!("--deleted {key}: no source holds this key; none will bring it"));
+    }
+    delete_keys(&mut combined.state, deleted);
+    combined.removed.extend(held);
+    combined.missing.retain(|key| !deleted.contains(key));
+}
+
+/// What must be asked before keys come back; `None`: no deletion can be missing, or there is no key.
+pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
+    let keys: Vec<PublicKey> = combined.state.keys().map(|sealed| sealed.public_key).collect();
+    let base = combined.reports.iter().find(|report| report.base)?;
+    if keys.is_empty() {
+        return None;
+    }
+    let cluster = combined.identity.as_ref()?.cluster_id;
+    let members = combined.restored.old_members.iter().filter(|member| member.cluster == cluster).count();
+    let disks = combined.reports.iter().filter(|report| report.kind == "survivor").count();
+    let age_ms = now_ms.saturating_sub(base.newest_ms);
+    if base.kind == "survivor" && 2 * disks > members && age_ms < FRESH_MS {
+        return None;
+    }
+    let named: Vec<String> = keys.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    let more = keys.len().saturating_sub(NAMED_MAX);
+    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+    let count = keys.len();
+    let name = &base.name;
+    let age = human(Duration::from_millis(age_ms));
+    Some(format!(
+        "{count} keys come back from {name}, which is {age} old, and will sign: {}{more}. One that was deleted since signs \
+         elsewhere: name it with --deleted. Restore these?",
+        named.join(" ")
+    ))
+}

@@ -1,0 +1,138 @@
+//! What a restore says: what each source brought, and what the operator must do next.
+
+use super::super::backup::describe;
+use super::policy::Administrators;
+use crate::output;
+use consigner_raft::Maxima;
+use consigner_raft::restore::{Ahead, SourceReport, Wait};
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::{Epoch, PublicKey, Root};
+use serde::Serialize;
+use std::path::PathBuf;
+
+/// What was restored.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    /// `None`: no source names it.
+    pub(super) old_cluster: Option<ClusterId>,
+    pub(super) new_cluster: ClusterId,
+    pub(super) node: u64,
+    pub(super) data_dir: PathBuf,
+    pub(super) config: PathBuf,
+    pub(super) keys: u64,
+    /// Keys that a source held and that were deleted since.
+    pub(super) deleted_keys: Vec<PublicKey>,
+    /// Keys that the old cluster held at its end, and that no source brought.
+    pub(super) missing_keys: Vec<PublicKey>,
+    pub(super) sealer: &'static str,
+    pub(super) maxima: Maxima,
+    /// The base first.
+    pub(super) sources: Vec<SourceReport>,
+    /// `None`: nothing is signed before `cluster resume`.
+    pub(super) signs_from_epoch: Option<Epoch>,
+    /// How far away that epoch is.
+    pub(super) wait: Option<Wait>,
+    /// Validators whose records lie in the future.
+    pub(super) ahead: Vec<Ahead>,
+    /// The earliest that a resume would take now; `None` without a clock that can be believed.
+    pub(super) earliest_epoch: Option<Epoch>,
+    /// `None`: the restored cluster has no policy.
+    pub(super) administrators: Option<Administrators>,
+    /// What to do about files that belong to root.
+    pub(super) owner_warning: Option<String>,
+    pub(super) digest: Root,
+}
+
+impl Report {
+    pub(super) fn tell(&self, json: bool) {
+        if json {
+            match serde_json::to_string_pretty(self) {
+                Ok(text) => output::line(&text),
+                Err(error) => output::complain(&error.to_string()),
+            }
+            return;
+        }
+        let Self { new_cluster, node, data_dir, keys, sealer, maxima, .. } = self;
+        let old = self.old();
+        output::line(&self.table());
+        output::line(&format!("all sources together: {}", describe(maxima)));
+        output::line(&if self.sources.iter().any(|source| source.base) {
+            format!("{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were left behind")
+        } else {
+            "no key and no policy was restored: keys come from their sources or `consigner keys import`, and keep these \
+             histories"
+                .to_owned()
+        });
+        if let Some(administrators) = &self.administrators {
+            output::line(&administrators.describe());
+        }
+        if !self.deleted_keys.is_empty() {
+            let keys: Vec<String> = self.deleted_keys.iter().map(ToString::to_string).collect();
+            output::line(&format!("left out, because they were deleted since: {}", keys.join(" ")));
+        }
+        if !self.missing_keys.is_empty() {
+            let keys: Vec<String> = self.missing_keys.iter().map(ToString::to_string).collect();
+            let keys = keys.join(" ");
+            output::line(&format!("held at the end, and without a signer until `consigner keys import`: {keys}"));
+        }
+        for validator in &self.ahead {
+            output::line(&format!("warning: {validator}"));
+        }
+        output::line(&format!("{}: cluster {new_cluster}, restored from {old}, node {node} alone", data_dir.display()));
+        for (number, step) in (1..).zip(self.next_steps()) {
+            output::line(&format!("{number}. {step}"));
+        }
+    }
+
+    fn old(&self) -> String {
+        self.old_cluster.map_or_else(|| "the old cluster".to_owned(), |old| old.to_string())
+    }
+
+    fn table(&self) -> String {
+        let mark = |mark: Option<u64>| mark.map_or_else(|| "-".to_owned(), |mark| mark.to_string());
+        let rows: Vec<Vec<String>> = self
+            .sources
+            .iter()
+            .map(|source| {
+                vec![
+                    source.name.clone(),
+                    kind(source),
+                    mark(source.position.map(|position| position.index)),
+                    source.uncommitted.to_string(),
+                    source.maxima.validators.to_string(),
+                    mark(source.maxima.slot),
+                    mark(source.maxima.source),
+                    mark(source.maxima.target),
+                    source.raised.to_string(),
+                ]
+            })
+            .collect();
+        let head =
+            ["SOURCE", "KIND", "INDEX", "UNAGREED", "HISTORIES", "SLOT", "SOURCE-EPOCH", "TARGET-EPOCH", "RAISED"];
+        output::table(&head, &rows)
+    }
+
+    fn next_steps(&self) -> Vec<String> {
+        let config = self.config.display();
+        let mut steps = vec![format!(
+            "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, lock its disks and its key \
+                 file away; erase no disk before the new cluster signs",
+            self.old()
+        )];
+        steps.extend(self.owner_warning.clone());
+        steps.push(format!("consigner run --config {config}"));
+        let resume = "it signs nothing before: consigner cluster resume --at-epoch";
+        steps.push(match (self.signs_from_epoch.zip(self.wait.as_ref()), self.earliest_epoch) {
+            (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
+            (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
+            (None, None) => format!("{resume} now, which needs the right clock and genesis-time"),
+        });
+        steps.push("grow it: consigner cluster join-token and consigner cluster add, once per node".to_owned());
+        steps
+    }
+}
+
+fn kind(source: &SourceReport) -> String {
+    let SourceReport { kind, base, diverged, .. } = source;
+    format!("{kind}{}{}", if *base { ", base" } else { "" }, if *diverged { ", other digest" } else { "" })
+}

@@ -1,0 +1,100 @@
+//! Everything that is left of the old cluster, read and compared with the configuration of the new one.
+
+use super::super::backup;
+use super::RestoreArgs;
+use super::archive;
+use super::error::RestoreError;
+use crate::history::read_histories;
+use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch};
+use consigner_rules::Network;
+use consigner_rules::command::ClusterIdentity;
+use consigner_rules::network::NetworkSpec;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Reads all sources and puts them together; the first that cannot be used ends it.
+pub(super) async fn read(
+    args: &RestoreArgs,
+    chain: &Network,
+    spec: &NetworkSpec,
+    new: &ClusterIdentity,
+) -> Result<Combined, RestoreError> {
+    let mut sources = backups(args)?;
+    for dir in &args.survivors {
+        let named = |source| RestoreError::Source { name: dir.display().to_string(), source };
+        let is_accepted = args.accept_digest_of.contains(dir);
+        let read = if is_accepted { Source::from_diverged_survivor(dir) } else { Source::from_survivor(dir) };
+        sources.push(read.map_err(named)?);
+    }
+    for source in &sources {
+        check(source, spec, new)?;
+    }
+    for dir in &args.survivors {
+        if let Ok(Some(noted)) = consigner_storage::network::read(dir) {
+            let other = |source| RestoreError::OtherChain { name: dir.display().to_string(), source };
+            spec.check(&noted, super::now_ms()).map_err(other)?;
+        }
+    }
+    let mut records: Vec<Records> =
+        args.interchanges.iter().map(|file| interchange(file, new)).collect::<Result<_, _>>()?;
+    if !args.allow_future {
+        check_future(&records, &sources, chain)?;
+    }
+    if let Some(file) = &args.archive {
+        let archived = archive::read(file, sources.first().map(|source| &source.identity), new).await?;
+        let other = |source| RestoreError::OtherChain { name: archived.name.clone(), source };
+        archived.identity.iter().try_for_each(|identity| spec.check_identity(identity)).map_err(other)?;
+        records.push(archived);
+    }
+    Ok(combine(sources, records)?)
+}
+
+fn backups(args: &RestoreArgs) -> Result<Vec<Source>, RestoreError> {
+    let mut sources = Vec::new();
+    for (number, file) in args.backups.iter().enumerate() {
+        let passphrase_file = args.passphrase_files.get(number).or(args.passphrase_files.first());
+        let Some(passphrase_file) = passphrase_file else { break };
+        let content = backup::open(file, &backup::read_passphrase(passphrase_file)?)?;
+        let name = file.display().to_string();
+        let read = Source::from_backup(&name, &content);
+        let (source, _summary) = read.map_err(|source| RestoreError::Source { name, source })?;
+        sources.push(source);
+    }
+    Ok(sources)
+}
+
+fn check(source: &Source, spec: &NetworkSpec, new: &ClusterIdentity) -> Result<(), RestoreError> {
+    let name = source.name.clone();
+    spec.check_identity(&source.identity).map_err(|source| RestoreError::OtherChain { name, source })?;
+    if source.identity.cluster_id == new.cluster_id {
+        return Err(RestoreError::SameCluster(new.cluster_id));
+    }
+    Ok(())
+}
+
+/// Refuses a file that brings a record far ahead of the clock. One that a backup or a survivor has, too, changes nothing.
+fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<(), RestoreError> {
+    let mut known = BTreeMap::new();
+    for history in sources.iter().flat_map(|source| source.state.histories()) {
+        let newest = known.entry(history.public_key).or_default();
+        *newest = newest_epoch(chain, &history).max(*newest);
+    }
+    for Records { name, histories, .. } in files {
+        let news =
+            histories.iter().filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
+        check_ahead(chain, chain.genesis_time().unwrap_or_default(), super::now_ms(), news)
+            .map_err(|source| RestoreError::FarAhead { name: name.clone(), source })?;
+    }
+    Ok(())
+}
+
+fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records, RestoreError> {
+    let name = file.display().to_string();
+    let read = read_histories(&[file.to_owned()])?;
+    if let Err(source) = read.check_genesis(&new.genesis_validators_root) {
+        return Err(RestoreError::Interchange { name, source });
+    }
+    let histories = read.reduce();
+    let kind = RecordsKind::Interchange;
+    Ok(Records { name, kind, histories, identity: None, newest_ms: 0, removed: Vec::new(), held: Vec::new() })
+}

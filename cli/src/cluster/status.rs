@@ -1,0 +1,241 @@
+//! `consigner cluster status`: once, or again and again until ctrl-c.
+
+use super::super::access::AccessArgs;
+use super::super::{Exit, fail, output};
+use clap::Args;
+use consigner_node::client::admin::{self, ClusterStatus, Endpoint, MemberStatus};
+use consigner_node::client::{CallError, ClusterClient};
+use consigner_node::report::date_of_seconds;
+use consigner_raft::{Description, NodeStatus, Sealing};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    access: AccessArgs,
+    /// Look again every second until ctrl-c; with --json one line each time
+    #[arg(long)]
+    watch: bool,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner cluster status --dir ./consigner-dev
+  consigner cluster status --dir ./consigner-dev --watch
+  consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
+
+LAG is the number of entries that a node has not applied yet; BOOT counts the starts of its data directory; ARCHIVE is what
+waits for the archive; SEALERS says whether every data key opens; CERTIFICATE is the one that ends first; WRITE is how long
+the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
+LEASE is raft.lease. Why a node is not ready, and warnings about links and disks, follow the tables.
+Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, or
+the endpoints belong to different clusters.";
+
+/// Between two looks.
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+/// Home, and everything from there to the end of the screen erased.
+const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
+
+pub(super) async fn main(args: &StatusArgs) -> Exit {
+    let client = match super::admin(&args.access) {
+        Ok(client) => client,
+        Err(exit) => return exit,
+    };
+    if args.watch {
+        return watch(args, &client).await;
+    }
+    let status = match look(&client).await {
+        Ok(status) => status,
+        Err(error) => return fail(&error),
+    };
+    if !args.access.printed_json(&status) {
+        output::line(&rendered(&status, now_unix()));
+    }
+    let is_ready = |status: &NodeStatus| status.ready && status.description.not_ready.is_none();
+    let all_ready = status.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
+    if all_ready && admin::are_one(&status.endpoints) { Exit::Done } else { Exit::Partly }
+}
+
+async fn look(client: &ClusterClient) -> Result<ClusterStatus, CallError> {
+    Ok(ClusterStatus { endpoints: admin::endpoints(client).await, ..admin::status(client).await? })
+}
+
+/// Until ctrl-c. A look that fails is shown, and the next one is taken.
+async fn watch(args: &StatusArgs, client: &ClusterClient) -> Exit {
+    let terminal = std::io::stdout().is_terminal();
+    let looks = async {
+        let mut tick = tokio::time::interval(WATCH_EVERY);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            let looked = look(client).await;
+            output::line(&frame(&looked, args.access.json, terminal));
+        }
+    };
+    tokio::select! {
+        () = looks => Exit::Done,
+        caught = tokio::signal::ctrl_c() => match caught {
+            Ok(()) => Exit::Done,
+            Err(error) => fail(&error),
+        },
+    }
+}
+
+fn frame(looked: &Result<ClusterStatus, CallError>, json: bool, terminal: bool) -> String {
+    let text = match looked {
+        Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
+        Ok(status) => format!("{}\n", rendered(status, now_unix())),
+        Err(error) if json => serde_json::json!({"error": consigner_node::report::one_line(error)}).to_string(),
+        Err(error) => consigner_node::report::one_line(error),
+    };
+    if terminal && !json { format!("{CLEAR}{text}") } else { text }
+}
+
+fn now_unix() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Three tables: what Raft says of each member, what its process says, and its timing.
+fn rendered(status: &ClusterStatus, now: i64) -> String {
+    let raft =
+        ["NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS", "DIGEST", "READY"];
+    let process = ["NODE", "VERSION", "RULES", "BOOT", "SEALERS", "ARCHIVE", "CERTIFICATE", "DISK"];
+    let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
+    let answered: Vec<&NodeStatus> = status.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
+    let newest = answered.iter().filter_map(|node| node.commit_index).max();
+    let mut parts = vec![
+        output::table(&raft, &status.nodes.iter().map(|node| raft_row(node, newest)).collect::<Vec<_>>()),
+        String::new(),
+        output::table(&process, &status.nodes.iter().map(|node| process_row(node, now)).collect::<Vec<_>>()),
+        String::new(),
+        output::table(&timing, &answered.iter().map(|node| timing_row(node)).collect::<Vec<_>>()),
+    ];
+    parts.extend(answered.iter().flat_map(|node| reasons(node)));
+    parts.extend(warnings(&answered));
+    parts.extend(status.nodes.iter().filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))));
+    parts.extend(clusters(&status.endpoints));
+    parts.join("\n")
+}
+
+/// The ids, for which health checks may ask; or every endpoint with its own where they are not one cluster.
+fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
+    if admin::are_one(endpoints) {
+        return endpoints
+            .iter()
+            .max_by_key(|endpoint| endpoint.instance.is_some())
+            .and_then(Endpoint::ids)
+            .into_iter()
+            .collect();
+    }
+    let each = endpoints.iter().filter_map(|endpoint| Some(format!("  {}: {}", endpoint.url, endpoint.ids()?)));
+    let warning = "THE ENDPOINTS BELONG TO DIFFERENT CLUSTERS, each of which may sign: stop all but one".to_owned();
+    std::iter::once(warning).chain(each).collect()
+}
+
+fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
+    let index = |index: Option<u64>| index.map_or_else(|| "-".to_owned(), |index| index.to_string());
+    let Some(status) = &node.status else {
+        return vec![node.id.to_string(), "no answer".to_owned()];
+    };
+    let lag = newest.map(|newest| newest.saturating_sub(status.applied_index.unwrap_or(0)));
+    vec![
+        status.id.to_string(),
+        status.member.name.clone(),
+        format!("{:?}", status.role).to_lowercase(),
+        status.term.to_string(),
+        index(status.last_log_index),
+        index(status.commit_index),
+        index(status.applied_index),
+        index(lag),
+        index(status.snapshot_index),
+        status.keys.to_string(),
+        status.digest.chars().take(14).collect(),
+        if not_ready(status).is_some() { "no" } else { "yes" }.to_owned(),
+    ]
+}
+
+fn not_ready(status: &NodeStatus) -> Option<&String> {
+    status.not_ready.as_ref().or(status.description.not_ready.as_ref())
+}
+
+/// What is too long for a cell.
+fn reasons(node: &NodeStatus) -> Vec<String> {
+    let not_ready = not_ready(node).map(|why| format!("node {} is not ready: {why}", node.id));
+    let sealers = node.description.sealers.iter();
+    let failed =
+        sealers.filter_map(|sealer| Some(format!("node {}: {}: {}", node.id, sealer.kind, sealer.error.as_ref()?)));
+    not_ready.into_iter().chain(failed).collect()
+}
+
+fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
+    let Some(status) = &node.status else { return vec![node.id.to_string(), "no answer".to_owned()] };
+    let Description { certificate, disk_used_percent, .. } = &status.description;
+    let certificate = certificate.as_ref().map(|end| {
+        format!("{}, {} d ({})", date_of_seconds(end.not_after), (end.not_after - now).div_euclid(86_400), end.what)
+    });
+    let disk = disk_used_percent.map(|percent| format!("{percent} %"));
+    vec![
+        status.id.to_string(),
+        status.version.clone(),
+        format!("{} of {}", status.rules, status.rules_max),
+        status.boot_counter.to_string(),
+        sealers(&status.description),
+        status.outbox_rows.to_string(),
+        certificate.unwrap_or_else(|| "-".to_owned()),
+        disk.unwrap_or_else(|| "-".to_owned()),
+    ]
+}
+
+fn timing_row(status: &NodeStatus) -> Vec<String> {
+    let Description { lease_us, disk_write_us, round_trips_us, timeouts_us, .. } = &status.description;
+    let ms = |micros: u64| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100);
+    let by_node = |times: &BTreeMap<u64, u64>| {
+        let each: Vec<String> = times.iter().map(|(node, time)| format!("{node}: {}", ms(*time))).collect();
+        (!each.is_empty()).then(|| each.join(", "))
+    };
+    let id = Some(status.id.to_string());
+    let cells = [id, lease_us.map(ms), disk_write_us.map(ms), by_node(round_trips_us), by_node(timeouts_us)];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
+}
+
+fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for node in nodes {
+        lines.extend(node.description.warnings.iter().map(|warning| format!("warning: node {}: {warning}", node.id)));
+    }
+    for node in nodes.iter().filter(|node| node.description.keys_waiting > 0) {
+        let id = node.id;
+        let closed = node.description.keys_waiting;
+        let all = node.keys;
+        lines.push(format!("warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"));
+    }
+    let sealings = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
+    lines.extend(Sealing::disagreement(sealings).map(|what| format!("warning: {what}; give all the same keys.sealer")));
+    let leases: BTreeSet<u64> = nodes.iter().filter_map(|node| node.description.lease_us).collect();
+    if leases.len() > 1 {
+        lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());
+    }
+    lines
+}
+
+fn sealers(description: &Description) -> String {
+    let failed = description
+        .sealers
+        .iter()
+        .filter(|sealer| sealer.error.is_some())
+        .map(|sealer| format!("{} fails", sealer.kind));
+    let failed: Vec<String> = failed.collect();
+    match (failed.is_empty(), description.sealers.is_empty()) {
+        (false, _) => failed.join("; "),
+        (true, true) => "-".to_owned(),
+        (true, false) => "ok".to_owned(),
+    }
+}
+
+#[cfg(test)]
+#[path = "status_tests.rs"]
+mod tests;

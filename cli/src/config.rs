@@ -1,0 +1,86 @@
+//! `consigner config check`: the start of `run`, up to where it would open sockets and lock its data.
+
+use super::{Exit, from_web3signer, output};
+use clap::{Args, Subcommand};
+use consigner_node::config::web3signer::{self, CommandLine};
+use consigner_node::config::{self, Settings};
+use consigner_node::serve::preflight;
+use consigner_node::user::User;
+use std::path::PathBuf;
+
+/// `consigner config`.
+#[derive(Debug, Args)]
+pub struct ConfigArgs {
+    #[command(subcommand)]
+    command: ConfigCommand,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner config check --config /etc/consigner/consigner.yaml
+  consigner config check --config consigner.yaml --user consigner --strict --json
+
+Exit codes: 0 the node would start (warnings are on stderr), 2 every problem with file, line, key and what is allowed.";
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// Load a configuration and all its files as `run` does, and start nothing
+    #[command(after_help = EXAMPLES)]
+    Check {
+        /// Configuration file
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        /// The node's user: name, UID or UID:GID [default: you; for root, who runs the node or owns its data]
+        #[arg(long, value_name = "USER", value_parser = User::parse)]
+        user: Option<User>,
+        /// Warnings count as problems
+        #[arg(long)]
+        strict: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Write the configuration of a first node from Web3Signer's, and list what has no counterpart
+    #[command(name = "from-web3signer")]
+    FromWeb3signer(from_web3signer::FromArgs),
+}
+
+/// Runs the command.
+#[must_use]
+pub fn main(args: &ConfigArgs) -> Exit {
+    match &args.command {
+        ConfigCommand::Check { config, user, strict, json } => {
+            let environment: Vec<_> = config::environment().collect();
+            let settings = web3signer::gather(Some(config), true, &environment, &[], &CommandLine::default());
+            check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json)
+        }
+        ConfigCommand::FromWeb3signer(args) => from_web3signer::main(args),
+    }
+}
+
+/// Says what a start would say.
+pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) -> Exit {
+    let (problems, warnings): (Vec<String>, _) = match preflight::check(settings, user) {
+        Ok(warnings) => (Vec::new(), warnings),
+        Err(error) => (error.0.iter().map(ToString::to_string).collect(), Vec::new()),
+    };
+    let file = settings.origin("").to_string();
+    let starts = problems.is_empty();
+    // Not counted: other commands, and Kubernetes, have CONSIGNER_ variables of their own.
+    settings.remarks.iter().filter(|_| starts).for_each(|remark| output::complain(remark));
+    if json {
+        let report = serde_json::json!({
+            "file": file, "user": user.name(), "starts": starts, "problems": problems, "warnings": warnings,
+        });
+        output::line(&format!("{report:#}"));
+    } else {
+        problems.iter().for_each(|problem| output::complain(problem));
+        warnings.iter().for_each(|warning| output::complain(&format!("warning: {warning}")));
+        match warnings.len() {
+            0 if starts => output::line(&format!("{file}: no problem found")),
+            0 => {}
+            count => output::line(&format!("{file}: the node would start, with {count} warning(s)")),
+        }
+    }
+    let is_clean = warnings.iter().all(|warning| warning.ends_with(config::Findings::NOT_STRICT));
+    if starts && (is_clean || !strict) { Exit::Done } else { Exit::Usage }
+}

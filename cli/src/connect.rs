@@ -1,0 +1,251 @@
+//! `consigner connect`.
+
+use super::access::{AccessArgs, AccessError};
+use super::{Exit, fail, output};
+use clap::Args;
+use consigner_connect::{self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen};
+use consigner_net::{ClientTls, HostAllowlist};
+use consigner_node::client::Deployment;
+use consigner_node::config::{LogConfig, LogFormat, values};
+use consigner_node::serve::logging;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// `consigner connect`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct ConnectArgs {
+    /// Where the validator client connects, without TLS: IP:PORT or unix:PATH
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9900", value_parser = listen)]
+    listen: Listen,
+    /// URL of a node, e.g. https://node1.example:9000; all of them, with commas [env: CONSIGNER_ENDPOINT]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    endpoint: Vec<String>,
+    /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// The validator client's certificate, PEM [env: CONSIGNER_CERT]
+    #[arg(long, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Its private key, PEM [env: CONSIGNER_KEY]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// YAML file with endpoint, ca, cert and key; the default profile is not read [env: CONSIGNER_PROFILE]
+    #[arg(long, value_name = "FILE|NAME")]
+    profile: Option<PathBuf>,
+    /// Directory of `consigner dev`, in place of the five above
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
+    dir: Option<PathBuf>,
+    /// From a request to its answer, retries included; below the patience of the client (Nimbus: 3 s)
+    #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = duration)]
+    deadline: Duration,
+    /// After so much silence another node is asked, too
+    #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = duration)]
+    try_timeout: Duration,
+    /// Follow redirects to nodes that are not among the endpoints, if the CA vouches for them
+    #[arg(long)]
+    follow_any: bool,
+    /// Listen on an address that other machines reach. Whoever connects there signs with this certificate
+    #[arg(long)]
+    allow_non_loopback: bool,
+    /// Host names that clients may use besides localhost and loopback addresses
+    #[arg(long, value_name = "HOST", value_delimiter = ',')]
+    host_allowlist: Vec<String>,
+    /// Where metrics are read: http://IP:PORT/metrics
+    #[arg(long, value_name = "IP:PORT", value_parser = address)]
+    metrics_listen: Option<SocketAddr>,
+    /// Least severity that is logged: error, warn, info, debug, trace
+    #[arg(long, value_name = "LEVEL", default_value = "info", env = "CONSIGNER_LOG_LEVEL", value_parser = level)]
+    log_level: String,
+    #[command(flatten)]
+    keymanager: KeyManagerArgs,
+}
+
+/// None of these is read from the environment or a profile: nobody opens the key manager by accident.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Key manager")]
+struct KeyManagerArgs {
+    /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be that of --listen. Whoever connects there
+    /// imports and deletes keys
+    #[arg(long, value_name = "ADDRESS", value_parser = listen)]
+    keymanager_listen: Option<Listen>,
+    /// A certificate that may manage keys, PEM; shown for these calls only [default with --dir: the administrator's]
+    #[arg(long, value_name = "FILE", requires_all = ["keymanager_listen", "keymanager_key"])]
+    keymanager_cert: Option<PathBuf>,
+    /// Its private key, PEM
+    #[arg(long, value_name = "FILE", requires = "keymanager_cert")]
+    keymanager_key: Option<PathBuf>,
+    /// A bearer token for these calls, with the certificate or in its place
+    #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
+    keymanager_token_file: Option<PathBuf>,
+    /// URLs of the nodes' keymanager.listen, if they have one, with commas [default: those of --endpoint]
+    #[arg(long, value_name = "URL", value_delimiter = ',', requires = "keymanager_listen")]
+    keymanager_endpoint: Vec<String>,
+    /// CA certificates that issued the certificates of those listeners, PEM [default: --ca]
+    #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
+    keymanager_ca: Option<PathBuf>,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner connect --endpoint https://n1:9000,https://n2:9000,https://n3:9000 \\
+    --ca ca.pem --cert vc.pem --key vc-key.pem
+  consigner connect --dir ./consigner-dev
+  consigner connect --listen unix:/run/consigner/connect.sock --dir ./consigner-dev
+  consigner connect --dir ./consigner-dev --keymanager-listen 127.0.0.1:9900
+
+Then, on the same machine:
+  Prysm      --validators-external-signer-url=http://127.0.0.1:9900
+             --validators-external-signer-public-keys=http://127.0.0.1:9900/api/v1/eth2/publicKeys
+  Nimbus     --web3-signer-url=http://127.0.0.1:9900
+  Lodestar   --externalSigner.url http://127.0.0.1:9900 --externalSigner.fetch
+  Grandine   --web3signer-urls http://127.0.0.1:9900
+  Vero       --remote-signer-url http://127.0.0.1:9900
+  Teku       --validators-external-signer-url=http://127.0.0.1:9900
+             --validators-external-signer-public-keys=external-signer
+  Lighthouse url: http://127.0.0.1:9900 in validator_definitions.yml
+
+SIGHUP reads certificates and the token again; SIGTERM lets requests finish.
+Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
+
+/// The hosts that every client on this machine uses.
+const OWN_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
+
+fn listen(text: &str) -> Result<Listen, String> {
+    Listen::parse(text).ok_or_else(|| "neither IP:PORT nor unix:PATH".to_owned())
+}
+
+fn address(text: &str) -> Result<SocketAddr, String> {
+    values::listen(text).ok_or_else(|| "not IP:PORT".to_owned())
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    values::duration(text).ok_or_else(|| "not a time with a unit, such as 400ms or 2s".to_owned())
+}
+
+fn level(text: &str) -> Result<String, String> {
+    let known = values::word(text, &["error", "warn", "info", "debug", "trace"]);
+    known.map(str::to_owned).ok_or_else(|| "none of error, warn, info, debug, trace".to_owned())
+}
+
+impl ConnectArgs {
+    fn options(self) -> Result<ConnectOptions, Exit> {
+        let (endpoints, tls) = self.cluster().map_err(|error| error.report())?;
+        Ok(ConnectOptions {
+            hosts: self.hosts()?,
+            key_manager: self.key_manager(&endpoints, &tls)?,
+            listen: self.listen,
+            metrics: self.metrics_listen,
+            allow_non_loopback: self.allow_non_loopback,
+            endpoints,
+            tls,
+            deadline: self.deadline,
+            try_timeout: self.try_timeout,
+            follow_any: self.follow_any,
+        })
+    }
+
+    fn cluster(&self) -> Result<(Vec<String>, ClientTls), AccessError> {
+        let access = AccessArgs {
+            endpoint: self.endpoint.clone(),
+            ca: self.ca.clone(),
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+            profile: self.profile.clone(),
+            dir: self.dir.clone(),
+            json: false,
+        };
+        // The default profile is an operator's: its certificate must not end up behind an open port by accident.
+        let Some(deployment) = access.deployment()? else { return access.remote(false) };
+        let endpoints = deployment.endpoints();
+        let Deployment { ca, client_cert: cert, client_key: key, .. } = deployment;
+        Ok((endpoints, ClientTls { cert, key, ca }))
+    }
+
+    fn key_manager(&self, endpoints: &[String], signing: &ClientTls) -> Result<Option<KeyManagerOptions>, Exit> {
+        let args = &self.keymanager;
+        let Some(listen) = args.keymanager_listen.clone() else { return Ok(None) };
+        let token = args.keymanager_token_file.clone();
+        let mut identity = args.keymanager_cert.clone().zip(args.keymanager_key.clone());
+        if identity.is_none() && token.is_none() {
+            let Some(dir) = &self.dir else {
+                output::complain(
+                    "--keymanager-listen needs a credential of its own: --keymanager-cert with --keymanager-key, \
+                     --keymanager-token-file, or both; the certificate of --cert is for signing only",
+                );
+                return Err(Exit::Usage);
+            };
+            let deployment = Deployment::read(dir).map_err(|error| AccessError::from(error).report())?;
+            identity = Some((deployment.admin_cert, deployment.admin_key));
+        }
+        let ca = args.keymanager_ca.clone().unwrap_or_else(|| signing.ca.clone());
+        let endpoints = if args.keymanager_endpoint.is_empty() { endpoints } else { &args.keymanager_endpoint };
+        let credential = CredentialFiles { ca, identity, token };
+        Ok(Some(KeyManagerOptions { listen, endpoints: endpoints.to_vec(), credential }))
+    }
+
+    /// Ours, the address itself, and what was added; `*` stands alone.
+    fn hosts(&self) -> Result<HostAllowlist, Exit> {
+        let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
+        let mut hosts = self.host_allowlist.clone();
+        if !wildcard {
+            hosts.extend(OWN_HOSTS.map(str::to_owned));
+            let listeners = [Some(&self.listen), self.keymanager.keymanager_listen.as_ref()].into_iter().flatten();
+            let addresses = listeners.filter_map(|listen| match listen {
+                Listen::Tcp(addr) => Some(*addr),
+                Listen::Unix(_) => None,
+            });
+            let addresses = addresses.chain(self.metrics_listen);
+            // Bare, an IPv6 address is understood, too.
+            hosts.extend(addresses.map(|addr| addr.ip().to_string()));
+        }
+        HostAllowlist::parse(&hosts).map_err(|error| {
+            output::complain(&error.to_string());
+            Exit::Usage
+        })
+    }
+}
+
+/// Runs the command.
+pub async fn main(args: ConnectArgs) -> Exit {
+    logging::start(&LogConfig { level: args.log_level.clone(), format: LogFormat::Text });
+    // It holds the client's private key.
+    let hardening = consigner_keys::harden_process();
+    if !hardening.complete() {
+        tracing::warn!("{hardening}");
+    }
+    let options = match args.options() {
+        Ok(options) => options,
+        Err(exit) => return exit,
+    };
+    let announce = |sidecar: &connect::Sidecar| {
+        let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen(), sidecar.node_count());
+        text.extend(sidecar.metrics().map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
+        text.extend(sidecar.key_manager().map(|listen| format!("\nconnect: key manager on {listen}")));
+        // Standard output may be the stalled pipe of the log, and this task must go on to hear signals.
+        if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
+            tracing::warn!(%error, "the address is not announced on standard output");
+        }
+    };
+    match connect::until_stopped(options, announce).await {
+        Ok(()) => Exit::Done,
+        Err(error) => report(&error),
+    }
+}
+
+fn report(error: &ConnectError) -> Exit {
+    let exit = fail(error);
+    if error.is_usage() { Exit::Usage } else { exit }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::duration;
+    use consigner_connect::{DEADLINE, TRY_TIMEOUT};
+
+    #[test]
+    fn the_defaults_in_the_help_are_the_ones_of_the_sidecar() {
+        assert_eq!(duration("2800ms"), Ok(DEADLINE));
+        assert_eq!(duration("400ms"), Ok(TRY_TIMEOUT));
+    }
+}

@@ -1,0 +1,327 @@
+//! `consigner config from-web3signer`: the configuration of a first node from Web3Signer's, and the files that only we need.
+
+use super::{Exit, output};
+use clap::Args;
+use consigner_keys::LocalSealer;
+use consigner_net::HostAllowlist;
+use consigner_node::certs::{CertificateDir, Names};
+use consigner_node::config::keys::{self, KEYS};
+use consigner_node::config::settings::Target;
+use consigner_node::config::tree::Tree;
+use consigner_node::config::web3signer::{self, Converted};
+use consigner_node::config::{self, Origin, Settings, values};
+use consigner_node::files;
+use consigner_node::report::one_line;
+use consigner_node::serve::preflight;
+use consigner_node::user::User;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+const CONFIG: &str = "consigner.yaml";
+const PROFILE: &str = "profile.yaml";
+const MASTER_KEY: &str = "master.key";
+const CERTS: &str = "certs";
+const DATA: &str = "data";
+const NODE: &str = "node1";
+const CLIENT: &str = "client";
+const ADMIN: &str = "admin";
+
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct FromArgs {
+    /// Web3Signer's YAML file; takes the place of the one that its command line names
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<PathBuf>,
+    /// What starts Web3Signer: a compose file, a rendered chart or other manifest, a systemd unit, a script
+    #[arg(long, value_name = "FILE", conflicts_with = "words")]
+    from: Option<PathBuf>,
+    /// Write consigner.yaml there, with a master key, a CA and certificates; nothing is overwritten
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Web3Signer's command line; WEB3SIGNER_* variables are read too
+    #[arg(value_name = "COMMAND LINE", trailing_var_arg = true, allow_hyphen_values = true)]
+    words: Vec<String>,
+}
+
+/// Without the words, which may hold passwords.
+impl std::fmt::Debug for FromArgs {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("FromArgs").field("from", &self.from).field("to", &self.to).finish_non_exhaustive()
+    }
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner config from-web3signer --to /var/lib/consigner -- web3signer --key-store-path=/keys eth2 --network=hoodi
+  consigner config from-web3signer --config-file web3signer.yaml
+  helm template signer ./chart > all.yaml && consigner config from-web3signer --from all.yaml
+
+The configuration goes to stdout; what has no counterpart and the next steps go to stderr, and into it as comments.
+Passwords are never written. Exit codes: 0 written, 1 failed, 2 usage (every problem is named).";
+
+/// A first node.
+struct Node {
+    settings: Settings,
+    /// Where its administrator reaches it.
+    admin: SocketAddr,
+    /// Where validator clients on this machine do.
+    api: SocketAddr,
+    database: Option<String>,
+}
+
+pub(super) fn main(args: &FromArgs) -> Exit {
+    match convert(args) {
+        Ok(()) => Exit::Done,
+        Err((exit, problems)) => {
+            problems.iter().for_each(|problem| output::complain(problem));
+            exit
+        }
+    }
+}
+
+type Failure = (Exit, Vec<String>);
+
+fn failed(path: &Path, error: &(dyn std::error::Error + 'static)) -> Failure {
+    (Exit::Failed, vec![format!("{} cannot be written: {}", path.display(), one_line(error))])
+}
+
+fn convert(args: &FromArgs) -> Result<(), Failure> {
+    let environment: Vec<_> = config::environment().collect();
+    let converted = web3signer::convert(&args.words, args.from.as_deref(), args.config_file.as_deref(), &environment);
+    let converted = converted.map_err(|problem| (Exit::Usage, vec![problem.to_string()]))?;
+    let dir = args.to.as_deref();
+    let file = dir.unwrap_or(Path::new("DIR")).join(CONFIG);
+    // What this command printed may have been saved there.
+    let saved = dir.filter(|_| file.exists()).map(|_| config::gather(&file, [], &[]));
+    let cluster_id = match saved.as_ref().and_then(|saved| saved.text("cluster.id")) {
+        Some(id) => id,
+        None => random_id().map_err(|error| (Exit::Failed, vec![format!("no random bytes: {error}")]))?,
+    };
+    let node = Node::new(converted, &cluster_id);
+    let resolved = config::resolve(&node.settings);
+    resolved.map_err(|error| (Exit::Usage, error.0.iter().map(ToString::to_string).collect()))?;
+    if saved.as_ref().is_some_and(|saved| tree(saved) != tree(&node.settings)) {
+        let what =
+            format!("{} is there already and says something else: name another directory in --to", file.display());
+        return Err((Exit::Usage, vec![what]));
+    }
+    let notes = node.notes(dir);
+    let yaml = serde_saphyr::to_string(&tree(&node.settings)).map_err(|error| failed(&file, &error))?;
+    let comments: String = notes.iter().map(|note| format!("# {}\n", note.replace(char::is_control, " "))).collect();
+    let text = format!("# Written by `consigner config from-web3signer`.\n{comments}{yaml}");
+    if let Some(dir) = dir {
+        node.make_files(dir, &text)?;
+    }
+    output::line(text.trim_end());
+    notes.iter().for_each(|note| output::complain(note));
+    if dir.is_some() {
+        // Web3Signer's own files may be on another machine, or in a container.
+        let checked = preflight::check(&config::gather(&file, [], &[]), &User::this_process());
+        let problems = checked.err().into_iter().flat_map(|error| error.0);
+        problems.for_each(|problem| output::complain(&format!("before the node starts, mend this: {problem}")));
+    }
+    Ok(())
+}
+
+fn random_id() -> Result<String, getrandom::Error> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id)?;
+    Ok(format!("0x{}", hex::encode(id)))
+}
+
+/// The keys that are set, in the order of the example file.
+fn tree(settings: &Settings) -> Tree {
+    let mut tree = Tree::map();
+    for key in KEYS.iter().filter(|key| settings.is_set(key.path)) {
+        let texts = settings.get(key).map(|setting| setting.texts).unwrap_or_default();
+        tree.set(key.path, if key.form.is_list() { Tree::list(texts) } else { Tree::text(texts.concat()) });
+    }
+    tree
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+impl Node {
+    /// Adds what Web3Signer does without. Paths start at the directory of the file, so the directory can be moved.
+    fn new(Converted { settings, database }: Converted, cluster_id: &str) -> Self {
+        let address = |key| settings.text(key).as_deref().and_then(values::listen);
+        let listen = address("api.listen").unwrap_or(loopback(0));
+        let api = if listen.ip().is_unspecified() { loopback(listen.port()) } else { listen };
+        let metrics = address("metrics.listen").map(|metrics| metrics.port());
+        // The two ports after the API's are where Web3Signer's metrics and ours are looked for.
+        let first = listen.port().checked_add(3).filter(|port| (1024..65_000).contains(port)).unwrap_or(9003);
+        let mut free = (first..).filter(|port| Some(*port) != metrics).map(loopback);
+        let peer = free.next().unwrap_or(api);
+        let mut node = Self { settings, admin: api, api, database };
+        node.fill("node.id", "1");
+        node.fill("node.name", NODE);
+        node.fill("node.data-dir", DATA);
+        node.fill("cluster.id", cluster_id);
+        node.fill("network", "mainnet");
+        node.fill("api.listen", &listen.to_string());
+        node.fill("api.admins", ADMIN);
+        node.fill("peer.listen", &peer.to_string());
+        node.fill_certificate("peer");
+        node.fill("peer.tls.ca", &format!("{CERTS}/ca.pem"));
+        node.fill("metrics.enabled", "false");
+        node.fill("keys.sealer.local.key-file", MASTER_KEY);
+        if node.settings.is_set("api.tls.known-clients") {
+            node.fill("api.clients", "*");
+            // Or a known client could be an administrator by its name.
+            node.fill("api.tls.admin-ca", &format!("{CERTS}/ca.pem"));
+        } else {
+            node.fill("api.clients", CLIENT);
+            node.fill("api.tls.client-ca", &format!("{CERTS}/ca.pem"));
+        }
+        if !node.has_keystore() {
+            node.fill_certificate("api");
+        }
+        let is_served = HostAllowlist::parse(&node.hosts()).is_ok_and(|hosts| hosts.allows(&api.to_string()));
+        if node.has_keystore() || !is_served {
+            node.admin = free.next().unwrap_or(api);
+            node.fill("admin.listen", &node.admin.to_string());
+            node.fill_certificate("admin");
+        }
+        if node.has_key_files() {
+            node.fill("keys.source.allow-loose-permissions", "true");
+        }
+        node
+    }
+
+    /// Sets a key unless Web3Signer's options did.
+    fn fill(&mut self, path: &str, text: &str) {
+        if let Some(key) = keys::find(path).filter(|_| !self.settings.is_set(path)) {
+            self.settings.set(Target::Key(key), text, Origin::COMMAND_LINE);
+        }
+    }
+
+    fn fill_certificate(&mut self, section: &str) {
+        self.fill(&format!("{section}.tls.cert"), &format!("{CERTS}/{NODE}.pem"));
+        self.fill(&format!("{section}.tls.key"), &format!("{CERTS}/{NODE}-key.pem"));
+    }
+
+    fn has_keystore(&self) -> bool {
+        self.settings.is_set("api.tls.pkcs12")
+    }
+
+    fn has_key_files(&self) -> bool {
+        ["keys.source.key-config-path", "keys.source.keystores-path"].iter().any(|key| self.settings.is_set(key))
+    }
+
+    fn hosts(&self) -> Vec<String> {
+        let setting = keys::find("api.host-allowlist").and_then(|key| self.settings.get(key));
+        setting.map(|setting| setting.texts).unwrap_or_default()
+    }
+
+    /// What has no counterpart, what is different, and the next steps.
+    fn notes(&self, made: Option<&Path>) -> Vec<String> {
+        let mut notes = [self.settings.remarks.as_slice(), &self.settings.warnings].concat();
+        if self.settings.origin("network") == Origin::COMMAND_LINE {
+            notes.push("no network is named, so it is mainnet, as in Web3Signer".to_owned());
+        }
+        let network = self.settings.text("network").filter(|network| network.contains('/'));
+        if let Some(file) = network {
+            let file = file.escape_debug();
+            notes.push(format!(
+                "the network is the file {file}: add genesis-validators-root and genesis-time if it lacks them"
+            ));
+        }
+        if self.has_key_files() {
+            let note = "key files that other users can read are taken, as in Web3Signer: `chmod 600` them, then remove \
+                        keys.source.allow-loose-permissions";
+            notes.push(note.to_owned());
+        }
+        if !self.settings.is_set("keys.source.key-config-path") {
+            let note = "key files are not looked for in the working directory: if Web3Signer has some there, name it in \
+                        keys.source.key-config-path";
+            notes.push(note.to_owned());
+        }
+        if self.settings.text("keymanager.enabled").is_some_and(|enabled| enabled == "true") {
+            let note = "the key manager API takes only an administrator's certificate: for tools that speak plain HTTP, \
+                        see `consigner connect --keymanager-listen`";
+            notes.push(note.to_owned());
+        }
+        let steps = self.steps(made).into_iter().enumerate();
+        notes.extend(steps.map(|(index, step)| format!("step {}: {step}", index + 1)));
+        notes
+    }
+
+    fn steps(&self, made: Option<&Path>) -> Vec<String> {
+        let dir = made.unwrap_or(Path::new("DIR"));
+        let path = |name: &str| dir.join(name).display().to_string();
+        let profile = format!("--profile {}", path(PROFILE));
+        let peer = self.settings.text("peer.listen").unwrap_or_default();
+        let api = self.api;
+        let history = match &self.database {
+            Some(url) => format!("--web3signer-db {url} --db-password-file FILE` with --db-ca FILE or --db-insecure"),
+            None => "--from FILE` with the interchange file of whatever protected the keys".to_owned(),
+        };
+        let clients = if self.settings.is_set("api.tls.known-clients") {
+            format!("point the validator clients at https://{api}, with the certificates that they have")
+        } else if self.has_keystore() {
+            let cert = path("certs/client.pem");
+            format!("point the validator clients at https://{api}; they must show a certificate, such as {cert}")
+        } else {
+            let [ca, cert, key] = ["certs/ca.pem", "certs/client.pem", "certs/client-key.pem"].map(path);
+            format!(
+                "the API takes only TLS with a client certificate. For validator clients that speak plain HTTP, run \
+                 `consigner connect --endpoint https://{api} --ca {ca} --cert {cert} --key {key}` beside them, with a \
+                 host of api.host-allowlist, and point them at http://127.0.0.1:9900"
+            )
+        };
+        let files = match made {
+            Some(_) => {
+                format!("keep a copy of {}: without it the keys in {} do not open", path(MASTER_KEY), path(DATA))
+            }
+            None => format!(
+                "run this command again with `--to DIR`: it writes {} and makes {MASTER_KEY} and {CERTS}/ beside it, \
+                 which the node needs",
+                path(CONFIG)
+            ),
+        };
+        vec![
+            files,
+            "stop the validator clients, then every Web3Signer with these keys, for good".to_owned(),
+            format!("`consigner run --config {}`", path(CONFIG)),
+            format!("once: `consigner cluster init {profile} --member 1,{NODE},{peer}`"),
+            format!("bring the history along: `consigner history import {profile} {history}"),
+            clients,
+            "this is a cluster of one node on loopback; docs/OPERATIONS.md says how to run three".to_owned(),
+        ]
+    }
+
+    /// Makes what is missing. The configuration comes last, so that it is never there without what it names.
+    fn make_files(&self, dir: &Path, text: &str) -> Result<(), Failure> {
+        let master_key = dir.join(MASTER_KEY);
+        if !master_key.exists() && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some()) {
+            let what = format!("{} is not empty, and a new master key would not open it", dir.join(DATA).display());
+            return Err((Exit::Usage, vec![format!("{what}: name another directory in --to")]));
+        }
+        std::fs::create_dir_all(dir).map_err(|error| failed(dir, &error))?;
+        let certs = dir.join(CERTS);
+        if !certs.exists() {
+            let making = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
+            let mut hosts = self.hosts();
+            hosts.retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
+            hosts.push(self.api.ip().to_string());
+            let names = Names { authority: "Consigner CA", client: CLIENT, admin: ADMIN, hosts: &hosts };
+            let made = CertificateDir::new(making.clone()).ensure_named(&names, [NODE].into_iter());
+            made.map_err(|error| failed(&certs, &error))?;
+            std::fs::rename(&making, &certs).map_err(|error| failed(&certs, &error))?;
+        }
+        if !master_key.exists() {
+            LocalSealer::create_key_file(&master_key).map_err(|error| failed(&master_key, &error))?;
+        }
+        let endpoint = self.admin;
+        let profile = format!(
+            "endpoint: https://{endpoint}\nca: {CERTS}/ca.pem\ncert: {CERTS}/{ADMIN}.pem\nkey: {CERTS}/{ADMIN}-key.pem\n"
+        );
+        for (file, content) in [(dir.join(PROFILE), profile.as_str()), (dir.join(CONFIG), text)] {
+            if !file.exists() {
+                files::create(&file, content.as_bytes(), files::PUBLIC).map_err(|error| failed(&file, &error))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! Which validators a command is about.
+
+use clap::Args;
+use consigner_base::text;
+use consigner_node::client::records::Which;
+use consigner_rules::PublicKey;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// Room for a million keys.
+const LIST_BYTES_MAX: u64 = 256 << 20;
+
+/// `--keys` and `--keys-file`.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct KeysArgs {
+    /// Public keys, with commas
+    #[arg(long, value_name = "PUBKEY", value_delimiter = ',', conflicts_with = "keys_file")]
+    keys: Vec<PublicKey>,
+    /// File with public keys, one per line; # begins a comment
+    #[arg(long, value_name = "FILE")]
+    keys_file: Option<PathBuf>,
+}
+
+impl KeysArgs {
+    /// Whether any were named.
+    pub(super) const fn given(&self) -> bool {
+        !self.keys.is_empty() || self.keys_file.is_some()
+    }
+
+    /// The validators that were named; all, if none were.
+    ///
+    /// # Errors
+    /// What is wrong with the file, in words. An empty list is an error: it must not mean all.
+    pub(crate) fn which(&self) -> Result<Which, String> {
+        let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
+        if let Some(file) = &self.keys_file {
+            named.extend(listed(file)?);
+            if named.is_empty() {
+                return Err(format!("{} names no public key", file.display()));
+            }
+        }
+        Ok(if named.is_empty() { Which::All } else { Which::These(named.into_iter().collect()) })
+    }
+}
+
+/// The public keys that a file lists.
+///
+/// # Errors
+/// What is wrong with the file, in words.
+pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
+    let text =
+        text::read(file, LIST_BYTES_MAX).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    // A column of a spreadsheet, or the JSON array of `publicKeys`.
+    let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
+    let mut keys = Vec::new();
+    for (line, number) in text.lines().flat_map(|line| line.split('\r')).zip(1..) {
+        let words = line.split('#').next().unwrap_or_default().split(is_separator);
+        for word in words.filter(|word| !word.is_empty()) {
+            // The word is not quoted: the wrong file may hold secrets.
+            keys.push(word.parse().map_err(|error| {
+                format!("{}:{number}: no public key: {error}; put # before what is no key", file.display())
+            })?);
+        }
+    }
+    Ok(keys)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    #[test]
+    fn an_empty_list_never_means_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("keys");
+        let args = KeysArgs { keys: Vec::new(), keys_file: Some(file.clone()) };
+        assert_eq!(KeysArgs::default().which(), Ok(Which::All));
+        assert!(args.which().unwrap_err().contains("cannot be read"));
+        std::fs::write(&file, "# none\n").unwrap();
+        assert!(args.which().unwrap_err().contains("no public key"));
+        let key = PublicKey([7; 48]);
+        std::fs::write(&file, format!("\u{feff}{key} # one\r\n{key}\r\n")).unwrap();
+        assert_eq!(args.which(), Ok(Which::These(vec![key])));
+    }
+
+    #[test]
+    fn a_list_is_read_as_spreadsheets_and_the_api_write_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let keys = [PublicKey([7; 48]), PublicKey([8; 48])];
+        let [one, two] = keys;
+        let utf16 = format!("\u{feff}{one}\t\r\n{two}\t\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let texts =
+            [format!("\"{one}\";\r\n;\r\n\"{two}\";"), format!("{one} # a\r{two}"), format!("[\"{one}\",\"{two}\"]")];
+        for content in texts.map(String::into_bytes).into_iter().chain([utf16]) {
+            std::fs::write(&file, content).unwrap();
+            assert_eq!(listed(file.path()), Ok(keys.to_vec()));
+        }
+    }
+}

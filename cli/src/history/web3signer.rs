@@ -1,0 +1,334 @@
+//! `consigner history import --web3signer-db`: what Web3Signer has signed, straight out of its database.
+//!
+//! Its Postgres is read once, over verified TLS, and imported like an interchange file. The lower of two high watermarks
+//! holds: a limit that stood there is not lost by moving. Where the cluster holds keys already it is taken over only if
+//! asked for, since it was often set to stop Web3Signer and nobody else.
+
+use super::import::{judge, print};
+use crate::access::AccessArgs;
+use crate::{Exit, fail, output};
+use clap::Args;
+use consigner_base::text;
+use consigner_node::archive::first_few;
+use consigner_node::client::admin::{self, ImportLine, ImportReport};
+use consigner_node::client::records::{self, HighMark, Which};
+use consigner_node::client::{CallError, ClusterClient};
+use consigner_node::files;
+use consigner_rules::command::HighWatermark;
+use consigner_rules::interchange::Interchange;
+use consigner_rules::{Network, PublicKey};
+use consigner_storage::web3signer::{self, ServerProof, SignerRecords, Web3SignerDb};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use zeroize::Zeroizing;
+
+/// Epochs between the newest record and the clock after which a database may be a copy: five hours of mainnet.
+const AGE_MAX: u64 = 50;
+
+/// The longest password that is read, in bytes; stops a path that points at a device.
+const PASSWORD_BYTES_MAX: u64 = 4096;
+
+/// Where the database is.
+#[derive(Debug, Args)]
+pub(crate) struct DbArgs {
+    /// Web3Signer's database (Postgres, schema version 12)
+    #[arg(long, value_name = "postgres://USER@HOST:PORT/DATABASE")]
+    web3signer_db: Option<String>,
+    /// CA certificates that issued the database's certificate, PEM
+    #[arg(long, value_name = "FILE", requires = "web3signer_db")]
+    db_ca: Option<PathBuf>,
+    /// Client certificate for the database, PEM
+    #[arg(long, value_name = "FILE", requires = "db_key", requires = "db_ca")]
+    db_cert: Option<PathBuf>,
+    /// Its private key, PEM
+    #[arg(long, value_name = "FILE", requires = "db_cert")]
+    db_key: Option<PathBuf>,
+    /// File with the database's password; only its owner may read it
+    #[arg(long, value_name = "FILE", requires = "web3signer_db")]
+    db_password_file: Option<PathBuf>,
+    /// Connect without TLS: whoever is in between can take signatures out of the history
+    #[arg(long, requires = "web3signer_db", conflicts_with = "db_ca")]
+    db_insecure: bool,
+    /// Seconds for the whole database
+    #[arg(long, value_name = "SECONDS", default_value_t = 600, requires = "web3signer_db")]
+    db_timeout: u64,
+}
+
+impl DbArgs {
+    /// Whether a database was named.
+    pub(super) const fn given(&self) -> bool {
+        self.web3signer_db.is_some()
+    }
+
+    /// The database that was named, or a complaint.
+    pub(crate) fn database(&self) -> Result<Web3SignerDb, Exit> {
+        let database = self.understood().map_err(|complaint| {
+            output::complain(&complaint);
+            Exit::Usage
+        })?;
+        if database.server == ServerProof::None {
+            output::complain("WARNING: the database is reached without TLS, as asked for");
+        }
+        Ok(database)
+    }
+
+    fn understood(&self) -> Result<Web3SignerDb, String> {
+        let url = self.web3signer_db.clone().unwrap_or_default();
+        let server = match (&self.db_ca, self.db_insecure) {
+            (Some(ca), _) => {
+                let identity = self.db_cert.clone().zip(self.db_key.clone());
+                ServerProof::Tls { ca: ca.clone(), identity }
+            }
+            (None, true) => ServerProof::None,
+            (None, false) => {
+                return Err("the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)".to_owned());
+            }
+        };
+        let password = self.db_password_file.as_deref().map(password).transpose()?;
+        if let Some(key) = &self.db_key {
+            files::open_private(key).map_err(|error| consigner_node::report::one_line(&error))?;
+        }
+        Ok(Web3SignerDb { url, password, server, deadline: Duration::from_secs(self.db_timeout) })
+    }
+}
+
+fn password(file: &Path) -> Result<Zeroizing<String>, String> {
+    let opened = files::open_private(file).map_err(|error| consigner_node::report::one_line(&error))?;
+    let text = text::read_open(&opened, PASSWORD_BYTES_MAX);
+    let text = text.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
+}
+
+/// Runs the command.
+pub(super) async fn main(access: &AccessArgs, args: &DbArgs, high_watermark: bool, client: &ClusterClient) -> Exit {
+    let database = match args.database() {
+        Ok(database) => database,
+        Err(exit) => return exit,
+    };
+    let found = match web3signer::read(&database).await {
+        Ok(found) => found,
+        Err(error) => return fail(&error),
+    };
+    drop(database);
+    let warnings = warnings(&found);
+    for warning in &warnings {
+        output::complain(&format!("WARNING: {warning}"));
+    }
+    let report = match import(client, &found).await {
+        Ok(report) => report,
+        Err(error) => return fail(&error),
+    };
+    let high = match found.high_watermark {
+        Some(theirs) => Some(limit(client, theirs, high_watermark).await),
+        None => None,
+    };
+    tell(access, &report, high.as_ref(), &warnings);
+    match (judge(&report), &high) {
+        (Exit::Done, Some(Err(_))) => Exit::Partly,
+        (exit, _) => exit,
+    }
+}
+
+fn warnings(found: &SignerRecords) -> Vec<String> {
+    let mut warnings = doubts(found, AGE_MAX);
+    if found.other_sessions > 0 {
+        warnings.push(format!(
+            "{} other sessions are connected to this database: if one is Web3Signer, stop it and import again",
+            found.other_sessions
+        ));
+    }
+    let disabled = found.validators.iter().filter(|validator| !validator.enabled);
+    let disabled: Vec<PublicKey> = disabled.map(|validator| validator.public_key).collect();
+    if !disabled.is_empty() {
+        warnings.push(format!(
+            "{} are disabled in this database: their keys may have moved away, and sign elsewhere",
+            validators(&disabled)
+        ));
+    }
+    let unrecorded = found.validators.iter().filter(|validator| validator.history.is_none()).count();
+    if unrecorded > 0 {
+        warnings.push(format!("{unrecorded} validators have no record at all: nothing is known of what they signed"));
+    }
+    warnings
+}
+
+/// What is doubtful about the database itself, whatever it is read for.
+pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
+    let mut doubts = Vec::new();
+    if found.unowned_attestations {
+        doubts.push("the database has attestations of no validator; nobody can say whose they are".to_owned());
+    }
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    if let Some(epochs) = epochs_behind(found, now).filter(|epochs| *epochs > epochs_max) {
+        doubts.push(format!(
+            "the newest attestation in the database is {epochs} epochs old: if this is a copy or a restored backup, \
+             what was signed since is not in it"
+        ));
+    }
+    doubts
+}
+
+/// How far the newest attestation of all validators lies behind the clock; `None` where no attestation is known, or no
+/// clock.
+fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
+    let root = found.genesis_validators_root?;
+    let mut networks = Network::NAMES.iter().filter_map(|name| Network::by_name(name));
+    let network = networks.find(|network| network.genesis_validators_root() == Some(root))?;
+    let slots = now_s.checked_sub(network.genesis_time()?)? * 1000 / network.slot_duration_ms();
+    let votes = found.validators.iter().filter_map(|validator| validator.history.as_ref()?.attestation);
+    let current = network.epoch_at_slot(slots);
+    // One vote in the future must not hide how old all others are.
+    let newest = votes.map(|votes| votes.max_target_epoch).filter(|target| *target <= current + 1).max()?;
+    Some(current.saturating_sub(newest))
+}
+
+/// How many, and the names of the first.
+pub(crate) fn validators(keys: &[PublicKey]) -> String {
+    format!("{} validators ({})", keys.len(), first_few(keys))
+}
+
+/// The same call as for a file, so that rights, audit and the check of the chain are the same.
+async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<ImportReport, CallError> {
+    let mut report = match &found.genesis_validators_root {
+        Some(root) => {
+            let histories = found.validators.iter().filter_map(|validator| validator.history.clone());
+            let text = Interchange::minimal(*root, histories).to_json();
+            admin::import(client, text.into(), false).await?
+        }
+        None => ImportReport::default(),
+    };
+    let line = |pubkey: String, status: &str, message: &str| ImportLine {
+        pubkey,
+        status: status.to_owned(),
+        message: message.to_owned(),
+        ..ImportLine::default()
+    };
+    let rows: std::collections::HashMap<String, (i64, i64)> = found
+        .validators
+        .iter()
+        .map(|known| (known.public_key.to_string(), (known.blocks, known.attestations)))
+        .collect();
+    for imported in report.data.iter_mut().filter(|imported| imported.status != "error") {
+        let (blocks, attestations) = rows.get(&imported.pubkey).copied().unwrap_or_default();
+        imported.message = format!("blocks {blocks}, attestations {attestations}, and low watermarks");
+    }
+    let empty = found.validators.iter().filter(|validator| validator.history.is_none());
+    report.data.extend(empty.map(|empty| line(empty.public_key.to_string(), "unchanged", "no records")));
+    report.data.extend(found.unreadable.iter().map(|why| line("-".to_owned(), "error", why)));
+    Ok(report)
+}
+
+/// What became of the limit: the one that holds now, or why it does not.
+type Limited = Result<HighMark, String>;
+
+/// Takes Web3Signer's limit over, each half only where it is lower than the cluster's own.
+async fn limit(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Limited {
+    let told = |error: &CallError| consigner_node::report::one_line(error);
+    let now = records::watermarks(client, &Which::All).await.map_err(|error| told(&error))?;
+    let ours = now.high_watermark;
+    let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
+    let lower = |ours: Option<&String>, theirs: u64| ours.map_or(theirs, |ours| number(ours).min(theirs)).to_string();
+    let epoch = lower(ours.as_ref().map(|ours| &ours.epoch), theirs.epoch);
+    let wanted = HighMark { epoch, slot: lower(ours.as_ref().map(|ours| &ours.slot), theirs.slot) };
+    if ours.as_ref() == Some(&wanted) {
+        return Ok(wanted);
+    }
+    if !asked_for && now.data.iter().any(|line| line.held) {
+        return Err(format!(
+            "the cluster holds keys, and would stop signing with them at epoch {} and slot {}; if that is wanted, \
+             repeat the command with --high-watermark",
+            wanted.epoch, wanted.slot
+        ));
+    }
+    records::set_high(client, Some(&wanted), false).await.map_err(|error| told(&error))?;
+    Ok(wanted)
+}
+
+fn tell(access: &AccessArgs, report: &ImportReport, high: Option<&Limited>, warnings: &[String]) {
+    let of_high = match high {
+        Some(Ok(limit)) => json!({"status": "set", "epoch": limit.epoch, "slot": limit.slot}),
+        Some(Err(why)) => json!({"status": "error", "message": why}),
+        None => serde_json::Value::Null,
+    };
+    let all = json!({"data": report.data, "high_watermark": of_high, "warnings": warnings});
+    if access.printed_json(&all) {
+        return;
+    }
+    print(report);
+    match high {
+        Some(Ok(limit)) => {
+            output::line(&format!(
+                "high watermark: epoch {}, slot {}: nothing at or above it is signed",
+                limit.epoch, limit.slot
+            ));
+        }
+        Some(Err(why)) => output::complain(&format!("the high watermark was not taken over: {why}")),
+        None => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use consigner_rules::command::ImportedAttestation;
+    use consigner_rules::{HistoryImport, Root};
+    use consigner_storage::web3signer::SignerValidator;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    fn args(ca: Option<&str>, insecure: bool) -> DbArgs {
+        DbArgs {
+            web3signer_db: Some("postgres://signer@db/web3signer".to_owned()),
+            db_ca: ca.map(PathBuf::from),
+            db_cert: None,
+            db_key: None,
+            db_password_file: None,
+            db_insecure: insecure,
+            db_timeout: 1,
+        }
+    }
+
+    #[test]
+    fn a_database_proves_who_it_is_unless_the_operator_insists() {
+        assert!(args(None, false).understood().err().unwrap().contains("--db-insecure"));
+        assert_eq!(args(None, true).understood().ok().unwrap().server, ServerProof::None);
+        let strict = ServerProof::Tls { ca: "ca.pem".into(), identity: None };
+        assert_eq!(args(Some("ca.pem"), false).understood().ok().unwrap().server, strict);
+    }
+
+    #[test]
+    fn the_newest_of_all_attestations_tells_how_old_a_database_is() {
+        let mainnet = Network::by_name("mainnet").unwrap();
+        let now_s = mainnet.genesis_time().unwrap() + 1060 * 32 * 12;
+        let validator = |target: u64| {
+            let votes = ImportedAttestation { max_source_epoch: 0, max_target_epoch: target, at_max_target: None };
+            let public_key = PublicKey([1; 48]);
+            let history = Some(HistoryImport { public_key, block: None, attestation: Some(votes) });
+            SignerValidator { public_key, enabled: true, blocks: 0, attestations: 1, history }
+        };
+        let mut found = SignerRecords {
+            genesis_validators_root: mainnet.genesis_validators_root(),
+            high_watermark: None,
+            validators: vec![validator(7), validator(1000), validator(42_000_001)],
+            unreadable: Vec::new(),
+            unowned_attestations: false,
+            other_sessions: 0,
+        };
+        assert_eq!(epochs_behind(&found, now_s), Some(60));
+        found.genesis_validators_root = Some(Root([1; 32]));
+        assert_eq!(epochs_behind(&found, now_s), None, "nobody knows the clock of this chain");
+    }
+
+    #[test]
+    fn a_password_that_others_can_read_is_not_taken() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("password");
+        std::fs::write(&file, "hunter2\n").unwrap();
+        let mode = |mode| std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
+        mode(0o644);
+        assert!(password(&file).unwrap_err().contains("chmod 600"));
+        mode(0o600);
+        assert_eq!(*password(&file).unwrap(), "hunter2");
+    }
+}

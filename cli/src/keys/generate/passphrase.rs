@@ -1,0 +1,171 @@
+//! The passphrase of a mnemonic. Every reading of its file gives valid keys, so none is chosen silently.
+
+use crate::access::AccessArgs;
+use crate::output;
+use clap::ValueEnum;
+use consigner_keys::generate::{Mnemonic, Seed};
+use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
+use consigner_keys::secret_file::SecretFile;
+use consigner_node::client::keys;
+use consigner_node::report::one_line;
+use consigner_rules::PublicKey;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// Keys of each reading that are looked for: this many from index 0, and on either side of the first index of the run.
+const LOOKED_FOR: u32 = 16;
+
+const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
+
+/// A way to read the file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum ReadAs {
+    /// The text in its one line, as every wallet takes it
+    Typed,
+    /// With its byte-order mark and all lines, as earlier versions read it
+    Saved,
+    /// With a byte-order mark that the file no longer has
+    Marked,
+}
+
+/// A passphrase, which may be empty.
+#[derive(Default)]
+pub(super) struct Passphrase {
+    path: PathBuf,
+    text: Zeroizing<String>,
+    /// The file as saved, if that differs and nobody has chosen.
+    saved: Option<Zeroizing<String>>,
+    /// The text as an earlier copy of the file may have had it, if nobody has chosen.
+    marked: Option<Zeroizing<String>>,
+}
+
+/// Where keys of the same mnemonic may be.
+pub(super) struct Earlier<'a> {
+    pub(super) out: &'a Path,
+    pub(super) cluster: Option<&'a AccessArgs>,
+}
+
+impl Passphrase {
+    /// # Errors
+    /// A sentence, if the file cannot be read in the chosen way.
+    pub(super) fn new(path: &Path, content: &SecretFile, chosen: Option<ReadAs>) -> Result<Self, String> {
+        let file = path.display();
+        let saved = std::str::from_utf8(content.bytes()).ok().map(|text| text.trim_end_matches(['\r', '\n']));
+        let text = match (chosen, content.typed(), saved) {
+            (Some(ReadAs::Saved), _, Some(text)) | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
+            (Some(ReadAs::Saved), _, None) => {
+                return Err(format!("{file} is not UTF-8, so it can only be read as typed"));
+            }
+            (_, Err(why), None) => return Err(format!("{file}: {why}")),
+            (_, Err(why), Some(_)) => {
+                return Err(format!(
+                    "{file}: {why}; keys that were made of the whole file come again with --mnemonic-passphrase-as saved"
+                ));
+            }
+        };
+        if text.is_empty() {
+            output::complain(&format!("warning: {file} is empty: the keys are those of the mnemonic alone"));
+        } else if text.trim() != text {
+            output::complain(&format!("warning: {file}: the spaces at the start or end belong to the passphrase"));
+        }
+        let saved = saved.filter(|saved| chosen.is_none() && *saved != text);
+        let owned = |text: &str| Zeroizing::new(text.to_owned());
+        let marked = || Zeroizing::new(["\u{feff}", text].concat());
+        Ok(Self {
+            path: path.to_owned(),
+            text: if chosen == Some(ReadAs::Marked) { marked() } else { owned(text) },
+            saved: saved.map(owned),
+            marked: chosen.is_none().then(marked),
+        })
+    }
+
+    /// The seed. Where the file has two readings, says both and which one is used.
+    ///
+    /// # Errors
+    /// A sentence, if earlier keys could tell the reading and do not.
+    pub(super) async fn seed(
+        &self,
+        words: &Mnemonic,
+        start: u32,
+        earlier: Option<Earlier<'_>>,
+    ) -> Result<Seed, String> {
+        let typed = words.seed(&self.text);
+        let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
+            self.check_lost_mark(words, &typed, start, earlier).await?;
+            return Ok(typed);
+        };
+        let both = format!(
+            "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it has two readings: key {start} \
+             is {} as typed, and {} as saved, which is how earlier versions read it",
+            self.path.display(),
+            short_name(&typed, start)?,
+            short_name(&saved, start)?,
+        );
+        let known = match earlier {
+            Some(earlier) => earlier.keys().await.map_err(|why| format!("{both}; {why}; {CHOOSE}"))?,
+            None => BTreeSet::new(),
+        };
+        let (seed, used) = match (has_made(&typed, start, &known), has_made(&saved, start, &known)) {
+            (true, true) => return Err(format!("{both}; keys of both exist: {CHOOSE}")),
+            (false, true) => (saved, "saved, like the keys that exist"),
+            (true, false) => (typed, "typed, like the keys that exist"),
+            (false, false) => (typed, "typed"),
+        };
+        output::complain(&format!("warning: {both}; it is read as {used}; {CHOOSE}"));
+        Ok(seed)
+    }
+
+    /// Refuses a plain file if the keys that exist were made while it had a byte-order mark.
+    async fn check_lost_mark(
+        &self,
+        words: &Mnemonic,
+        typed: &Seed,
+        start: u32,
+        earlier: Option<Earlier<'_>>,
+    ) -> Result<(), String> {
+        let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else { return Ok(()) };
+        // A plain file must make keys while the cluster is away, too.
+        let known = earlier.keys().await.unwrap_or_else(|_| earlier.keys_in_out());
+        if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
+            return Ok(());
+        }
+        Err(format!(
+            "the keys that exist were made with a byte-order mark before the passphrase, which {} does not have: go on \
+             with --mnemonic-passphrase-as marked, or make other keys with typed",
+            self.path.display()
+        ))
+    }
+}
+
+impl Earlier<'_> {
+    fn keys_in_out(&self) -> BTreeSet<PublicKey> {
+        let paths = std::fs::read_dir(self.out).into_iter().flatten().flatten().map(|entry| entry.path());
+        let named =
+            |path: PathBuf| Keystore::named_in(&consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?);
+        paths.filter(|path| path.is_file()).filter_map(named).collect()
+    }
+
+    async fn keys(&self) -> Result<BTreeSet<PublicKey>, String> {
+        let mut known = self.keys_in_out();
+        if let Some(access) = self.cluster {
+            let client = access.admin().map_err(|error| one_line(&error))?;
+            let held = keys::list(&client).await;
+            let held = held.map_err(|error| format!("the cluster does not say what it holds: {}", one_line(&error)))?;
+            known.extend(held.into_iter().map(|entry| entry.pubkey));
+        }
+        Ok(known)
+    }
+}
+
+fn has_made(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
+    let around = start.saturating_sub(LOOKED_FOR).max(LOOKED_FOR)..start.saturating_add(LOOKED_FOR);
+    let is_known = |index| seed.validator(index).is_ok_and(|keys| known.contains(&keys.public_key()));
+    !known.is_empty() && (0..LOOKED_FOR).chain(around).any(is_known)
+}
+
+/// Enough to recognise a key; scripts that pick public keys from the output must find only those that were made.
+fn short_name(seed: &Seed, index: u32) -> Result<String, String> {
+    let public_key = seed.validator(index).map_err(|error| one_line(&error))?.public_key().to_string();
+    Ok(format!("{public_key:.18}.."))
+}

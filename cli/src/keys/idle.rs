@@ -1,0 +1,95 @@
+//! `consigner keys list --idle`: validators that have not attested lately.
+
+use crate::access::AccessArgs;
+use crate::audit::moment;
+use crate::{Exit, fail, output};
+use consigner_api::{IdleReason, IdleReport, IdleValidator};
+use consigner_node::client::ClusterClient;
+use consigner_node::client::keys::{self, IdleFor};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Reads the value of `--idle`.
+pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
+    let now = SystemTime::now();
+    let ago = |ms| now.duration_since(UNIX_EPOCH + Duration::from_millis(ms)).ok();
+    let idle_for = match text.strip_suffix("epochs").or_else(|| text.strip_suffix("epoch")) {
+        Some(count) => count.trim().parse().ok().filter(|count| *count > 0).map(IdleFor::Epochs),
+        None => {
+            // Rounded: `moment` reads the clock a little later.
+            let seconds = moment(text).ok().and_then(ago).map(|ago| (ago + Duration::from_millis(500)).as_secs());
+            seconds.filter(|seconds| *seconds > 0).map(IdleFor::Seconds)
+        }
+    };
+    idle_for.ok_or_else(|| {
+        "not how long (30min, 2h, 7d, 10epochs) or a past date (2026-01-31, 2026-01-31T12:00:00Z)".to_owned()
+    })
+}
+
+pub(super) async fn main(access: &AccessArgs, client: &ClusterClient, idle_for: IdleFor) -> Exit {
+    match keys::idle(client, idle_for).await {
+        Ok(report) => {
+            if !access.printed_json(&report) {
+                output::line(&rendered(&report));
+            }
+            Exit::Done
+        }
+        Err(error) => fail(&error),
+    }
+}
+
+fn rendered(report: &IdleReport) -> String {
+    let IdleReport { epoch, has_clock, idle_epochs, keys, data, waiting } = report;
+    let mut lines = Vec::new();
+    if !data.is_empty() {
+        lines.push(output::table(
+            &["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"],
+            &data.iter().map(row).collect::<Vec<_>>(),
+        ));
+    }
+    lines.push(format!(
+        "{} of {keys} validators are idle (no attestation in the last {idle_epochs} epochs); it is epoch {epoch}",
+        data.len()
+    ));
+    if !waiting.is_empty() {
+        lines.push(format!(
+            "{} more have not attested here since their history was imported or raised, which is too recent to tell; --json \
+             names them",
+            waiting.len()
+        ));
+    }
+    if !has_clock {
+        lines.push(
+            "the chain's genesis time is not known (set genesis-time): the newest attestation stands in for the clock"
+                .to_owned(),
+        );
+    }
+    lines.join("\n")
+}
+
+fn row(validator: &IdleValidator) -> Vec<String> {
+    let IdleValidator { pubkey, reason, last_epoch, last_time } = validator;
+    let note = match reason {
+        IdleReason::Stopped => "stopped",
+        IdleReason::Never => "never attested",
+        IdleReason::Imported => "imported or raised; none here since",
+        IdleReason::Ahead => "in the future; cannot attest until then",
+    };
+    let cells =
+        [Some(pubkey.to_string()), last_epoch.map(|epoch| epoch.to_string()), last_time.clone(), Some(note.to_owned())];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_takes_a_time_a_number_of_epochs_or_a_past_date() {
+        assert_eq!(idle_for("10epochs"), Ok(IdleFor::Epochs(10)));
+        assert!(matches!(idle_for("2h"), Ok(IdleFor::Seconds(7_100..=7_200))));
+        assert!(matches!(idle_for("2020-12-01"), Ok(IdleFor::Seconds(100_000_000..))));
+        for text in ["", "3", "0s", "0epochs", "1w", "9999-01-01"] {
+            assert!(idle_for(text).is_err(), "{text}");
+        }
+    }
+}

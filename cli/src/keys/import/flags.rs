@@ -1,0 +1,303 @@
+//! The flags of `consigner keys import`, and the sources that they name.
+
+use crate::access::AccessArgs;
+use clap::Args;
+use consigner_keys::DecryptPool;
+use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
+use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, Passwords};
+use consigner_node::config::sealer::AwsAccess;
+use consigner_node::config::source::{AwsSecretsConfig, KeystoresConfig, VaultKvConfig, azure_tag};
+use consigner_node::config::vault::{VaultAccess, VaultAuth};
+use consigner_node::config::{SourceConfig, values};
+use consigner_rules::PublicKey;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// `consigner keys import`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::keys) struct ImportArgs {
+    #[command(flatten)]
+    pub(super) access: AccessArgs,
+    /// What the keys have signed elsewhere: files (EIP-3076) or a directory of them; merged before a key is enabled
+    #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
+    pub(super) slashing_protection: Option<Vec<PathBuf>>,
+    /// Keys that come in although they were deleted here, or two signers had them, with commas: no other signer has them
+    #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
+    pub(super) accept: Vec<PublicKey>,
+    #[command(flatten)]
+    pub(super) source: SourceArgs,
+}
+
+/// Where keys are, and how they are opened.
+#[derive(Debug, Args)]
+pub(in crate::keys) struct SourceArgs {
+    /// A keystore, or a directory of keystores in the layout of any client (Lighthouse, Teku, Nimbus, Lodestar, Prysm,
+    /// Web3Signer, staking-deposit-cli)
+    #[arg(long, value_name = "DIR|FILE")]
+    from: Option<PathBuf>,
+    /// Directory with one password file per keystore [default: where the client's layout has them]
+    #[arg(long, value_name = "DIR", requires = "from")]
+    passwords: Option<PathBuf>,
+    /// One password file for all keystores
+    #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "passwords")]
+    password_file: Option<PathBuf>,
+    /// Directory of Web3Signer key configuration files (*.yaml)
+    #[arg(long, value_name = "DIR")]
+    web3signer_config: Option<PathBuf>,
+    /// Keystores decrypted at one time [default: one per core]
+    #[arg(long, value_name = "N")]
+    threads: Option<NonZeroUsize>,
+    /// Memory for decryption in MiB; one scrypt keystore takes 256
+    #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(256..=1 << 20))]
+    memory_max: u64,
+    // Last: their headings stand over all flags that follow.
+    #[command(flatten)]
+    aws: AwsArgs,
+    #[command(flatten)]
+    azure: AzureArgs,
+    #[command(flatten)]
+    gcp: GcpArgs,
+    #[command(flatten)]
+    vault: VaultArgs,
+}
+
+/// AWS Secrets Manager.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "AWS Secrets Manager (credentials from the standard chain)")]
+struct AwsArgs {
+    /// Import from AWS Secrets Manager
+    #[arg(long)]
+    aws_secrets: bool,
+    /// AWS region [default: the standard chain's]
+    #[arg(long, value_name = "REGION", requires = "aws_secrets")]
+    region: Option<String>,
+    /// Profile of the AWS configuration files. Without it, --profile means this beside --aws-secrets
+    #[arg(long, value_name = "NAME", requires = "aws_secrets")]
+    aws_profile: Option<String>,
+    /// Another endpoint than the region's
+    #[arg(long, value_name = "URL", requires = "aws_secrets", value_parser = service_url)]
+    aws_endpoint: Option<String>,
+    /// Only secrets whose names begin so; may be repeated
+    #[arg(long, value_name = "PREFIX", requires = "aws_secrets")]
+    prefix: Vec<String>,
+    /// Only secrets with this tag; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "aws_secrets", value_parser = tag)]
+    tag: Vec<(String, String)>,
+}
+
+/// An Azure Key Vault.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Azure Key Vault")]
+struct AzureArgs {
+    /// Import from the vault of this name
+    #[arg(long, value_name = "NAME")]
+    azure_vault: Option<String>,
+    /// client_secret (the default), system_assigned_managed_identity, user_assigned_managed_identity or workload_identity
+    #[arg(long, value_name = "MODE", requires = "azure_vault", value_parser = azure_auth_mode)]
+    azure_auth_mode: Option<AzureAuthMode>,
+    /// Tenant of the application [default: AZURE_TENANT_ID]
+    #[arg(long, value_name = "ID", requires = "azure_vault")]
+    azure_tenant_id: Option<String>,
+    /// Application or user-assigned identity [default: AZURE_CLIENT_ID]
+    #[arg(long, value_name = "ID", requires = "azure_vault")]
+    azure_client_id: Option<String>,
+    /// File with the client secret [default: the secret in AZURE_CLIENT_SECRET]
+    #[arg(long, value_name = "FILE", requires = "azure_vault")]
+    azure_client_secret_file: Option<PathBuf>,
+    /// Only secrets with this tag; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "azure_vault", value_parser = |text: &str| azure_tag(text).ok_or("NAME=VALUE"))]
+    azure_tag: Vec<(String, String)>,
+    /// Another address than the vault's usual one
+    #[arg(long, value_name = "URL", requires = "azure_vault", value_parser = service_url)]
+    azure_endpoint: Option<String>,
+}
+
+/// GCP Secret Manager.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "GCP Secret Manager (application default credentials)")]
+struct GcpArgs {
+    /// Import from the secrets of this project
+    #[arg(long, value_name = "PROJECT")]
+    gcp_secrets: Option<String>,
+    /// Only secrets that match this filter, in Google's syntax
+    #[arg(long, value_name = "FILTER", requires = "gcp_secrets")]
+    gcp_filter: Option<String>,
+    /// Another address than Google's
+    #[arg(long, value_name = "URL", requires = "gcp_secrets", value_parser = service_url)]
+    gcp_endpoint: Option<String>,
+}
+
+/// A Vault KV v2 engine.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Vault KV v2 (token from VAULT_TOKEN, unless a file is named)")]
+struct VaultArgs {
+    /// Vault server; everything below --vault-path is imported
+    #[arg(long, value_name = "URL", value_parser = service_url)]
+    vault_kv: Option<String>,
+    /// Mount of the engine
+    #[arg(long, value_name = "MOUNT", default_value = "secret")]
+    vault_mount: String,
+    /// Folder below the mount
+    #[arg(long, value_name = "PATH", requires = "vault_kv", default_value = "")]
+    vault_path: String,
+    /// Vault namespace
+    #[arg(long, value_name = "NAMESPACE", requires = "vault_kv")]
+    vault_namespace: Option<String>,
+    /// CAs of the server, PEM
+    #[arg(long, value_name = "FILE", requires = "vault_kv")]
+    vault_ca: Option<PathBuf>,
+    /// File with a token
+    #[arg(long, value_name = "FILE", requires = "vault_kv")]
+    vault_token_file: Option<PathBuf>,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner keys import --dir ./consigner-dev --from ./validator_keys --password-file ./password
+  consigner keys import --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
+    --key admin-key.pem --from ~/.lighthouse/mainnet/validators --slashing-protection history.json
+  consigner keys import --dir ./consigner-dev --web3signer-config ./key-configs
+  consigner keys import --dir ./consigner-dev --aws-secrets --region eu-central-1 --prefix validators/ --tag env=prod
+  consigner keys import --dir ./consigner-dev --azure-vault my-vault --azure-tag env=prod
+  consigner keys import --dir ./consigner-dev --gcp-secrets my-project --gcp-filter labels.env=prod
+  consigner keys import --dir ./consigner-dev --vault-kv https://vault:8200 --vault-path validators
+
+Keys are decrypted on this machine and never written to its disk. Stop the other signer first. The command may be
+stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was done, 2 usage, 3 some keys failed (each
+is reported with file and reason).";
+
+impl SourceArgs {
+    /// Beside `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and `--aws-profile` is absent.
+    pub(in crate::keys) fn take_aws_profile(&mut self, access: &mut AccessArgs) {
+        let is_cluster_named = access.dir.is_some() || !access.endpoint.is_empty();
+        if self.aws.aws_secrets && self.aws.aws_profile.is_none() && is_cluster_named {
+            self.aws.aws_profile = access.profile.take().map(|name| name.display().to_string());
+        }
+    }
+
+    /// The sources that the flags name.
+    pub(in crate::keys) fn config(&self) -> Result<SourceConfig, String> {
+        let keystores = self.from.clone().map(|path| KeystoresConfig { path, passwords: self.passwords_of() });
+        let config = SourceConfig {
+            key_config: self.web3signer_config.clone(),
+            keystores,
+            aws_secrets: self.aws.config()?,
+            azure_vault: self.azure.config()?,
+            gcp_secrets: self.gcp.config()?,
+            vault_kv: self.vault.config()?,
+            poll_interval: Duration::MAX,
+            allow_loose_permissions: false,
+        };
+        if config.is_empty() {
+            let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
+            return Err(format!("say where the keys are: {flags}"));
+        }
+        Ok(config)
+    }
+
+    /// Where keys were looked for, for people.
+    pub(in crate::keys) fn places(&self) -> Vec<String> {
+        let directories = self.from.iter().chain(&self.web3signer_config);
+        let mut places: Vec<String> = directories.map(|path| path.display().to_string()).collect();
+        if self.aws.aws_secrets {
+            places.push("AWS Secrets Manager (names and tags as given)".to_owned());
+        }
+        places.extend(self.azure.azure_vault.iter().map(|name| format!("Azure Key Vault {name} (tags as given)")));
+        places.extend(self.gcp.gcp_secrets.iter().map(|id| format!("GCP Secret Manager of {id} (filter as given)")));
+        if let Some(address) = &self.vault.vault_kv {
+            places.push(format!("{address}, mount {}, below \"{}\"", self.vault.vault_mount, self.vault.vault_path));
+        }
+        places
+    }
+
+    fn passwords_of(&self) -> Passwords {
+        match (&self.passwords, &self.password_file) {
+            (Some(directory), _) => Passwords::Directory(directory.clone()),
+            (None, Some(file)) => Passwords::File(file.clone()),
+            (None, None) => Passwords::Beside,
+        }
+    }
+
+    /// What opens the keys.
+    pub(in crate::keys) fn pool(&self) -> DecryptPool {
+        let threads = self.threads.or_else(|| std::thread::available_parallelism().ok()).unwrap_or(NonZeroUsize::MIN);
+        DecryptPool::new(threads, self.memory_max << 20)
+    }
+}
+
+impl AwsArgs {
+    fn config(&self) -> Result<Option<AwsSecretsConfig>, String> {
+        if !self.aws_secrets {
+            return Ok(None);
+        }
+        compiled(cfg!(feature = "aws"), "--aws-secrets", "aws")?;
+        let access = AwsAccess {
+            region: self.region.clone(),
+            endpoint: self.aws_endpoint.clone(),
+            profile: self.aws_profile.clone(),
+        };
+        Ok(Some(AwsSecretsConfig { access, access_key: None, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
+    }
+}
+
+impl AzureArgs {
+    fn config(&self) -> Result<Option<AzureVaultSource>, String> {
+        let Some(name) = self.azure_vault.clone() else { return Ok(None) };
+        compiled(cfg!(feature = "azure"), "--azure-vault", "azure")?;
+        let vault = AzureVault {
+            authority: None,
+            ca: None,
+            name,
+            endpoint: self.azure_endpoint.clone(),
+            auth_mode: self.azure_auth_mode.unwrap_or(AzureAuthMode::ClientSecret),
+            tenant_id: self.azure_tenant_id.clone(),
+            client_id: self.azure_client_id.clone(),
+            client_secret: self.azure_client_secret_file.clone().map(ClientSecret::File),
+            timeout: AzureVault::TIMEOUT_DEFAULT,
+        };
+        Ok(Some(AzureVaultSource { vault, tags: self.azure_tag.clone() }))
+    }
+}
+
+impl GcpArgs {
+    fn config(&self) -> Result<Option<GcpSecretsSource>, String> {
+        let Some(id) = self.gcp_secrets.clone() else { return Ok(None) };
+        compiled(cfg!(feature = "gcp"), "--gcp-secrets", "gcp")?;
+        let project = GcpProject { id, endpoint: self.gcp_endpoint.clone() };
+        Ok(Some(GcpSecretsSource { project, filter: self.gcp_filter.clone() }))
+    }
+}
+
+impl VaultArgs {
+    fn config(&self) -> Result<Option<VaultKvConfig>, String> {
+        let Some(address) = self.vault_kv.clone() else { return Ok(None) };
+        compiled(cfg!(feature = "vault"), "--vault-kv", "vault")?;
+        let access = VaultAccess {
+            address,
+            namespace: self.vault_namespace.clone(),
+            ca: self.vault_ca.clone(),
+            auth: VaultAuth::Token { file: self.vault_token_file.clone() },
+        };
+        let (mount, path) = (self.vault_mount.clone(), self.vault_path.trim_matches('/').to_owned());
+        Ok(Some(VaultKvConfig { access, mount, path }))
+    }
+}
+
+fn compiled(is: bool, flag: &str, feature: &str) -> Result<(), String> {
+    let what = || format!("{flag}: this program was built without `{feature}`; build it with --features {feature}");
+    if is { Ok(()) } else { Err(what()) }
+}
+
+fn service_url(text: &str) -> Result<String, String> {
+    values::service_url(text).ok_or_else(|| "https://HOST[:PORT], or http:// to this machine".to_owned())
+}
+
+fn azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {
+    AzureAuthMode::named(text).ok_or_else(|| format!("one of {}", AzureAuthMode::NAMES.join(", ")))
+}
+
+fn tag(text: &str) -> Result<(String, String), String> {
+    let pair = values::pairs(&[text.to_owned()]).and_then(|mut pairs| pairs.pop());
+    pair.ok_or_else(|| "NAME=VALUE".to_owned())
+}

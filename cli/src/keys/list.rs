@@ -1,0 +1,126 @@
+//! `consigner keys list`.
+
+use super::idle;
+use crate::access::AccessArgs;
+use crate::{Exit, output};
+use clap::Args;
+use consigner_node::client::ClusterClient;
+use consigner_node::client::keys::{self, IdleFor, KeyEntry};
+use consigner_node::report::one_line;
+use consigner_rules::PublicKey;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// `consigner keys list`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    access: AccessArgs,
+    /// Only validators without an attestation for so long (2h, 7d, 10epochs) or since a date [default: 3epochs]
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::idle_for)]
+    idle: Option<IdleFor>,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner keys list --dir ./consigner-dev
+  consigner keys list --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
+    --key admin-key.pem --json
+  consigner keys list --dir ./consigner-dev --idle
+  consigner keys list --dir ./consigner-dev --idle=1d --json
+
+Every endpoint is asked for its own view. Exit codes: 0 all answered, 1 none did, 3 some did.
+With --idle one answer is enough, for all nodes give the same: 0 answered, idle validators or not; 1 no answer.";
+
+#[derive(Debug, Serialize)]
+struct Listing {
+    data: Vec<Listed>,
+    endpoints: Vec<Endpoint>,
+}
+
+#[derive(Debug, Serialize)]
+struct Listed {
+    pubkey: PublicKey,
+    data_key: String,
+    sealer: Option<String>,
+    open_on: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Endpoint {
+    url: String,
+    keys: Option<usize>,
+    error: Option<String>,
+}
+
+/// Runs the command.
+pub(super) async fn main(args: &ListArgs) -> Exit {
+    let client = match args.access.admin() {
+        Ok(client) => client,
+        Err(error) => return error.report(),
+    };
+    if let Some(idle_for) = args.idle {
+        return idle::main(&args.access, &client, idle_for).await;
+    }
+    let listing = listing(&client).await;
+    if !args.access.printed_json(&listing) {
+        print(&listing);
+    }
+    let answered = listing.endpoints.iter().filter(|endpoint| endpoint.error.is_none()).count();
+    match answered {
+        0 => Exit::Failed,
+        all if all == listing.endpoints.len() => Exit::Done,
+        _ => Exit::Partly,
+    }
+}
+
+async fn listing(client: &ClusterClient) -> Listing {
+    let asked = client.endpoints().iter().map(|url| async move { (url, keys::list(&client.only(url)).await) });
+    let mut endpoints = Vec::new();
+    let mut merged: BTreeMap<PublicKey, Listed> = BTreeMap::new();
+    for (url, answer) in futures::future::join_all(asked).await {
+        match answer {
+            Ok(found) => {
+                endpoints.push(Endpoint { url: url.clone(), keys: Some(found.len()), error: None });
+                found.into_iter().for_each(|entry| merge(&mut merged, url, entry));
+            }
+            Err(error) => {
+                endpoints.push(Endpoint { url: url.clone(), keys: None, error: Some(one_line(&error)) });
+            }
+        }
+    }
+    Listing { data: merged.into_values().collect(), endpoints }
+}
+
+fn merge(merged: &mut BTreeMap<PublicKey, Listed>, url: &str, entry: KeyEntry) {
+    let KeyEntry { pubkey, data_key, sealer, open } = entry;
+    let listed = merged.entry(pubkey).or_insert(Listed { pubkey, data_key, sealer, open_on: Vec::new() });
+    if open {
+        listed.open_on.push(url.to_owned());
+    }
+}
+
+fn print(listing: &Listing) {
+    let asked = listing.endpoints.len();
+    let errors: Vec<&String> = listing.endpoints.iter().filter_map(|endpoint| endpoint.error.as_ref()).collect();
+    if errors.len() == asked {
+        output::complain("no node lists its keys");
+        return errors.into_iter().for_each(|error| output::complain(error));
+    }
+    let row = |key: &Listed| {
+        let open_on = if key.open_on.len() == asked { "all".to_owned() } else { key.open_on.join(" ") };
+        vec![key.pubkey.to_string(), key.data_key.clone(), key.sealer.clone().unwrap_or_default(), open_on]
+    };
+    let rows: Vec<Vec<String>> = listing.data.iter().map(row).collect();
+    if listing.endpoints.iter().any(|endpoint| endpoint.error.is_none()) {
+        output::line(&output::table(&["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"], &rows));
+        output::line(&format!("{} keys", listing.data.len()));
+    } else {
+        output::complain("no endpoint answered, so the keys are not known");
+    }
+    for Endpoint { url, error, .. } in &listing.endpoints {
+        if let Some(error) = error {
+            output::line(&format!("{url}: {error}"));
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! `consigner keys take-over`: validators leave Web3Signer and sign in the cluster.
+
+use super::signers::{Signers, Verdict};
+use super::transfer::{REFUSED, Transfer};
+use super::{BATCH, ERROR, LEFT, Line, MOVES, Report, Sides, SidesArgs, move_all, signed_here};
+use crate::confirm::confirmed;
+use crate::history::{doubts, validators};
+use crate::keys::harden;
+use crate::keys::import::{Ready, SourceArgs, open_next};
+use crate::progress::Progress;
+use crate::{Exit, output};
+use clap::Args;
+use consigner_keys::DecryptPool;
+use consigner_keys::source::{Loading, fetcher};
+use consigner_node::client::ClusterClient;
+use consigner_node::client::keys::{self, KeyStatus};
+use consigner_node::config::SourceConfig;
+use consigner_node::report::one_line;
+use consigner_node::source::{self, Gathered};
+use consigner_rules::interchange::Interchange;
+use consigner_rules::{PublicKey, Root};
+use consigner_storage::web3signer::SignerRecords;
+use consigner_storage::web3signer::moves::Way;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Epochs after which a database that is in use has a newer attestation: about an hour of mainnet.
+const AGE_MAX: u64 = 10;
+
+const EXAMPLES: &str = "Examples:
+  consigner keys take-over --dir ./consigner-dev --web3signer-config ./key-configs --dry-run \\
+      --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
+  consigner keys take-over --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
+      --key admin-key.pem --from ./keystores --password-file ./password --yes \\
+      --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
+
+Web3Signer goes on running. Its database switches each validator off for every instance that uses it, and only then the
+cluster signs with the key, above everything that was signed there: about a second later. The first key goes alone; if
+it does not arrive, the others stay where they are. A Web3Signer without slashing protection, or with another database,
+would sign on: there must be none.
+
+The command may be stopped and repeated at any time; `consigner keys hand-back` is the way back. Exit codes: 0 every key
+signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with the reason).";
+
+/// `consigner keys take-over`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES, mut_arg("web3signer_db", |database| database.required(true)))]
+pub(in crate::keys) struct TakeOverArgs {
+    #[command(flatten)]
+    sides: SidesArgs,
+    /// Keys that the cluster takes although they were deleted there and it does not know what they signed since, with commas
+    #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
+    accept: Vec<PublicKey>,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+/// Runs the command.
+pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> Exit {
+    harden();
+    args.source.take_aws_profile(&mut args.sides.access);
+    run(&args).await.unwrap_or_else(|exit| exit)
+}
+
+async fn run(args: &TakeOverArgs) -> Result<Exit, Exit> {
+    let config = args.source.config().map_err(|complaint| {
+        output::complain(&complaint);
+        Exit::Usage
+    })?;
+    let SidesArgs { access, dry_run, yes, .. } = &args.sides;
+    let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Over).await?;
+    let signers = Arc::new(signers);
+    let mut report = args.sides.report();
+    doubts(&found, AGE_MAX).into_iter().for_each(|doubt| report.warn(doubt));
+    if found.other_sessions == 0 {
+        let why = "nobody else is connected to this database: a Web3Signer that runs uses another one and signs on";
+        report.warn(why.to_owned());
+    }
+    // Before anything is switched off: a key that does not open could not be brought over.
+    let (mut ready, lines) = open(&config, args.source.pool(), &signers).await;
+    lines.into_iter().for_each(|line| report.add(access, line));
+    // Those of a move that was broken off come first: they may be without a signer.
+    ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
+    let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
+    report.warn_of_doubled(&signers, &keys);
+    let (root, refused) = refused(&client, &found, &keys, &args.accept).await.map_err(|why| {
+        output::complain(&format!("nothing was changed: {why}"));
+        Exit::Failed
+    })?;
+    ready.retain(|ready| !refused.contains_key(&ready.public_key));
+    let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
+    for (key, why) in refused {
+        report.add(
+            access,
+            if signers.is_held(&key) || signers.is_there(&key) {
+                let why = format!("it stays as it is, because the cluster refuses it: {why}");
+                Line::new(key, LEFT, Some(why))
+            } else {
+                // Of a move that was broken off.
+                Line::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
+            },
+        );
+    }
+    report.warn_of_rest(&found, &keys);
+    if let Some(limit) = found.high_watermark {
+        report.warn(format!(
+            "Web3Signer's high watermark (epoch {}, slot {}) stays behind; if it is meant for these validators, set it here: \
+             consigner history watermark set-high",
+            limit.epoch, limit.slot
+        ));
+    }
+    if *dry_run {
+        keys.into_iter().for_each(|key| report.add(access, Line::new(key, MOVES, None)));
+    } else if !keys.is_empty() {
+        let question = format!(
+            "{} leave Web3Signer, are without a signer for about a second, and sign in the cluster then. Every \
+             Web3Signer that has these keys must use this database.",
+            validators(&keys)
+        );
+        confirmed(*yes, &question)?;
+        let transfer = Transfer { database: &database, client: &client, cluster: &cluster, root, accept: &args.accept };
+        let name = |ready: &Ready| ready.public_key;
+        move_all((&mut report, access), &ready, name, async |batch: &[Ready]| transfer.batch(batch).await).await;
+    }
+    if report.data.is_empty() {
+        output::complain(&format!("no key found in {}", args.source.places().join(", ")));
+    }
+    Ok(report.end(access))
+}
+
+/// The chain of both sides, and what speaks against keys: it has to be known before they are switched off.
+async fn refused(
+    client: &ClusterClient,
+    found: &SignerRecords,
+    keys: &[PublicKey],
+    accept: &[PublicKey],
+) -> Result<(Root, BTreeMap<PublicKey, String>), String> {
+    let mut root = found.genesis_validators_root;
+    let mut refused = BTreeMap::new();
+    for batch in keys.chunks(BATCH) {
+        let ours = *signed_here(client, batch, found.genesis_validators_root).await?.genesis_validators_root();
+        let theirs = found.validators.iter().filter(|validator| batch.contains(&validator.public_key));
+        let history = Interchange::minimal(*root.get_or_insert(ours), theirs.filter_map(|one| one.history.clone()));
+        let objections = keys::objections(client, batch, Some(&history.to_json()), accept).await;
+        for KeyStatus { pubkey, message, .. } in objections.map_err(|error| one_line(&error))? {
+            let key = pubkey.and_then(|key| key.parse().ok()).ok_or("the cluster refuses a key without naming it")?;
+            refused.insert(key, message.unwrap_or_default());
+        }
+    }
+    Ok((root.unwrap_or(Root([0; 32])), refused))
+}
+
+impl Report {
+    /// Whoever points a validator client here now should know of those that are not here.
+    fn warn_of_rest(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
+        let named = |key: &PublicKey| moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key));
+        let enabled = found.validators.iter().filter(|validator| validator.enabled).map(|one| one.public_key);
+        let rest: Vec<PublicKey> = enabled.filter(|key| !named(key)).collect();
+        if !rest.is_empty() {
+            self.warn(format!("{} stay in Web3Signer, because no keystore of theirs was found", validators(&rest)));
+        }
+    }
+}
+
+/// Opens the keys that move; the lines of all others.
+async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<Ready>, Vec<Line>) {
+    let Gathered { candidates, failures, .. } = source::gather(config).await;
+    let failed = |pubkey, origin: &str, why: &str| {
+        let message = Some(format!("{origin}: {why}"));
+        Line { pubkey, status: LEFT, message, seconds_without_signer: None }
+    };
+    let mut lines: Vec<Line> =
+        failures.iter().map(|failure| failed(None, &failure.source, &one_line(&failure.error))).collect();
+    let mut ready: Vec<Ready> = Vec::new();
+    let known = Arc::clone(signers);
+    let stays = move |key: &PublicKey| known.to_cluster(key) != Verdict::Moves;
+    let mut loading = Loading::new(candidates, pool, Some(fetcher()), stays);
+    let mut progress = Progress::new("opened", "keys", 0);
+    while let Some(opened) = open_next(&mut loading, &mut progress).await {
+        match opened {
+            // A wallet or a vault tells only now whose key it is.
+            Ok(key) => match Line::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
+                Some(line) => lines.push(line),
+                None => ready.push(key),
+            },
+            Err(line) if line.status == ERROR => {
+                lines.push(failed(line.pubkey, &line.origin, line.message.as_deref().unwrap_or_default()));
+            }
+            // Not opened because it does not move, or a second copy of one that does.
+            Err(line) => {
+                let stays = line.pubkey.and_then(|key| Line::of_verdict(key, signers.to_cluster(&key)));
+                lines.extend(stays);
+            }
+        }
+    }
+    (ready, lines)
+}

@@ -1,0 +1,157 @@
+//! Some keys on their way from Web3Signer's database into the cluster.
+
+use super::{ERROR, LEFT, Line, PATIENCE, RETRY_PAUSE, patiently};
+use crate::keys::import::{Ready, send_secrets};
+use crate::output;
+use consigner_keys::SecretKey;
+use consigner_node::client::ClusterClient;
+use consigner_node::client::keys;
+use consigner_node::report::one_line;
+use consigner_rules::interchange::Interchange;
+use consigner_rules::{PublicKey, Root};
+use consigner_storage::web3signer::moves::{self, SwitchedOff};
+use consigner_storage::web3signer::{Web3SignerDb, Web3SignerError};
+use std::time::{Duration, Instant};
+
+/// For one call to the cluster, over all its endpoints. The database counts on it that none is sent much later than it
+/// was told.
+const CALL_MAX: Duration = Duration::from_secs(400);
+
+/// Of a key that left Web3Signer, and that the cluster did not take.
+pub(super) const REFUSED: &str =
+    "it is without a signer: repeat the command, or give it back with `consigner keys hand-back`";
+
+/// Of a key of which nobody knows whether the cluster took it.
+const UNKNOWN: &str = "it is off in Web3Signer, and the cluster may have it: switch it on nowhere by hand, and repeat the \
+                       command, or give it back with `consigner keys hand-back`";
+
+/// Of a key that both have.
+const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the cluster took it; \
+                       repeat the command now";
+
+/// From where, and to where.
+pub(super) struct Transfer<'a> {
+    pub(super) database: &'a Web3SignerDb,
+    pub(super) client: &'a ClusterClient,
+    /// Its instance.
+    pub(super) cluster: &'a str,
+    /// The chain of both.
+    pub(super) root: Root,
+    /// Keys that the cluster takes whatever speaks against them.
+    pub(super) accept: &'a [PublicKey],
+}
+
+impl Transfer<'_> {
+    /// Moves some keys; a line for each.
+    pub(super) async fn batch(&self, batch: &[Ready]) -> Vec<Line> {
+        let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
+        if let Err(why) = self.cluster_is_ready().await {
+            let why = format!("it stays as it is, because the cluster would not take it: {why}");
+            return keys.iter().map(|key| Line::new(*key, LEFT, Some(why.clone()))).collect();
+        }
+        let count = keys.len();
+        output::complain(&format!("{count} validators: switching them off in Web3Signer's database"));
+        let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
+        let off = match patiently(PATIENCE, Web3SignerError::may_pass, switch_off).await {
+            Ok(off) => off,
+            Err(error) => {
+                let why = one_line(&error);
+                let why =
+                    format!("it is not known to be switched off in Web3Signer's database, repeat the command: {why}");
+                return keys.iter().map(|key| Line::new(*key, ERROR, Some(why.clone()))).collect();
+            }
+        };
+        output::complain(&format!("{count} validators: switched off there, and brought to the cluster"));
+        let SwitchedOff { validators, histories, import_arrives } = off;
+        let history = Interchange::minimal(self.root, histories).to_json();
+        let (moving, others): (Vec<&Ready>, Vec<&Ready>) =
+            batch.iter().partition(|ready| validators.contains(&ready.public_key));
+        let mut lines = self.bring(moving, &history, import_arrives).await;
+        let why = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
+        lines.extend(others.iter().map(|ready| Line::new(ready.public_key, LEFT, Some(why.to_owned()))));
+        lines
+    }
+
+    /// Shows by the very call that is about to matter, without a key in it, that the cluster answers in time, lets this
+    /// operator import, and signs for the same chain.
+    async fn cluster_is_ready(&self) -> Result<(), String> {
+        let history = Interchange::new(self.root).to_json();
+        match tokio::time::timeout(PATIENCE, send_secrets(self.client, &[], Some(&history), &[])).await {
+            Ok(answer) => answer.map(drop).map_err(|error| one_line(&error)),
+            Err(_) => Err(format!("an endpoint gave no answer within {} s; leave it out", PATIENCE.as_secs())),
+        }
+    }
+
+    /// Asks the cluster until it has all of them, or patience ends.
+    async fn bring(&self, mut moving: Vec<&Ready>, history: &str, mut import_arrives: bool) -> Vec<Line> {
+        let begun = Instant::now();
+        let mut done = Vec::new();
+        loop {
+            let answers = self.attempt(&moving, history, import_arrives).await.unwrap_or_else(|why| {
+                import_arrives = true;
+                let line = |ready: &&Ready| Line::new(ready.public_key, ERROR, Some(format!("{UNKNOWN}: {why}")));
+                moving.iter().map(|ready| Answer::Again(line(ready))).collect()
+            });
+            let mut failed = Vec::new();
+            for answer in answers {
+                match answer {
+                    Answer::Final(line) => done.push(line),
+                    Answer::Again(line) => failed.push(line),
+                }
+            }
+            if failed.is_empty() || begun.elapsed() > PATIENCE {
+                done.extend(failed);
+                return done;
+            }
+            moving.retain(|ready| failed.iter().any(|line| line.pubkey == Some(ready.public_key)));
+            // Until there is a leader again.
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// One call to the cluster; an answer for each key. Fails where nobody knows what became of it.
+    async fn attempt(&self, moving: &[&Ready], history: &str, import_arrives: bool) -> Result<Vec<Answer>, String> {
+        let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
+        let standing = moves::ask(self.database, self.cluster, &keys).await.map_err(|error| one_line(&error))?;
+        let asked: Vec<&Ready> = moving.iter().copied().filter(|ready| standing.contains(&ready.public_key)).collect();
+        let secrets: Vec<&SecretKey> = asked.iter().map(|ready| &ready.secret).collect();
+        let call =
+            tokio::time::timeout(CALL_MAX, keys::import(self.client, &secrets, Some(history), self.accept)).await;
+        let answers = call.map_err(|_| "the cluster gave no answer".to_owned())?.map_err(|error| one_line(&error))?;
+        let is_held = |status: &str| matches!(status, "imported" | "duplicate");
+        let held = asked.iter().zip(&answers).filter(|(_, answer)| is_held(&answer.status));
+        let held: Vec<PublicKey> = held.map(|(ready, _)| ready.public_key).collect();
+        output::complain(&format!("{} validators: the cluster has them", held.len()));
+        let finished = moves::finish(self.database, &held, import_arrives).await.map_err(|error| one_line(&error))?;
+        let of_asked = asked.iter().zip(answers).map(|(ready, answer)| {
+            let key = ready.public_key;
+            if finished.doubled.contains(&key) {
+                return Answer::Final(Line::new(key, ERROR, Some(DOUBLED.to_owned())));
+            }
+            if !is_held(&answer.status) {
+                let why = answer.message.unwrap_or(answer.status);
+                return Answer::Again(Line::new(key, ERROR, Some(format!("{REFUSED}: {why}"))));
+            }
+            // One that was there already came by a call whose answer is lost; nobody knows since when it signs.
+            let gap = finished.without_signer.get(&key).filter(|_| answer.status == "imported");
+            Answer::Final(Line::moved(key, gap.copied(), answer.message))
+        });
+        let called_off = keys.iter().filter(|key| !standing.contains(key)).map(|key| {
+            let line = if import_arrives {
+                Line::new(*key, ERROR, Some(DOUBLED.to_owned()))
+            } else {
+                let why = "it was switched on again in Web3Signer meanwhile, and is left there";
+                Line::new(*key, LEFT, Some(why.to_owned()))
+            };
+            Answer::Final(line)
+        });
+        Ok(of_asked.chain(called_off).collect())
+    }
+}
+
+/// What one call brought for a key.
+enum Answer {
+    Final(Line),
+    /// Another call may bring more.
+    Again(Line),
+}

@@ -1,0 +1,52 @@
+//! The keys that a command names: one by one, or in a file.
+
+use crate::history::listed;
+use clap::Args;
+use consigner_rules::PublicKey;
+use std::collections::HashSet;
+use std::path::PathBuf;
+
+/// `PUBKEY..` and `--from-file`.
+#[derive(Debug, Args)]
+pub(super) struct NamedKeys {
+    /// Public keys
+    #[arg(value_name = "PUBKEY", required_unless_present = "from_file")]
+    public_keys: Vec<PublicKey>,
+    /// File with public keys, one per line; # begins a comment
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+}
+
+impl NamedKeys {
+    /// Each key once, in the order given.
+    ///
+    /// # Errors
+    /// What is wrong with the file, in words.
+    pub(super) fn all(&self) -> Result<Vec<PublicKey>, String> {
+        let mut found = self.public_keys.clone();
+        if let Some(file) = &self.from_file {
+            found.extend(listed(file)?);
+        }
+        let mut seen = HashSet::new();
+        found.retain(|public_key| seen.insert(*public_key));
+        if found.is_empty() { Err("no public key given".to_owned()) } else { Ok(found) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    #[test]
+    fn a_list_of_keys_may_have_comments_and_names_bad_lines() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("list");
+        let key = PublicKey([7; 48]);
+        let named = NamedKeys { public_keys: vec![key], from_file: Some(file.clone()) };
+        std::fs::write(&file, format!("# leaving\n\n{key}  # first\n")).unwrap();
+        assert_eq!(named.all(), Ok(vec![key]), "once");
+        std::fs::write(&file, format!("{key}\n0x12\n")).unwrap();
+        assert!(named.all().unwrap_err().contains("list:2: no public key"));
+    }
+}

@@ -1,0 +1,421 @@
+//! `consigner keys rewrap`: all keys under one data key of the wanted sealer, while the cluster signs.
+//!
+//! In: what every member says about sealers and data keys. Out: keys moved in steps, old data keys removed. Every step
+//! is one command of the cluster, so the command may be stopped and repeated anywhere. Deliberately absent: secrets; the
+//! nodes reseal.
+
+use super::{PATIENCE, patiently};
+use crate::access::AccessArgs;
+use crate::progress::Progress;
+use crate::{Exit, fail, output};
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use consigner_node::client::keys::{self, DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
+use consigner_node::client::{CallError, ClusterClient, members};
+use consigner_node::config::keys::SEALERS;
+use consigner_node::report::one_line;
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// `consigner keys rewrap`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct RewrapArgs {
+    #[command(flatten)]
+    access: AccessArgs,
+    /// Kind of the sealer to move to [default: keys.sealer.use of the nodes]
+    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(SEALERS))]
+    to: Option<String>,
+    /// Make a new data key although one under the sealer's current master key exists
+    #[arg(long)]
+    force_new_data_key: bool,
+    /// How many seconds to wait for a member that does not answer or cannot open the new data key
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    patience: u64,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner keys rewrap --dir ./consigner-dev                       under keys.sealer.use of the nodes
+  consigner keys rewrap --dir ./consigner-dev --to vault-transit
+  consigner keys rewrap --dir ./consigner-dev --force-new-data-key  also when nothing else changed
+
+Signing goes on meanwhile. No key moves before all members have the same master key and have opened the new data key.
+The command may be stopped and repeated. Exit codes: 0 all keys lie under the new data key, 1 nothing was moved, 2 usage,
+3 some keys are left.";
+
+/// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may hold.
+const STEP: u64 = 500;
+
+/// Data keys that one call of the API removes at most.
+const REMOVED_MAX: usize = 16;
+
+/// How often keys that were imported under an old data key meanwhile are moved after the others.
+const ROUNDS_MAX: u32 = 10;
+
+/// Between two looks at members that are not ready yet.
+const POLL: Duration = Duration::from_millis(250);
+
+/// How often the wait is explained.
+const EXPLAIN: Duration = Duration::from_secs(5);
+
+/// Why the keys were not moved.
+#[derive(Debug, thiserror::Error)]
+enum RewrapError {
+    /// A call failed.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The nodes are set up differently.
+    #[error("{0}")]
+    Setup(String),
+    /// A member did not get there.
+    #[error("not all members are ready after {seconds} s: {}; nothing is lost, repeat the command", missing.join("; "))]
+    Late {
+        /// Time waited.
+        seconds: u64,
+        /// Who, and why.
+        missing: Vec<String>,
+    },
+}
+
+/// What was done, for scripts.
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    data_key: String,
+    sealer: String,
+    /// The master key that wraps the data key, for people.
+    master: String,
+    moved: u64,
+    /// Keys under other data keys; `None`: no member told.
+    remaining: Option<u64>,
+    removed: Vec<RemovedDataKey>,
+}
+
+/// Runs the command.
+pub(super) async fn main(args: &RewrapArgs) -> Exit {
+    let client = match args.access.admin() {
+        Ok(client) => client,
+        Err(error) => return error.report(),
+    };
+    let mut report = Report::default();
+    let ended = rewrap(args, &client, &mut report).await;
+    if !args.access.printed_json(&report) && !report.data_key.is_empty() {
+        print(&report);
+    }
+    match ended {
+        Ok(()) => Exit::Done,
+        Err(error) => {
+            let failed = fail(&error);
+            if report.moved > 0 { Exit::Partly } else { failed }
+        }
+    }
+}
+
+async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut Report) -> Result<(), RewrapError> {
+    let patience = Duration::from_secs(args.patience);
+    // A member that is down might not open the new data key, and nobody would notice before its next start.
+    let views = until(client, patience, |views| {
+        report.remaining = Some(left(&views[0].1, ""));
+        report.sealer = wanted_sealer(args.to.as_deref(), views)?;
+        let failing = failing(&report.sealer, views);
+        if failing.is_empty() {
+            agree(&report.sealer, views)?;
+        }
+        Ok(failing)
+    })
+    .await?;
+    let before: Vec<String> = views[0].1.data.iter().map(|data_key| data_key.id.clone()).collect();
+    let reusable = (!args.force_new_data_key).then(|| reusable(&report.sealer, &views)).flatten();
+    let id = match reusable {
+        Some(id) => id,
+        None => until_made(client, &report.sealer, patience).await?,
+    };
+    report.remaining = Some(left(&views[0].1, &id));
+    let opened = until(client, patience, |views| agree(&report.sealer, views).map(|()| not_open(&id, views))).await;
+    if opened.is_err() && !before.contains(&id) {
+        // It would stay closed on some member for ever. If this fails, the next rewrap removes it.
+        let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
+    }
+    let mut view = opened?.swap_remove(0).1;
+    report.data_key = id;
+    report.master = sealer_of(&view, &report.sealer).map(|sealer| sealer.master.clone()).unwrap_or_default();
+    for _ in 0..ROUNDS_MAX {
+        move_all(client, report, patience).await?;
+        remove_others(client, &view, report, patience).await?;
+        // An import may have used an old data key meanwhile, or made another one.
+        view = patiently(patience, CallError::may_pass, || keys::data_keys(client)).await?;
+        report.remaining = Some(left(&view, &report.data_key));
+        if report.remaining == Some(0) {
+            return Ok(());
+        }
+    }
+    Err(RewrapError::Setup("imports keep using another data key; repeat the command when they are done".to_owned()))
+}
+
+type View = (u64, DataKeys);
+
+/// Keys that do not lie under this data key.
+fn left(view: &DataKeys, id: &str) -> u64 {
+    view.data.iter().filter(|data_key| data_key.id != id).map(|data_key| data_key.keys).sum()
+}
+
+async fn remove_others(
+    client: &ClusterClient,
+    view: &DataKeys,
+    report: &mut Report,
+    patience: Duration,
+) -> Result<(), CallError> {
+    let others: Vec<String> =
+        view.data.iter().map(|data_key| data_key.id.clone()).filter(|id| *id != report.data_key).collect();
+    report.removed.retain(|removed| !others.contains(&removed.id));
+    for others in others.chunks(REMOVED_MAX) {
+        report
+            .removed
+            .extend(patiently(patience, CallError::may_pass, || keys::remove_data_keys(client, others)).await?);
+    }
+    Ok(())
+}
+
+/// Has a data key made, and says once why that takes long.
+async fn until_made(client: &ClusterClient, sealer: &str, patience: Duration) -> Result<String, CallError> {
+    let explained = std::sync::Once::new();
+    let may_pass = |error: &CallError| {
+        if error.may_pass() {
+            explained.call_once(|| output::complain(&format!("waiting: {}", one_line(error))));
+        }
+        error.may_pass()
+    };
+    patiently(patience, may_pass, || keys::new_data_key(client, sealer)).await
+}
+
+/// A line for each member that could not open the data key if it started now.
+fn not_open(id: &str, views: &[View]) -> Vec<String> {
+    let line = |(node, view): &View| {
+        let why = match view.data.iter().find(|data_key| data_key.id == id) {
+            Some(DataKeyEntry { error: Some(why), .. }) => why,
+            Some(entry) if entry.open => return None,
+            Some(_) => "it is being opened",
+            None => "it has not arrived",
+        };
+        Some(format!("node {node} has not opened data key {id}: {why}"))
+    };
+    views.iter().filter_map(line).collect()
+}
+
+/// The views of the members that answer, and a line for each that does not.
+async fn look(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
+    let members = match members::find(client).await {
+        Ok(members) => members,
+        Err(error) => return (Vec::new(), vec![one_line(&error)]),
+    };
+    let asked = members.into_iter().map(|(node, url)| async move {
+        match url {
+            Ok(url) => {
+                keys::data_keys(&client.only(&url)).await.map(|view| (node, view)).map_err(|e| (node, one_line(&e)))
+            }
+            Err(why) => Err((node, why)),
+        }
+    });
+    let (mut views, mut missing) = (Vec::new(), Vec::new());
+    for answer in futures::future::join_all(asked).await {
+        match answer {
+            Ok(view) => views.push(view),
+            Err((node, why)) => missing.push(format!("node {node}: {why}")),
+        }
+    }
+    (views, missing)
+}
+
+/// Looks until every member answers and `judge` misses nothing in their views, of which there is at least one.
+async fn until(
+    client: &ClusterClient,
+    patience: Duration,
+    mut judge: impl FnMut(&[View]) -> Result<Vec<String>, RewrapError>,
+) -> Result<Vec<View>, RewrapError> {
+    let begun = Instant::now();
+    let mut explained = begun;
+    loop {
+        let (views, mut missing) = look(client).await;
+        if !views.is_empty() {
+            missing.extend(judge(&views)?);
+            if missing.is_empty() {
+                return Ok(views);
+            }
+        }
+        if begun.elapsed() > patience {
+            return Err(RewrapError::Late { seconds: patience.as_secs(), missing });
+        }
+        if explained.elapsed() > EXPLAIN {
+            explained = Instant::now();
+            output::complain(&format!("waiting: {}", missing.join("; ")));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The kind asked for, or the one that all nodes use; set up on every node.
+fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String, RewrapError> {
+    let (first_node, first) = &views[0];
+    let wanted = asked.unwrap_or(&first.in_use);
+    for (node, view) in views {
+        if asked.is_none() && view.in_use != first.in_use {
+            let (one, other) = (&first.in_use, &view.in_use);
+            let what = format!(
+                "keys.sealer.use is {one} on node {first_node} and {other} on node {node}: make them equal, or say --to"
+            );
+            return Err(RewrapError::Setup(what));
+        }
+        if sealer_of(view, wanted).is_none() {
+            let what =
+                format!("node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it");
+            return Err(RewrapError::Setup(what));
+        }
+    }
+    Ok(wanted.to_owned())
+}
+
+fn sealer_of<'a>(view: &'a DataKeys, kind: &str) -> Option<&'a SealerEntry> {
+    view.sealers.iter().find(|sealer| sealer.kind == kind)
+}
+
+/// A line for each member whose sealer fails: what it calls current may be wrapped under a key that was replaced.
+fn failing(kind: &str, views: &[View]) -> Vec<String> {
+    let line = |(node, view): &View| {
+        Some(format!("node {node} cannot use sealer {kind}: {}", sealer_of(view, kind)?.error.as_ref()?))
+    };
+    views.iter().filter_map(line).collect()
+}
+
+/// Refuses if a data key is under the current master key for one member and not for another. The names of master keys
+/// would not tell: one key has several, and earlier versions give no other.
+fn agree(kind: &str, views: &[View]) -> Result<(), RewrapError> {
+    let entries = || views.iter().flat_map(|(_, view)| &view.data).filter(|entry| entry.sealer == kind);
+    if !entries().any(|one| entries().any(|other| one.id == other.id && one.current != other.current)) {
+        return Ok(());
+    }
+    let each =
+        views.iter().filter_map(|(node, view)| Some(format!("node {node} has {}", sealer_of(view, kind)?.master)));
+    Err(RewrapError::Setup(format!(
+        "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
+         keys.sealer.{kind}, restart those that change, and repeat the command",
+        each.collect::<Vec<_>>().join(", ")
+    )))
+}
+
+/// The data key under the current master key, on every node's word, that most keys lie under already.
+fn reusable(sealer: &str, views: &[View]) -> Option<String> {
+    let current = |id: &str, view: &DataKeys| view.data.iter().any(|entry| entry.id == id && entry.current);
+    let (_, first) = &views[0];
+    let candidates = first.data.iter().filter(|entry| entry.sealer == sealer);
+    let everywhere = candidates.filter(|entry| views.iter().all(|(_, view)| current(&entry.id, view)));
+    everywhere.max_by_key(|entry| entry.keys).map(|entry| entry.id.clone())
+}
+
+/// Moves what can be moved: each member in turn takes the keys whose data key it has open.
+async fn move_all(client: &ClusterClient, report: &mut Report, patience: Duration) -> Result<(), RewrapError> {
+    let mut progress: Option<Progress> = None;
+    let mut reasons = Vec::new();
+    let members = patiently(patience, CallError::may_pass, || members::find(client)).await?;
+    for (node, url) in members {
+        let why = match url {
+            Ok(url) => match move_through(&client.only(&url), report, &mut progress, patience).await {
+                // What may remain then was imported meanwhile, and is left to the next round.
+                Ok(skipped) if skipped.is_empty() => return Ok(()),
+                Ok(skipped) => skipped.join("; "),
+                Err(error) => one_line(&error),
+            },
+            Err(why) => why,
+        };
+        reasons.push(format!("node {node}: {why}"));
+    }
+    Err(RewrapError::Setup(format!("no member can move the remaining keys: {}", reasons.join("; "))))
+}
+
+/// Until one member moves no more; why it skips the rest.
+async fn move_through(
+    member: &ClusterClient,
+    report: &mut Report,
+    progress: &mut Option<Progress>,
+    patience: Duration,
+) -> Result<Vec<String>, CallError> {
+    let id = report.data_key.clone();
+    loop {
+        let step = patiently(patience.min(PATIENCE), CallError::may_pass, || keys::rewrap(member, &id, STEP)).await?;
+        report.moved += step.moved;
+        report.remaining = Some(step.remaining);
+        let total = report.moved + step.remaining;
+        progress.get_or_insert_with(|| Progress::new("moved", "keys", total)).reached(report.moved);
+        if step.remaining == 0 || step.moved == 0 {
+            return Ok(step.why);
+        }
+    }
+}
+
+fn print(report: &Report) {
+    let Report { data_key, sealer, master, moved, remaining, removed } = report;
+    let left = remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
+    output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}{left}"));
+    output::line(&format!("master key: {master}"));
+    for RemovedDataKey { id, status } in removed {
+        output::line(&format!("data key {id}: {status}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+
+    fn view(node: u64, in_use: &str, data_keys: &[(&str, &str, bool, u64)]) -> View {
+        let sealer = |kind: &&str| SealerEntry { kind: (*kind).into(), master: "m".into(), error: None };
+        let data_key = |(id, sealer, current, keys): &(&str, &str, bool, u64)| DataKeyEntry {
+            id: (*id).into(),
+            sealer: (*sealer).into(),
+            current: *current,
+            open: true,
+            keys: *keys,
+            waiting_keys: 0,
+            error: None,
+        };
+        let sealers = ["local", in_use].iter().map(sealer).collect();
+        (node, DataKeys { in_use: in_use.into(), sealers, data: data_keys.iter().map(data_key).collect() })
+    }
+
+    #[test]
+    fn the_wanted_sealer_is_set_up_on_every_node_or_said() {
+        let alike = [view(1, "aws-kms", &[]), view(2, "aws-kms", &[])];
+        assert_eq!(wanted_sealer(None, &alike).unwrap(), "aws-kms");
+        assert_eq!(wanted_sealer(Some("local"), &alike).unwrap(), "local");
+        let different = [view(1, "aws-kms", &[]), view(2, "local", &[])];
+        assert!(wanted_sealer(None, &different).unwrap_err().to_string().contains("node 2"));
+        let missing = wanted_sealer(Some("aws-kms"), &different).unwrap_err().to_string();
+        assert!(missing.contains("node 2 has no sealer of kind aws-kms"), "{missing}");
+        let mut silent = alike;
+        silent[1].1.sealers[1].error = Some("throttled".into());
+        assert_eq!(failing("aws-kms", &silent), ["node 2 cannot use sealer aws-kms: throttled"]);
+        assert!(failing("local", &silent).is_empty(), "the others do not matter");
+    }
+
+    #[test]
+    fn members_with_another_master_key_are_named() {
+        let mut views =
+            [view(1, "aws-kms", &[("a", "aws-kms", false, 9)]), view(2, "aws-kms", &[("a", "aws-kms", true, 9)])];
+        views[0].1.sealers[1].master = "new".into();
+        let refusal = agree("aws-kms", &views).unwrap_err().to_string();
+        assert!(refusal.contains("node 1 has new, node 2 has m"), "{refusal}");
+        assert!(agree("local", &views).is_ok(), "the sealer that is left does not matter");
+        views[1].1.data[0].current = false;
+        assert!(agree("aws-kms", &views).is_ok(), "one key may have two names");
+    }
+
+    #[test]
+    fn only_a_data_key_that_is_current_everywhere_is_used_again() {
+        let keys = [("a", "local", true, 1), ("b", "local", true, 5), ("c", "aws-kms", true, 9)];
+        let views = [view(1, "local", &keys), view(2, "local", &keys)];
+        assert_eq!(reusable("local", &views).as_deref(), Some("b"), "most keys lie there already");
+        let rotated = [("a", "local", true, 1), ("b", "local", false, 5)];
+        let views = [view(1, "local", &keys), view(2, "local", &rotated)];
+        assert_eq!(reusable("local", &views).as_deref(), Some("a"));
+        assert_eq!(reusable("vault-transit", &views), None);
+    }
+}

@@ -1,0 +1,185 @@
+//! `consigner run`: from file, environment and flags to a running node.
+
+use super::{Exit, fail, output};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use consigner_node::config::web3signer::{self, CommandLine};
+use consigner_node::config::{self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings, flags};
+use consigner_node::serve::{self, preflight};
+use consigner_node::user::User;
+use futures::FutureExt as _;
+use std::path::{Path, PathBuf};
+use tokio::signal::unix::SignalKind;
+
+/// `consigner run`. Written by hand because its flags come from the table of configuration keys.
+#[derive(Debug)]
+pub struct RunArgs {
+    config: Option<PathBuf>,
+    /// Whether `--config` names the file, and not its variable.
+    is_config_flag: bool,
+    dry_run: bool,
+    stop_with_stdin: bool,
+    accept_digest: Option<u64>,
+    flags: Vec<FlagValue>,
+    pub(super) web3signer: CommandLine,
+}
+
+impl FromArgMatches for RunArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self {
+            config: matches.get_one::<PathBuf>("config").cloned(),
+            is_config_flag: matches.value_source("config") == Some(ValueSource::CommandLine),
+            dry_run: matches.get_flag("dry-run"),
+            stop_with_stdin: matches.get_flag("stop-with-stdin"),
+            accept_digest: matches.get_one("accept-digest").copied(),
+            flags: flags::values(matches),
+            web3signer: CommandLine::default(),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner run --config /etc/consigner/consigner.yaml
+  consigner run --config consigner.yaml --dry-run             check, start nothing
+  CONSIGNER_LOG_LEVEL=debug consigner run --config consigner.yaml
+
+Flags override CONSIGNER_* variables, which override the file.
+
+Exit codes: 0 stopped in order, 1 failed and worth another try (a file, mount or address may come later),
+2 the configuration cannot become right by itself.";
+
+const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or without the word `run`:
+  consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
+With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
+not listed here are taken with a note or refused with the reason (docs/MIGRATION.md):";
+
+impl Args for RunArgs {
+    fn augment_args(command: Command) -> Command {
+        let command = command
+            .after_help(format!("{EXAMPLES}\n\n{WEB3SIGNER}{}", web3signer::help()))
+            .arg(
+                Arg::new("config")
+                    .long("config")
+                    .value_name("FILE")
+                    .env("CONSIGNER_CONFIG")
+                    .required(true)
+                    .value_parser(value_parser!(PathBuf))
+                    .help("Configuration file; --config-file takes ours or Web3Signer's"),
+            )
+            .arg(
+                Arg::new("dry-run")
+                    .long("dry-run")
+                    .action(ArgAction::SetTrue)
+                    .help("Check the configuration and the files it names, then stop"),
+            )
+            .arg(
+                Arg::new("stop-with-stdin")
+                    .long("stop-with-stdin")
+                    .action(ArgAction::SetTrue)
+                    .hide(true)
+                    .help("Stop when standard input ends; a supervisor holds the other end"),
+            );
+        let command = command.arg(
+            Arg::new("accept-digest")
+                .long("accept-digest")
+                .value_name("LOG_INDEX")
+                .value_parser(value_parser!(u64))
+                .help("Go on after \"state differs from the proposer's\": this node's state is right up to there"),
+        );
+        flags::augment(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+/// Loads a configuration with the environment and flags laid over it, for commands that start no node.
+///
+/// # Errors
+/// [`Exit::Usage`], after every problem has been said.
+pub fn load(file: &Path, flags: &[FlagValue]) -> Result<Loaded, Exit> {
+    let checked = |mut loaded: Loaded| {
+        loaded.remarks.extend(loaded.config.check_files(file)?);
+        Ok(loaded)
+    };
+    config::load(file, config::environment(), flags).and_then(checked).map_err(|error| {
+        error.0.iter().for_each(|problem| output::complain(&problem.to_string()));
+        Exit::Usage
+    })
+}
+
+/// Says why the node does not start, in the form of its log. Supervisors give up on exit code 2, so that is for what
+/// cannot become right by itself.
+fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
+    let problems = error.0.iter().map(ToString::to_string);
+    let is_json = settings.text("log.format").is_some_and(|format| format.eq_ignore_ascii_case("json"));
+    // Either way through the log's queue: a process that hangs in a write is never started again.
+    let format = if is_json { LogFormat::Json } else { LogFormat::Text };
+    serve::logging::start(&LogConfig { level: "error".to_owned(), format });
+    if is_json {
+        problems.for_each(|error| tracing::error!(error, "the node cannot run"));
+    } else {
+        problems.for_each(|problem| output::complain(&problem));
+    }
+    if error.may_pass() { Exit::Failed } else { Exit::Usage }
+}
+
+/// Runs the command.
+#[must_use]
+pub fn main(args: &RunArgs) -> Exit {
+    if let Some(why) = &args.web3signer.other_command {
+        output::complain(why);
+        return Exit::Usage;
+    }
+    let settings = {
+        let environment: Vec<_> = config::environment().collect();
+        web3signer::gather(args.config.as_deref(), args.is_config_flag, &environment, &args.flags, &args.web3signer)
+    };
+    let user = User::this_process();
+    if args.dry_run {
+        return super::config::check(&settings, &user, false, false);
+    }
+    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(&error),
+    };
+    // Loaders set their gauges.
+    serve::telemetry::recorder();
+    let loading = async {
+        // A reload that is asked for meanwhile must not end the process.
+        let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
+        preflight::load(&settings, &user).await
+    };
+    let mut prepared = match runtime.block_on(loading.boxed_local()) {
+        Ok(prepared) => prepared,
+        Err(error) => return refuse(&settings, &error),
+    };
+    prepared.config.accept_digest = args.accept_digest;
+    serve::logging::start(&prepared.config.log);
+    for warning in settings.remarks.iter().chain(&prepared.warnings) {
+        tracing::warn!("{warning}");
+    }
+    // These are about the slashing protection: a quiet log must not hide them.
+    match prepared.config.log.level.as_str() {
+        "error" => settings.warnings.iter().for_each(|warning| tracing::error!("{warning}")),
+        "off" => settings.warnings.iter().for_each(|warning| output::complain(warning)),
+        _ => {}
+    }
+    // Boxed for the same reason as other commands.
+    let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());
+    // What still blocks (a read of stdin, a pool) must not hold up the exit.
+    runtime.shutdown_background();
+    match ended {
+        Ok(()) => Exit::Done,
+        Err(error) => {
+            tracing::error!(error = %consigner_node::report::one_line(&error), "the node cannot run");
+            Exit::Failed
+        }
+    }
+}

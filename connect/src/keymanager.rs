@@ -1,0 +1,171 @@
+//! Calls of the key manager API: each goes to one node, with the key manager's credential.
+//!
+//! A change is never sent twice. The second answer would call a key a `duplicate` or `not_active`, and a late copy could
+//! undo what the caller did next. So a node is looked at first, and the call follows on the same connection. That is
+//! HTTP/2: a node gives an import ten minutes there, and pings tell a slow node from a dead one.
+
+use super::credential::{Credential, CredentialError, CredentialFiles};
+use super::dispatch::{Dispatcher, Request};
+use super::nodes::Nodes;
+use super::pin::Seen;
+use bytes::Bytes;
+use consigner_api::INSTANCE_HEADER;
+use consigner_net::{ChannelError, PeerChannel, Response};
+use consigner_node::report::one_line;
+use http::header::{AUTHORIZATION, RETRY_AFTER};
+use http::{HeaderValue, Method, StatusCode};
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+
+/// Of a whole call: a node answers within 600 s, if only to say that it is not done.
+pub(super) const DEADLINE: Duration = Duration::from_secs(660);
+
+/// A node that needs longer for a look is not given a change.
+const LOOK_DEADLINE: Duration = Duration::from_secs(5);
+
+/// How often every node is tried. With the pauses between, that outlasts an election.
+const ROUNDS: usize = 4;
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a call waits in all for a node's rate limit: tools import key by key, and stop at the first 429.
+const RATE_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A list of 100,000 keys has 15 MB, their history twice that.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// Asks the key manager API of the nodes.
+pub(super) struct KeyManager {
+    nodes: Nodes,
+    /// Knows which cluster signs here; keys go to no other.
+    signing: Arc<Dispatcher>,
+    files: CredentialFiles,
+    credential: RwLock<Credential>,
+}
+
+/// Why a call has no node's answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unanswered {
+    #[error("no node took the call, and nothing was changed: {0}; try again")]
+    NotTaken(String),
+    #[error(
+        "the call may or may not have been carried out: {0}; repeat it: an import skips the keys that are held, and a \
+         deletion returns the slashing protection data again"
+    )]
+    Lost(String),
+}
+
+impl KeyManager {
+    pub(super) fn new(nodes: Nodes, signing: Arc<Dispatcher>, files: CredentialFiles) -> Result<Self, CredentialError> {
+        let credential = RwLock::new(files.read()?);
+        Ok(Self { nodes, signing, files, credential })
+    }
+
+    /// Reads the credential again. On an error the old one stays.
+    pub(super) fn reload(&self) -> Result<(), CredentialError> {
+        let fresh = self.files.read()?;
+        *self.credential.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+        Ok(())
+    }
+
+    /// The answer of the first node that takes the call.
+    pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, Unanswered> {
+        if !self.signing.nodes().pin().settled(deadline).await {
+            return Err(Unanswered::NotTaken("not every endpoint was looked at yet".to_owned()));
+        }
+        let credential = self.credential.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut reasons = BTreeMap::new();
+        for round in 1..=ROUNDS {
+            for node in self.nodes.order() {
+                let reason = match self.look(node, &credential, round == ROUNDS).await {
+                    Ok(channel) => match self.call(&channel, request, &credential, deadline).await {
+                        Ok(answer) => {
+                            // The next call, which may be the caller's repetition, goes to another node first.
+                            self.nodes.mark(node, answer.status.is_server_error());
+                            return Ok(answer);
+                        }
+                        Err(error) if error.is_unreachable() || request.passage.method == Method::GET => {
+                            one_line(&error)
+                        }
+                        Err(error) => {
+                            self.nodes.mark(node, true);
+                            return Err(Unanswered::Lost(one_line(&error)));
+                        }
+                    },
+                    Err(reason) => reason,
+                };
+                self.nodes.mark(node, true);
+                reasons.insert(node, reason);
+            }
+            if round < ROUNDS {
+                // The nodes may be electing a leader.
+                tokio::time::sleep(ROUND_PAUSE).await;
+            }
+        }
+        Err(Unanswered::NotTaken(reasons.into_values().collect::<Vec<_>>().join("; ")))
+    }
+
+    /// A connection to the node, if it answers for our cluster. One that cannot sign may still manage keys, or say why
+    /// not: it does as the `last_resort`.
+    async fn look(&self, node: usize, credential: &Credential, last_resort: bool) -> Result<PeerChannel, String> {
+        let addr = self.nodes.label(node);
+        let host = addr.rsplit_once(':').map_or("", |(host, _port)| host).trim_matches(['[', ']']).to_owned();
+        let failed = |error: ChannelError| {
+            let is_anonymous = matches!(error, ChannelError::Tls { .. }) && self.files.identity.is_none();
+            let advice = " (without --keymanager-cert, --keymanager-endpoint must name a keymanager.listen that asks \
+                          for no certificate)";
+            one_line(&error) + if is_anonymous { advice } else { "" }
+        };
+        let channel = PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(failed)?;
+        // The key manager's own listener answers 404, which names the cluster all the same.
+        let ready = channel.send(Method::GET, "/ready", &[], Bytes::new(), LOOK_DEADLINE, ANSWER_BYTES_MAX).await;
+        let (ready, _server) = ready.map_err(failed)?;
+        if !self.signing.nodes().pin().accepts(Seen::of(ready.headers())) {
+            return Err(format!("the answers of {addr} do not name the cluster of --endpoint"));
+        }
+        if ready.status().is_server_error() && !last_resort {
+            return Err(format!("{addr} is not ready"));
+        }
+        Ok(channel)
+    }
+
+    async fn call(
+        &self,
+        channel: &PeerChannel,
+        request: &Request,
+        credential: &Credential,
+        deadline: Instant,
+    ) -> Result<Response, ChannelError> {
+        let Request { passage, headers, body } = request;
+        let mut headers = headers.clone();
+        headers.extend(credential.bearer.clone().map(|bearer| (AUTHORIZATION, bearer)));
+        let pinned = self.signing.nodes().pin().pinned();
+        let pinned = pinned.and_then(|pinned| HeaderValue::try_from(pinned.to_string()).ok());
+        headers.extend(pinned.map(|pinned| (INSTANCE_HEADER, pinned)));
+        let mut waited = Duration::ZERO;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let method = passage.method.clone();
+            let sent = channel.send(method, &passage.path, &headers, body.clone(), left, ANSWER_BYTES_MAX);
+            let (head, body) = sent.await?.0.into_parts();
+            let answer = Response { status: head.status, headers: head.headers, body };
+            // A node answers 429 before it reads the call, so this is no repetition.
+            let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX) else {
+                let node = channel.addr();
+                let status = answer.status.as_u16();
+                tracing::info!(method = %passage.method, node, status, "a call of the key manager API was answered");
+                return Ok(answer);
+            };
+            // As long as the node asks for in Retry-After.
+            tokio::time::sleep(wait).await;
+            waited += wait;
+        }
+    }
+}
+
+/// How long a 429 asks to wait; a second at least.
+fn rate_wait(answer: &Response) -> Option<Duration> {
+    let seconds = answer.headers.get(RETRY_AFTER).filter(|_| answer.status == StatusCode::TOO_MANY_REQUESTS)?;
+    let seconds: u32 = seconds.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_secs(seconds.max(1).into()))
+}

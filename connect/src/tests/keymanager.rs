@@ -1,0 +1,114 @@
+//! The key manager API: who is asked, how often, and with what.
+
+use super::harness::{FakeNode, Manner, NOT_NOW, SIGNED, World, error_of, is_signed};
+use crate::{CredentialFiles, KeyManagerOptions, Listen, Sidecar};
+use http::{Method, StatusCode};
+use std::time::Duration;
+
+const KEYSTORES: &str = "/eth/v1/keystores";
+const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+const DONE: Manner = Manner::Answer(200, "application/json", r#"{"data":[]}"#);
+
+/// Both sides on one address; keys are managed by `managing`.
+async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sidecar {
+    let token = world.dir.path().join("token");
+    consigner_node::files::replace(&token, TOKEN.as_bytes(), consigner_node::files::SECRET).unwrap();
+    let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
+    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: Some(token) };
+    let endpoints: Vec<String> = managing.iter().map(|url| (*url).to_owned()).collect();
+    // The port is free when it is looked at, but another test may take it first.
+    for _ in 0..20 {
+        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let mut options = world.options(&[&signing.url]);
+        options.listen = Listen::Tcp(free);
+        let endpoints = endpoints.clone();
+        let credential = credential.clone();
+        options.key_manager = Some(KeyManagerOptions { listen: Listen::Tcp(free), endpoints, credential });
+        if let Ok(sidecar) = Sidecar::start(options).await {
+            return sidecar;
+        }
+    }
+    panic!("the sidecar does not start");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_one_address_each_side_shows_its_own_credential() {
+    let world = World::new();
+    let node = FakeNode::start(&world, SIGNED).await;
+    let sidecar = sidecar(&world, &node, &[&node.url]).await;
+    let nil = [("authorization", "Bearer NIL")];
+    let large = vec![b' '; 17 << 20];
+    assert_eq!(world.send(&sidecar, Method::POST, KEYSTORES, &nil, large.clone()).await.status, StatusCode::OK);
+    assert!(is_signed(&world.sign(&sidecar).await));
+    let seen = node.seen();
+    assert_eq!((seen[0].caller.as_deref(), seen[0].body.len()), (Some("dev-admin"), large.len()));
+    assert_eq!(seen[0].headers.get_all("authorization").iter().collect::<Vec<_>>(), [&format!("Bearer {TOKEN}")]);
+    assert_eq!((seen[1].caller.as_deref(), seen[1].headers.get("authorization")), (Some("dev-client"), None));
+
+    for header in [("origin", "https://evil.example"), ("host", "evil.example")] {
+        let answer = world.send(&sidecar, Method::DELETE, KEYSTORES, &[header], "").await;
+        assert_eq!(answer.status, StatusCode::FORBIDDEN, "{}", error_of(&answer));
+    }
+
+    let fresh = TOKEN.replace('0', "f");
+    std::fs::write(world.dir.path().join("token"), &fresh).unwrap();
+    sidecar.reload().unwrap();
+    std::fs::write(world.dir.path().join("token"), "").unwrap();
+    sidecar.reload().unwrap_err();
+    world.get(&sidecar, KEYSTORES).await;
+    assert_eq!(node.seen().last().unwrap().headers["authorization"], format!("Bearer {fresh}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
+    for (manner, said) in [(Manner::Dies, "may or may not have been carried out"), (NOT_NOW, "no leader")] {
+        let world = World::new();
+        let first = FakeNode::start(&world, manner).await;
+        let second = FakeNode::start(&world, DONE).await;
+        let sidecar = sidecar(&world, &second, &[&first.url, &second.url]).await;
+        let answer = world.send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}").await;
+        assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert!(error_of(&answer).contains(said), "{}", error_of(&answer));
+        assert_eq!((first.count(), second.count()), (1, 0));
+        assert_eq!(world.send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}").await.status, StatusCode::OK);
+        assert_eq!((first.count(), second.count()), (1, 1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_go_past_a_node_that_is_gone_and_never_to_another_cluster() {
+    let world = World::new();
+    let ours = FakeNode::start(&world, DONE).await;
+    let theirs = FakeNode::start(&world, DONE).await;
+    ours.join("0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a");
+    theirs.join("0x0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b");
+    let gone = super::routing::nobody();
+    let sidecar = sidecar(&world, &ours, &[&gone, &theirs.url, &ours.url]).await;
+    assert_eq!(world.send(&sidecar, Method::POST, KEYSTORES, &[], "{}").await.status, StatusCode::OK);
+    assert_eq!((ours.count(), theirs.count()), (1, 0));
+    assert_eq!(ours.seen()[0].headers["x-consigner-instance"], "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_waits_for_the_answer_of_a_deletion() {
+    let world = World::new();
+    let go = std::sync::Arc::new(tokio::sync::Notify::new());
+    let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
+    let mut options = world.options(&[&node.url]);
+    options.deadline = Duration::from_millis(200);
+    let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
+    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: None };
+    let endpoints = vec![node.url.clone()];
+    options.key_manager = Some(KeyManagerOptions { listen: options.listen.clone(), endpoints, credential });
+    let sidecar = Sidecar::start(options).await.unwrap();
+    let url = format!("{}{KEYSTORES}", sidecar.key_manager().unwrap());
+    let stop = async {
+        node.asked().await;
+        let stopping = tokio::spawn(sidecar.stop());
+        // Time itself is the condition: the call must outlast the wait that a request to sign gets.
+        tokio::time::sleep(Duration::from_millis(1_500)).await;
+        go.notify_one();
+        stopping.await.unwrap();
+    };
+    assert_eq!(tokio::join!(world.call(Method::DELETE, &url), stop).0, "signed");
+}
