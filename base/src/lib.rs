@@ -1,6 +1,9 @@
-//! Reads the files that people bring, the same way for every crate.
+//! What every crate needs, written once: the files that people bring, time, retries, errors and output.
 
+pub mod backoff;
+pub mod error;
 pub mod file;
 pub mod output;
 pub mod pem;
 pub mod text;
+pub mod time;

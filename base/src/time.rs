@@ -1,0 +1,104 @@
+//! The wall clock, and dates in UTC as RFC 3339 writes them.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// The last millisecond of the year 9999; RFC 3339 has no later one.
+const LATEST_MS: u64 = 253_402_300_799_999;
+
+/// Milliseconds since 1970.
+#[must_use]
+pub fn now_ms() -> u64 {
+    unix_ms(SystemTime::now())
+}
+
+/// Seconds since 1970.
+#[must_use]
+pub fn now_secs() -> u64 {
+    now_ms() / 1000
+}
+
+/// Milliseconds from 1970 to `time`; 0 for an earlier one.
+#[must_use]
+pub fn unix_ms(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// `2026-01-31T12:00:00Z`.
+#[must_use]
+pub fn format(time: SystemTime) -> String {
+    format_ms(unix_ms(time))
+}
+
+/// [`format()`] for milliseconds since 1970.
+#[must_use]
+pub fn format_ms(unix_ms: u64) -> String {
+    format!("{}Z", date_and_time(unix_ms))
+}
+
+/// [`format()`] for seconds since 1970, signed as in certificates or not. An earlier time is shown as 1970.
+#[must_use]
+pub fn format_secs(unix_secs: impl TryInto<u64>) -> String {
+    format_ms(unix_secs.try_into().unwrap_or(0).saturating_mul(1000))
+}
+
+/// `2026-01-31T12:00:00.123Z`, always with three decimals.
+#[must_use]
+pub fn format_with_millis(unix_ms: u64) -> String {
+    format!("{}.{:03}Z", date_and_time(unix_ms), unix_ms % 1000)
+}
+
+fn date_and_time(unix_ms: u64) -> String {
+    let seconds = (unix_ms.min(LATEST_MS) / 1000).cast_signed();
+    let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (year, month, day) = time.to_calendar_date();
+    let (hour, minute, second) = time.to_hms();
+    format!("{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}", u8::from(month))
+}
+
+/// Milliseconds since 1970 of an RFC 3339 time. The seconds may be left out, and a date alone means midnight in UTC.
+#[must_use]
+pub fn parse(text: &str) -> Option<u64> {
+    let (date, rest) = text.split_at_checked(10)?;
+    let clock = if rest.is_empty() { "00:00Z" } else { rest.strip_prefix(['T', 't', ' '])? };
+    let (minutes, rest) = clock.split_at_checked(5)?;
+    let seconds = if rest.starts_with(':') { "" } else { ":00" };
+    let time = OffsetDateTime::parse(&format!("{date}T{minutes}{seconds}{rest}"), &Rfc3339).ok()?;
+    u64::try_from(time.unix_timestamp_nanos().div_euclid(1_000_000)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_written_and_read() {
+        for (millis, text) in [
+            (0, "1970-01-01T00:00:00.000Z"),
+            (951_782_400_000, "2000-02-29T00:00:00.000Z"),
+            (1_709_251_199_999, "2024-02-29T23:59:59.999Z"),
+            (1_767_225_600_001, "2026-01-01T00:00:00.001Z"),
+            (4_102_444_799_000, "2099-12-31T23:59:59.000Z"),
+        ] {
+            assert_eq!(format_with_millis(millis), text);
+            assert_eq!(parse(text), Some(millis));
+        }
+        assert_eq!(format_ms(1_765_362_600_999), "2025-12-10T10:30:00Z");
+        assert_eq!(format_secs(-1_i64), "1970-01-01T00:00:00Z");
+        assert_eq!(format_secs(u64::MAX), "9999-12-31T23:59:59Z");
+    }
+
+    #[test]
+    fn a_time_may_be_short_but_not_ambiguous() {
+        for midnight in ["2026-01-01", "2026-01-01T00:00Z", "2026-01-01 00:00:00+00:00", "2026-01-01t02:00+02:00"] {
+            assert_eq!(parse(midnight), Some(1_767_225_600_000), "{midnight}");
+        }
+        assert_eq!(parse("2026-01-01T00:00:00.5z"), Some(1_767_225_600_500));
+        let no_dates = ["", "2026", "2026-13-01", "2025-02-29", "1969-12-31", "1h", "é"];
+        for wrong in no_dates.into_iter().chain(["2026-01-01T24:00:00Z", "2026-01-01T00:00:00"]) {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
+    }
+}
