@@ -298,6 +298,7 @@ impl From<ProposeError> for ApiError {
             ProposeError::TooLarge { .. } => Self::BadRequest(with_causes(&error)),
             ProposeError::Unavailable(unavailable) => unavailable.into(),
             ProposeError::NeedsRules { .. } => Self::Unavailable(with_causes(&error)),
+            ProposeError::Rejected(rejection) => Self::Conflict(rejection.to_string()),
         }
     }
 }

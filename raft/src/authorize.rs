@@ -283,30 +283,8 @@ impl Cluster {
         let handed = clock::Instant::now();
         let Logged { index, answer } = order(self.batcher(), &self.inner.lease, self.node_id(), intent).await?;
         self.elections().obeyed(handed);
-        match answer {
-            Outcome::Judged(answer) => Ok(Logged { index, answer }),
-            Outcome::Initialised
-            | Outcome::DataKeyHeld
-            | Outcome::KeyImported { .. }
-            | Outcome::HistoryMerged { .. }
-            | Outcome::HighWatermarkSet
-            | Outcome::PolicyRenewed(_)
-            | Outcome::KeyDeleted { .. }
-            | Outcome::Resealed { .. }
-            | Outcome::DataKeyRemoved { .. }
-            | Outcome::TokenHeld
-            | Outcome::TokenRevoked { .. }
-            | Outcome::AuditAnchored
-            | Outcome::RulesRaised(_)
-            | Outcome::JoinTokenHeld
-            | Outcome::JoinTokenRevoked { .. }
-            | Outcome::NodeAdmitted
-            | Outcome::NodeRetired
-            | Outcome::PositionsNoted
-            | Outcome::Resumed { .. }
-            | Outcome::ArchiveAdvanced
-            | Outcome::Rejected(_) => Err(Failure::Unknown),
-        }
+        let Outcome::Judged(answer) = answer else { return Err(Failure::Unknown) };
+        Ok(Logged { index, answer })
     }
 }
 

@@ -130,31 +130,7 @@ impl Batcher {
 
 /// An upper bound for intents, whose fields are of fixed size but for the client's name; exact for the rest.
 fn encoded_bytes(command: &Command) -> usize {
-    match command {
-        Command::Sign(intent) => 192 + intent.peer.len(),
-        Command::Initialise(_)
-        | Command::AddDataKey(_)
-        | Command::ImportKey { .. }
-        | Command::ImportHistory(_)
-        | Command::SetHighWatermark(_)
-        | Command::RenewPolicy
-        | Command::DeleteKey { .. }
-        | Command::Reseal(_)
-        | Command::RemoveDataKey(_)
-        | Command::SetPolicy { .. }
-        | Command::AddToken { .. }
-        | Command::RevokeToken { .. }
-        | Command::AnchorAudit(_)
-        | Command::RaiseRules { .. }
-        | Command::AddJoinToken(_)
-        | Command::RevokeJoinToken { .. }
-        | Command::AdmitNode { .. }
-        | Command::RetireNode { .. }
-        | Command::NotePositions(_)
-        | Command::Resume(_)
-        | Command::AdvanceArchive { .. }
-        | Command::SetInstance(_) => codec::encode(command).len(),
-    }
+    if let Command::Sign(intent) = command { 192 + intent.peer.len() } else { codec::encode(command).len() }
 }
 
 /// The commands of one entry.
@@ -319,34 +295,11 @@ struct Lanes {
 
 impl Lanes {
     fn push(&mut self, job: Job) {
-        let lane = match &job.command {
-            Command::Sign(intent) => match intent.duty {
-                AgreedDuty::Block { .. } => &mut self.blocks,
-                AgreedDuty::Attestation { .. } => &mut self.attestations,
-                AgreedDuty::VoluntaryExit { .. } => &mut self.others,
-            },
-            Command::Initialise(_)
-            | Command::AddDataKey(_)
-            | Command::ImportKey { .. }
-            | Command::ImportHistory(_)
-            | Command::SetHighWatermark(_)
-            | Command::RenewPolicy
-            | Command::DeleteKey { .. }
-            | Command::Reseal(_)
-            | Command::RemoveDataKey(_)
-            | Command::SetPolicy { .. }
-            | Command::AddToken { .. }
-            | Command::RevokeToken { .. }
-            | Command::AnchorAudit(_)
-            | Command::RaiseRules { .. }
-            | Command::AddJoinToken(_)
-            | Command::RevokeJoinToken { .. }
-            | Command::AdmitNode { .. }
-            | Command::RetireNode { .. }
-            | Command::NotePositions(_)
-            | Command::Resume(_)
-            | Command::AdvanceArchive { .. }
-            | Command::SetInstance(_) => &mut self.others,
+        let duty = if let Command::Sign(intent) = &job.command { Some(intent.duty) } else { None };
+        let lane = match duty {
+            Some(AgreedDuty::Block { .. }) => &mut self.blocks,
+            Some(AgreedDuty::Attestation { .. }) => &mut self.attestations,
+            Some(AgreedDuty::VoluntaryExit { .. }) | None => &mut self.others,
         };
         lane.push_back(job);
     }

@@ -34,29 +34,14 @@ pub fn changes(changes: &[Change]) {
             let RefusedRecord { public_key, duty, signing_root, peer, violation, node } = record;
             tracing::debug!(%public_key, ?duty, %signing_root, peer, %violation, node, "refused");
         }
-        match change {
-            Change::Signed { .. }
-            | Change::SignedVia { .. }
-            | Change::Refused { .. }
-            | Change::RefusedVia { .. }
-            | Change::ClusterInitialised(_)
-            | Change::DataKeyAdded(_)
-            | Change::KeyAdded(_)
-            | Change::HistoryMerged(_)
-            | Change::HighWatermarkSet(_)
-            | Change::PolicyRenewed(_)
-            | Change::KeyRemoved(_)
-            | Change::KeysResealed { .. }
-            | Change::DataKeyRemoved(_)
-            | Change::TokenAdded { .. }
-            | Change::TokenRevoked { .. }
-            | Change::AuditAnchored(_)
-            | Change::JoinTokenAdded { .. }
-            | Change::JoinTokenRevoked { .. } => {}
-            Change::RulesRaised(version) => tracing::info!(version, "the cluster moved to newer rules"),
-            Change::NodeAdmitted { node, name, .. } => tracing::info!(node, name, "a node was admitted"),
-            Change::NodeRetired { node } => tracing::info!(node, "a node left for good"),
-            Change::Resumed(floor) => tracing::warn!(?floor, "the restored cluster signs again, above this floor"),
+        if let Change::RulesRaised(version) = change {
+            tracing::info!(version, "the cluster moved to newer rules");
+        } else if let Change::NodeAdmitted { node, name, .. } = change {
+            tracing::info!(node, name, "a node was admitted");
+        } else if let Change::NodeRetired { node } = change {
+            tracing::info!(node, "a node left for good");
+        } else if let Change::Resumed(floor) = change {
+            tracing::warn!(?floor, "the restored cluster signs again, above this floor");
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::peer::pace::Work;
 use crate::peer::wire::{self, Failure, Voted};
 use crate::quorum::is_quorum;
 use crate::types::{Leadership, Logged, Member};
-use consigner_rules::command::{COMMAND_BYTES_MAX, ClusterIdentity, Rejection};
+use consigner_rules::command::{COMMAND_BYTES_MAX, ClusterIdentity, Proposal, Rejection};
 use consigner_rules::{Command, Outcome, codec};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -64,6 +64,9 @@ pub enum ProposeError {
         /// Members, by node id, whose binary does not know the version, or that gave no answer.
         waiting_for: Vec<u64>,
     },
+    /// The command was committed and changed nothing. Only [`Cluster::commit`] reports this as an error.
+    #[error(transparent)]
+    Rejected(Rejection),
 }
 
 /// Whether a command gets through where a full disk keeps everything else out: it is what empties the outbox. The
@@ -75,6 +78,10 @@ const fn heals_the_outbox(command: &Command) -> bool {
 /// Whether a command confirms entries that this node does not know to be agreed: no archive can have them.
 const fn marks_beyond(command: &Command, applied: u64) -> bool {
     matches!(command, Command::AdvanceArchive { mark, .. } if mark.index > applied)
+}
+
+fn mismatched_outcome() -> Unavailable {
+    Unavailable::because("the leader's answer does not match the command")
 }
 
 fn waiting(nodes: &[u64]) -> String {
@@ -158,6 +165,34 @@ impl Cluster {
             return Err(InitialiseError::Members("two members have the same name or peer address".to_owned()));
         }
         Ok(())
+    }
+
+    /// Proposes one command from any node and waits for its answer.
+    pub async fn commit<T>(&self, proposal: Proposal<T>, deadline: Duration) -> Result<Logged<T>, ProposeError> {
+        let committed = self.commit_all(vec![proposal], deadline).await?.pop();
+        let Logged { index, answer } = committed.ok_or_else(mismatched_outcome)?;
+        Ok(Logged { index, answer: answer.map_err(ProposeError::Rejected)? })
+    }
+
+    /// Proposes commands from any node and waits for the answer to each, in order. After an error, some of them may
+    /// have been committed.
+    pub async fn commit_all<T>(
+        &self,
+        proposals: Vec<Proposal<T>>,
+        deadline: Duration,
+    ) -> Result<Vec<Logged<Result<T, Rejection>>>, ProposeError> {
+        let (commands, readers): (_, Vec<_>) = proposals.into_iter().map(|each| (each.command, each.answer)).unzip();
+        let mut answers = Vec::with_capacity(readers.len());
+        for (Logged { index, answer }, read) in self.propose_logged(commands, deadline).await?.into_iter().zip(readers)
+        {
+            let answer = if let Outcome::Rejected(rejection) = answer {
+                Err(rejection)
+            } else {
+                Ok(read(answer).ok_or_else(mismatched_outcome)?)
+            };
+            answers.push(Logged { index, answer });
+        }
+        Ok(answers)
     }
 
     /// Proposes commands from any node (forwarded to the leader) and waits for their outcomes, in order.

@@ -11,10 +11,9 @@ use consigner_keys::development::interop_secret;
 use consigner_keys::source::LooseFiles;
 use consigner_keys::{Custody, CustodyError, SecretKey};
 use consigner_raft::{Cluster, Leadership, ProposeError};
-use consigner_rules::command::Rejection;
+use consigner_rules::command::{Proposal, Rejection, proposal};
 use consigner_rules::primitives::PublicKey;
 use consigner_rules::state::Validator;
-use consigner_rules::{Command, Outcome};
 use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -168,7 +167,7 @@ impl Importer {
             for (public_key, secret) in batch {
                 let sealed = self.custody.seal(&data_key, secret).map_err(ImportError::from)?;
                 let history = beginnings.remove(public_key).and_then(|beginning| beginning.history);
-                commands.push(Command::ImportKey { sealed, history, deletions_seen: 0 });
+                commands.push(proposal::import_key(sealed, history, 0));
                 // Sealing derives the public key: 100 us each, so others get their turn.
                 tokio::task::yield_now().await;
             }
@@ -177,34 +176,11 @@ impl Importer {
         Ok(())
     }
 
-    async fn propose(&self, commands: Vec<Command>) -> Result<(), Interruption> {
-        let outcomes = self.cluster.propose(commands, BATCH_DEADLINE).await.map_err(Interruption::Unavailable)?;
-        let rejected = outcomes.into_iter().find_map(|outcome| match outcome {
-            // Deleted meanwhile: it is not missing any more.
-            Outcome::Rejected(Rejection::DeletedMeanwhile { .. }) => None,
-            Outcome::Rejected(rejection) => Some(rejection),
-            Outcome::TokenHeld
-            | Outcome::TokenRevoked { .. }
-            | Outcome::AuditAnchored
-            | Outcome::RulesRaised(_)
-            | Outcome::JoinTokenHeld
-            | Outcome::JoinTokenRevoked { .. }
-            | Outcome::NodeAdmitted
-            | Outcome::NodeRetired
-            | Outcome::PositionsNoted
-            | Outcome::Resumed { .. }
-            | Outcome::ArchiveAdvanced
-            | Outcome::Initialised
-            | Outcome::Judged(_)
-            | Outcome::DataKeyHeld
-            | Outcome::KeyImported { .. }
-            | Outcome::HistoryMerged { .. }
-            | Outcome::HighWatermarkSet
-            | Outcome::PolicyRenewed(_)
-            | Outcome::KeyDeleted { .. }
-            | Outcome::Resealed { .. }
-            | Outcome::DataKeyRemoved { .. } => None,
-        });
+    async fn propose(&self, imports: Vec<Proposal<()>>) -> Result<(), Interruption> {
+        let answers = self.cluster.commit_all(imports, BATCH_DEADLINE).await.map_err(Interruption::Unavailable)?;
+        let mut rejections = answers.into_iter().filter_map(|logged| logged.answer.err());
+        // A key that was deleted meanwhile is not missing any more.
+        let rejected = rejections.find(|rejection| !matches!(rejection, Rejection::DeletedMeanwhile { .. }));
         rejected.map_or(Ok(()), |rejection| Err(ImportError::Rejected(rejection).into()))
     }
 }

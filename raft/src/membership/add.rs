@@ -1,12 +1,11 @@
 //! Taking a node in, giving it a vote, and putting it in the place of another.
 
 use super::identify::Identified;
-use super::join_token::unexpected;
 use super::view::View;
 use super::{AddMember, MembershipError, MembershipRefusal, VOTERS_MAX};
 use crate::cluster::Cluster;
 use crate::types::Member;
-use consigner_rules::{Command, Outcome};
+use consigner_rules::command::proposal;
 use openraft::ChangeMembers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -171,9 +170,7 @@ impl Cluster {
         incarnation: [u8; 16],
         token: [u8; 8],
     ) -> Result<(), MembershipError> {
-        let command = Command::AdmitNode { node, name: member.name.clone(), incarnation, token };
-        let outcome = self.propose_one(command).await?;
-        if outcome == Outcome::NodeAdmitted { Ok(()) } else { Err(unexpected(&outcome)) }
+        self.propose_one(proposal::admit_node(node, member.name.clone(), incarnation, token)).await
     }
 
     /// From an address to a learner that is level. One that is late goes again, unless it was a learner before.

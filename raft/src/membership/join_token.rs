@@ -5,8 +5,8 @@
 use super::identify::{Identified, Identify, join_proof};
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
-use consigner_rules::command::JoinToken;
-use consigner_rules::{Command, Outcome};
+use crate::propose::ProposeError;
+use consigner_rules::command::{JoinToken, Proposal, proposal};
 use sha2::{Digest as _, Sha256};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use zeroize::Zeroizing;
@@ -63,12 +63,8 @@ impl Cluster {
         let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
         let expires_ms = created_ms.saturating_add(lifetime_ms);
         let token = JoinToken { id, node, hash: join_token_hash(&text), created_ms, expires_ms };
-        let outcome = self.propose_one(Command::AddJoinToken(token)).await?;
-        if outcome == Outcome::JoinTokenHeld {
-            Ok(NewJoinToken { id, text, expires_ms })
-        } else {
-            Err(unexpected(&outcome))
-        }
+        self.propose_one(proposal::add_join_token(token)).await?;
+        Ok(NewJoinToken { id, text, expires_ms })
     }
 
     /// Takes a token back; whether it was held.
@@ -76,8 +72,7 @@ impl Cluster {
     /// # Errors
     /// [`MembershipError`]; the cluster did not agree in time.
     pub async fn join_token_revoke(&self, id: [u8; 8]) -> Result<bool, MembershipError> {
-        let outcome = self.propose_one(Command::RevokeJoinToken { id }).await?;
-        if let Outcome::JoinTokenRevoked { was_held } = outcome { Ok(was_held) } else { Err(unexpected(&outcome)) }
+        self.propose_one(proposal::revoke_join_token(id)).await
     }
 
     /// The token that the node proved to have.
@@ -101,21 +96,14 @@ impl Cluster {
         }
     }
 
-    /// One command of this module, to its outcome.
-    pub(super) async fn propose_one(&self, command: Command) -> Result<Outcome, MembershipError> {
-        let proposed = self.propose(vec![command], PROPOSE_DEADLINE).await;
-        let outcomes = proposed.map_err(|error| MembershipError::Unavailable(crate::chain(&error)))?;
-        let missing = || MembershipError::Unavailable("the cluster answered nothing".to_owned());
-        outcomes.into_iter().next().ok_or_else(missing)
+    /// Commits one command about the membership.
+    pub(super) async fn propose_one<T>(&self, proposal: Proposal<T>) -> Result<T, MembershipError> {
+        match self.commit(proposal, PROPOSE_DEADLINE).await {
+            Ok(logged) => Ok(logged.answer),
+            Err(ProposeError::Rejected(rejection)) => Err(MembershipRefusal::Rejected(rejection.to_string()).into()),
+            Err(error) => Err(MembershipError::Unavailable(crate::chain(&error))),
+        }
     }
-}
-
-/// A rejection, or an answer to another question.
-pub(super) fn unexpected(outcome: &Outcome) -> MembershipError {
-    if let Outcome::Rejected(rejection) = outcome {
-        return MembershipRefusal::Rejected(rejection.to_string()).into();
-    }
-    MembershipError::Unavailable(format!("the cluster answered another question: {outcome:?}"))
 }
 
 fn random_text() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {

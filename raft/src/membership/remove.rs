@@ -1,9 +1,8 @@
 //! Letting a node go.
 
-use super::join_token::unexpected;
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
-use consigner_rules::{Command, Outcome};
+use consigner_rules::command::proposal;
 use openraft::ChangeMembers;
 use std::collections::BTreeSet;
 
@@ -30,11 +29,7 @@ impl Cluster {
 
     /// Uses up the id; answers with a warning if that failed. The node is out already.
     pub(super) async fn retire(&self, node: u64) -> Option<String> {
-        let retired = match self.propose_one(Command::RetireNode { node }).await {
-            Ok(Outcome::NodeRetired) => return None,
-            Ok(other) => unexpected(&other),
-            Err(error) => error,
-        };
+        let retired = self.propose_one(proposal::retire_node(node)).await.err()?;
         Some(format!(
             "node {node} is out, but that its id is used up could not be noted; never use it again: {retired}"
         ))

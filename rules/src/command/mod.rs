@@ -5,6 +5,7 @@
 
 mod answer;
 mod lifecycle;
+pub mod proposal;
 mod recorded;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use crate::primitives::{ClusterId, Epoch, InstanceId, PublicKey, RequestId, Root
 use crate::slashing::{AgreedDuty, Ruling};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{Floor, JoinToken, NodePosition};
+pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -19,30 +19,7 @@ pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
     if let Some(record) = change.signed() {
         return add_signed(file, &record);
     }
-    match change {
-        Change::HistoryMerged(import) => add_history(file, import),
-        Change::ClusterInitialised(_)
-        | Change::Signed { .. }
-        | Change::SignedVia { .. }
-        | Change::Refused { .. }
-        | Change::RefusedVia { .. }
-        | Change::DataKeyAdded(_)
-        | Change::KeyAdded(_)
-        | Change::HighWatermarkSet(_)
-        | Change::PolicyRenewed(_)
-        | Change::KeyRemoved(_)
-        | Change::KeysResealed { .. }
-        | Change::DataKeyRemoved(_)
-        | Change::TokenAdded { .. }
-        | Change::TokenRevoked { .. }
-        | Change::AuditAnchored(_)
-        | Change::RulesRaised(_)
-        | Change::JoinTokenAdded { .. }
-        | Change::JoinTokenRevoked { .. }
-        | Change::NodeAdmitted { .. }
-        | Change::NodeRetired { .. }
-        | Change::Resumed(_) => 0,
-    }
+    if let Change::HistoryMerged(import) = change { add_history(file, import) } else { 0 }
 }
 
 fn add_signed(file: &mut Interchange, record: &SignedRecord<'_>) -> usize {

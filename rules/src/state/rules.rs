@@ -51,30 +51,9 @@ impl State {
     /// # Errors
     /// [`TooNew`]: the node must stop with the batch unapplied.
     pub fn knows(batch: &CommandBatch) -> Result<(), TooNew> {
-        let asked = batch.commands.iter().filter_map(|command| match command {
-            Command::RaiseRules { version } => Some(*version),
-            Command::Initialise(_)
-            | Command::Sign(_)
-            | Command::AddDataKey(_)
-            | Command::ImportKey { .. }
-            | Command::ImportHistory(_)
-            | Command::SetHighWatermark(_)
-            | Command::RenewPolicy
-            | Command::DeleteKey { .. }
-            | Command::Reseal(_)
-            | Command::RemoveDataKey(_)
-            | Command::SetPolicy { .. }
-            | Command::AddToken { .. }
-            | Command::RevokeToken { .. }
-            | Command::AnchorAudit(_)
-            | Command::AddJoinToken(_)
-            | Command::RevokeJoinToken { .. }
-            | Command::AdmitNode { .. }
-            | Command::RetireNode { .. }
-            | Command::NotePositions(_)
-            | Command::Resume(_)
-            | Command::AdvanceArchive { .. }
-            | Command::SetInstance(_) => None,
+        let asked = batch.commands.iter().filter_map(|command| {
+            let Command::RaiseRules { version } = command else { return None };
+            Some(*version)
         });
         match asked.max() {
             Some(found) if found > RULES_VERSION => Err(TooNew { found }),
