@@ -15,7 +15,7 @@ use super::surface::{self, Offer, Passage, Patience, Refusal};
 use super::telemetry::{self, Outcome};
 use bytes::Bytes;
 use consigner_api::error_body;
-use consigner_net::{HostAllowlist, LogBudget, Response};
+use consigner_net::{HostAllowlist, LogThrottle, Response};
 use futures::future::BoxFuture;
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -75,7 +75,7 @@ struct Shared {
     admitted: Semaphore,
     slots: Semaphore,
     bodies_kib: Arc<Semaphore>,
-    complaints: LogBudget,
+    complaints: LogThrottle,
 }
 
 /// Why a request ends here.
@@ -116,7 +116,7 @@ impl Sidecar {
             admitted: Semaphore::new(ADMITTED_MAX),
             slots: Semaphore::new(IN_FLIGHT_MAX),
             bodies_kib: Arc::new(Semaphore::new(BODIES_KIB_MAX)),
-            complaints: LogBudget::new(Instant::now()),
+            complaints: LogThrottle::default(),
         }))
     }
 }
@@ -223,7 +223,7 @@ impl Shared {
     fn complain(&self, denied: &Denied) {
         if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
             tracing::debug!(reason = %denied, "not passed");
-        } else if self.complaints.may_write(Instant::now()) {
+        } else if self.complaints.may_write() {
             let (status, unsaid) = (denied.status().as_u16(), self.complaints.take_suppressed());
             tracing::warn!(reason = %denied, status, unsaid, "not answered by a node");
         }

@@ -27,6 +27,7 @@ pub mod fuzzing;
 pub mod host;
 pub mod oauth;
 pub mod peer;
+mod throttle;
 pub mod tls;
 
 pub use causes::with_causes;
@@ -34,8 +35,9 @@ pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use door::{
     AddressRules, Admit, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, IpAllowlist,
-    IpAllowlistError, LogBudget, OnRefusal, Refusal, RefusalKind,
+    IpAllowlistError, OnRefusal, Refusal, RefusalKind,
 };
 pub use host::{HostAllowlist, HostAllowlistError};
 pub use peer::{Peer, PeerCertificate};
+pub use throttle::LogThrottle;
 pub use tls::{ClientTls, ReloadableClientTls, ReloadableTls, ServerTls, TlsError, TlsReload, TlsWatcher};

@@ -17,7 +17,6 @@ mod handshake;
 mod limits;
 mod lobby;
 pub(crate) mod proxy;
-mod quiet;
 mod refusal;
 mod room;
 mod standing;
@@ -29,7 +28,6 @@ pub use limits::{
     CONNECTIONS_MAX, DRAIN_TIMEOUT, DoorLimits, FIRST_BYTE_TIMEOUT, HANDSHAKE_GRACE, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX,
     HEAD_TIMEOUT, IDLE_TIMEOUT, STALL_TIMEOUT, WAITING_MAX,
 };
-pub use quiet::LogBudget;
 pub use refusal::{OnRefusal, Refusal, RefusalKind};
 
 use std::convert::Infallible;
@@ -37,7 +35,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::{Request, Response};
 use hyper::body::{Body, Incoming};
@@ -49,6 +47,7 @@ use tower::Service;
 
 use crate::channel::Tunnel;
 use crate::peer::Peer;
+use crate::throttle::LogThrottle;
 use crate::tls::ReloadableTls;
 use counters::Counted;
 use handshake::Refused;
@@ -58,9 +57,6 @@ use room::{Room, Seat};
 /// After an accept error that is not the caller's fault (no descriptors left) the door waits this long: trying again
 /// at once would burn a core and fail again.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// How often the number of log lines not written is reported.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After connections were cut, how long to wait for their tasks to notice.
 const CUT_GRACE: Duration = Duration::from_secs(1);
@@ -137,8 +133,8 @@ struct Gatekeeper {
     limits: DoorLimits,
     caps: Caps,
     counters: Arc<DoorCounters>,
-    refusals: LogBudget,
-    overflow: LogBudget,
+    refusals: LogThrottle,
+    overflow: LogThrottle,
 }
 
 /// `begun`: finish what is in flight. `cut`: end now.
@@ -161,9 +157,9 @@ impl Door {
             Ok((listener, addr))
         };
         let (listener, addr) = bound.await.map_err(|source| DoorError { name: name.clone(), addr, source })?;
-        let now = Instant::now();
         let counters = Arc::new(DoorCounters::default());
-        let (refusals, overflow) = (LogBudget::new(now), LogBudget::new(now));
+        let refusals = LogThrottle::of_listener("refused", &name);
+        let overflow = LogThrottle::of_listener("over the cap", &name);
         let caps = Caps::new(&limits);
         let (addresses, balancers, on_refusal) = (None, None, None);
         #[rustfmt::skip]
@@ -227,15 +223,10 @@ impl Door {
         let keeper = Arc::new(keeper);
         let tasks = TaskTracker::new();
         let ends = Shutdown { begun: shutdown, cut: CancellationToken::new() };
-        let mut report = tokio::time::interval(REPORT_INTERVAL);
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = ends.begun.cancelled() => break,
-                _ = report.tick() => {
-                    keeper.report_suppressed();
-                    continue;
-                }
                 Some(arrival) = arrivals.recv() => {
                     tasks.spawn(connection::serve_tunnel(keeper.clone(), arrival, service.clone(), ends.clone()));
                     continue;
@@ -300,22 +291,13 @@ impl Caps {
 }
 
 impl Gatekeeper {
-    fn report_suppressed(&self) {
-        for (what, budget) in [("refused", &self.refusals), ("over the cap", &self.overflow)] {
-            let count = budget.take_suppressed();
-            if count > 0 {
-                tracing::warn!(door = %self.name, count, what, "further connections refused, not logged one by one");
-            }
-        }
-    }
-
     async fn accept_failed(&self, error: &io::Error, shutdown: &CancellationToken) {
         use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
         if matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted) {
             return; // that caller's trouble; the next one may be fine
         }
         self.counters.accept_errors.fetch_add(1, Ordering::Relaxed);
-        if self.overflow.may_write(Instant::now()) {
+        if self.overflow.may_write() {
             tracing::warn!(door = %self.name, %error, "cannot accept connections; trying again");
         }
         tokio::select! {

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use super::handshake::{Refused, RefusedAs};
 use super::{DoorLimits, Gatekeeper};
@@ -52,7 +51,7 @@ impl Gatekeeper {
             }
             RefusedAs::Crowded => {
                 self.counters.refused_full.fetch_add(1, Ordering::Relaxed);
-                if self.overflow.may_write(Instant::now()) {
+                if self.overflow.may_write() {
                     let DoorLimits { connections_max, handshakes_max, waiting_max, .. } = self.limits;
                     tracing::warn!(door = %self.name, peer = %addr, reason, certificate = shown, connections_max,
                         handshakes_max, waiting_max, "connection refused: the door is full");
@@ -80,7 +79,7 @@ impl Gatekeeper {
         self.counters.expelled.fetch_add(1, Ordering::Relaxed);
         metrics::counter!("consigner_door_expelled_total", "door" => self.name.clone()).increment(1);
         let certificate = described(peer);
-        if self.refusals.may_write(Instant::now()) {
+        if self.refusals.may_write() {
             let certificate = certificate.as_deref().unwrap_or("none");
             tracing::warn!(door = %self.name, peer = %peer.addr, reason, certificate, "connection cut");
         }
@@ -89,7 +88,7 @@ impl Gatekeeper {
     }
 
     fn warn(&self, addr: SocketAddr, reason: &str, certificate: &str) {
-        if self.refusals.may_write(Instant::now()) {
+        if self.refusals.may_write() {
             tracing::warn!(door = %self.name, peer = %addr, reason, certificate, "connection refused");
         }
     }

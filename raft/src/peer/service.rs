@@ -12,7 +12,7 @@ use crate::peer::wire;
 use crate::typ::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::versions;
 use bytes::Bytes;
-use consigner_net::{Entrance, LogBudget, Peer};
+use consigner_net::{Entrance, LogThrottle, Peer};
 use consigner_rules::codec;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -33,7 +33,7 @@ pub struct PeerService {
     /// When it was last told that a caller knows this node by another disk.
     told: Arc<Mutex<Option<Instant>>>,
     /// Lines about refusals: whoever has a certificate of the peers' CA can cause them at will.
-    lines: Arc<LogBudget>,
+    lines: LogThrottle,
 }
 
 /// How long a body may take: enough for the largest, a snapshot chunk, over a far and lossy link.
@@ -47,7 +47,7 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 
 impl PeerService {
     pub(crate) fn new(cluster: Cluster) -> Self {
-        Self { cluster, told: Arc::default(), lines: Arc::new(LogBudget::new(Instant::now())) }
+        Self { cluster, told: Arc::default(), lines: LogThrottle::default() }
     }
 
     /// Takes calls that arrive inside others, too. `entrance` is that of the door that this service is handed to.
@@ -200,7 +200,7 @@ impl PeerService {
             }
         } else if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY) {
             tracing::debug!(caller, %refusal, "peer refused for now");
-        } else if self.lines.may_write(Instant::now()) {
+        } else if self.lines.may_write() {
             let not_logged = self.lines.take_suppressed();
             if status == StatusCode::GONE || matches!(refusal, Refusal::OwnId(_)) {
                 tracing::error!(caller, %refusal, not_logged, "peer refused");

@@ -1,0 +1,93 @@
+//! Keeps a flood of refused connections or requests from becoming a flood of log lines.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// Enough to see every caller of a misconfigured cluster, few enough that a port scan costs nothing.
+const LINES_PER_WINDOW: u32 = 10;
+
+/// Allows a few log lines of one kind per second and counts the rest. Clones share the allowance.
+///
+/// The default one logs nothing itself: its user reports [`Self::take_suppressed`].
+#[derive(Clone, Default)]
+pub struct LogThrottle {
+    window: Arc<Mutex<Window>>,
+    what: Option<&'static str>,
+    listener: Option<Arc<str>>,
+}
+
+#[derive(Default)]
+struct Window {
+    began: Option<Instant>,
+    written: u32,
+    suppressed: u64,
+}
+
+impl LogThrottle {
+    /// A throttle that logs how many lines about `what` it suppressed, a second after the first. Needs a runtime.
+    pub fn new(what: &'static str) -> Self {
+        Self { what: Some(what), ..Self::default() }
+    }
+
+    pub(crate) fn of_listener(what: &'static str, listener: &str) -> Self {
+        Self { listener: Some(listener.into()), ..Self::new(what) }
+    }
+
+    /// Whether a line may be written now; one that may not is counted.
+    pub fn may_write(&self) -> bool {
+        let mut window = self.window();
+        let is_allowed = window.allows(Instant::now());
+        if !is_allowed && window.suppressed == 1 && self.what.is_some() {
+            tokio::spawn(self.clone().report());
+        }
+        is_allowed
+    }
+
+    /// The number of lines suppressed since the last call.
+    pub fn take_suppressed(&self) -> u64 {
+        std::mem::take(&mut self.window().suppressed)
+    }
+
+    async fn report(self) {
+        tokio::time::sleep(WINDOW).await;
+        let count = self.take_suppressed();
+        let door = self.listener.as_deref().map(tracing::field::display);
+        tracing::warn!(door, count, what = self.what, "further events, not logged one by one");
+    }
+
+    fn window(&self) -> MutexGuard<'_, Window> {
+        self.window.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Window {
+    fn allows(&mut self, now: Instant) -> bool {
+        if self.began.is_none_or(|began| now.duration_since(began) >= WINDOW) {
+            self.began = Some(now);
+            self.written = 0;
+        }
+        if self.written < LINES_PER_WINDOW {
+            self.written += 1;
+            return true;
+        }
+        self.suppressed += 1;
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_a_few_per_second_and_counts_the_rest() {
+        let start = Instant::now();
+        let throttle = LogThrottle::default();
+        let written = (0..100).filter(|_| throttle.window().allows(start)).count();
+        assert_eq!((written, throttle.take_suppressed()), (LINES_PER_WINDOW as usize, 90));
+        assert_eq!(throttle.take_suppressed(), 0, "counted once");
+        assert!(throttle.window().allows(start + WINDOW), "a new second, a new allowance");
+    }
+}
