@@ -10,6 +10,7 @@ use crate::json::Json;
 use crate::limits::UsedUp;
 use axum::response::{IntoResponse, Response};
 use consigner_keys::SignError;
+pub use consigner_net::wire::error_body;
 pub(crate) use consigner_net::with_causes;
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
 use consigner_rules::interchange::InterchangeError;
@@ -219,21 +220,6 @@ impl IntoResponse for ApiError {
 /// The sentence in a body of ours.
 fn said(body: &Value) -> String {
     body["error"].as_str().unwrap_or("this node does not serve").to_owned()
-}
-
-/// The body of an error, made of a sentence or of an object that holds one. Web3Signer's tools read `code` and `message`,
-/// Nimbus and our commands read `error`. Fields that are there already stay as they are.
-#[must_use]
-pub fn error_body(status: StatusCode, told: Value) -> Value {
-    let mut body = if told.is_object() { told } else { error(told) };
-    let sentence = [&body["error"], &body["message"]].into_iter().find_map(Value::as_str);
-    let sentence = json!(sentence.or(status.canonical_reason()));
-    for (field, value) in [("code", json!(status.as_u16())), ("message", sentence.clone()), ("error", sentence)] {
-        if body[field].is_null() {
-            body[field] = value;
-        }
-    }
-    body
 }
 
 fn error(text: impl Into<Value>) -> Value {

@@ -71,7 +71,6 @@ pub use archive::{
     MarkView,
 };
 pub use data_key::{current_data_key, describe_custody};
-pub use error::error_body;
 pub use idle::{IdleGauges, IdleReason, IdleReport, IdleValidator};
 pub use key_floor::{Beginning, KeyFloor};
 pub use key_import::{Deletions, ImportResult, ImportStatus, Origin, Wish, import_secrets};

@@ -8,6 +8,7 @@ use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::client::Deployment;
 use consigner_node::config::{LogConfig, LogFormat, values};
 use consigner_node::serve::logging;
+use consigner_node::serve::token::read_token;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -112,7 +113,11 @@ Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not 
 const OWN_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
 fn listen(text: &str) -> Result<Listen, String> {
-    Listen::parse(text).ok_or_else(|| "neither IP:PORT nor unix:PATH".to_owned())
+    let listen = match text.strip_prefix("unix:") {
+        Some(path) => (!path.is_empty()).then(|| Listen::Unix(path.into())),
+        None => values::listen(text).map(Listen::Tcp),
+    };
+    listen.ok_or_else(|| "neither IP:PORT nor unix:PATH".to_owned())
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {
@@ -136,6 +141,7 @@ impl ConnectArgs {
             key_manager: self.key_manager(&endpoints, &tls)?,
             listen: self.listen,
             metrics: self.metrics_listen,
+            log_lines_dropped: logging::dropped,
             allow_non_loopback: self.allow_non_loopback,
             endpoints,
             tls,
@@ -180,7 +186,7 @@ impl ConnectArgs {
         }
         let ca = args.keymanager_ca.clone().unwrap_or_else(|| signing.ca.clone());
         let endpoints = if args.keymanager_endpoint.is_empty() { endpoints } else { &args.keymanager_endpoint };
-        let credential = CredentialFiles { ca, identity, token };
+        let credential = CredentialFiles { ca, identity, token, read_token };
         Ok(Some(KeyManagerOptions { listen, endpoints: endpoints.to_vec(), credential }))
     }
 
@@ -219,9 +225,9 @@ pub async fn main(args: ConnectArgs) -> Exit {
         Err(exit) => return exit,
     };
     let announce = |sidecar: &connect::Sidecar| {
-        let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen(), sidecar.node_count());
-        text.extend(sidecar.metrics().map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
-        text.extend(sidecar.key_manager().map(|listen| format!("\nconnect: key manager on {listen}")));
+        let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen, sidecar.node_count());
+        text.extend(sidecar.metrics.map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
+        text.extend(sidecar.key_manager_listen.as_ref().map(|listen| format!("\nconnect: key manager on {listen}")));
         // Standard output may be the stalled pipe of the log, and this task must go on to hear signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
             tracing::warn!(%error, "the address is not announced on standard output");
@@ -235,17 +241,36 @@ pub async fn main(args: ConnectArgs) -> Exit {
 
 fn report(error: &ConnectError) -> Exit {
     let exit = fail(error);
-    if error.is_usage() { Exit::Usage } else { exit }
+    if matches!(error, ConnectError::Usage(_)) { Exit::Usage } else { exit }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::duration;
-    use consigner_connect::{DEADLINE, TRY_TIMEOUT};
+    use super::*;
 
     #[test]
-    fn the_defaults_in_the_help_are_the_ones_of_the_sidecar() {
-        assert_eq!(duration("2800ms"), Ok(DEADLINE));
-        assert_eq!(duration("400ms"), Ok(TRY_TIMEOUT));
+    fn only_loopback_and_socket_files_are_private() {
+        let cases = [
+            ("127.0.0.1:9900", true),
+            ("127.8.9.10:0", true),
+            ("localhost:9900", true),
+            ("[::1]:9900", true),
+            ("[::ffff:127.0.0.1]:9900", true),
+            ("unix:/run/consigner.sock", true),
+            ("0.0.0.0:9900", false),
+            ("[::]:9900", false),
+            ("10.0.0.1:9900", false),
+            ("[::ffff:10.0.0.1]:9900", false),
+        ];
+        for (text, expected) in cases {
+            assert_eq!(listen(text).unwrap().is_private(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_address_is_refused() {
+        for text in ["", "unix:", "9900", "127.0.0.1", "signer.example:9900", "http://127.0.0.1:9900"] {
+            assert_eq!(listen(text).ok(), None, "{text:?}");
+        }
     }
 }

@@ -150,7 +150,7 @@ pub fn main(args: &RunArgs) -> Exit {
         Err(error) => return fail(&error),
     };
     // Loaders set their gauges.
-    serve::telemetry::recorder();
+    consigner_net::prometheus::recorder();
     let loading = async {
         // A reload that is asked for meanwhile must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());

@@ -15,7 +15,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("raft", 2, &["base", "rules", "net", "storage"]),
     ("api", 3, &["base", "rules", "net", "keys", "raft"]),
     ("node", 4, &["base", "rules", "net", "keys", "storage", "raft", "api"]),
-    ("connect", 5, &["base", "rules", "net", "api", "node"]),
+    ("connect", 2, &["base", "rules", "net"]),
     ("devnet", 5, &["base", "rules", "net", "keys", "api", "node"]),
     ("cli", 6, &["base", "rules", "net", "keys", "storage", "raft", "api", "node", "connect", "devnet"]),
     // The oracle stands outside the cluster and reads only what it answers.
@@ -50,8 +50,8 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("hdrhistogram", &["devnet"]),
 ];
 
-/// What belongs to the assembly of the program; tests of other crates may look at their logs and metrics with it.
-const ASSEMBLY: &[&str] = &["tracing-subscriber", "metrics-exporter-prometheus"];
+/// What is installed once per process, and by which crate; tests of other crates may look at their logs and metrics with it.
+const ASSEMBLY: &[(&str, &str)] = &[("tracing-subscriber", "node"), ("metrics-exporter-prometheus", "net")];
 
 /// What `rules` may name besides data types: no I/O, clock, randomness, logging, async.
 const PURE: &[&str] = &[
@@ -145,8 +145,9 @@ fn logging_and_the_exporter_belong_to_the_assembly() {
     let metadata = metadata();
     for (name, package) in crates(&metadata) {
         let normal = package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal);
-        for dependency in normal.filter(|dependency| ASSEMBLY.contains(&dependency.name.as_str())) {
-            assert!(matches!(name.as_str(), "node" | "chaos-tests"), "{name} names {}", dependency.name);
+        for dependency in normal {
+            let Some((_, owner)) = ASSEMBLY.iter().find(|(global, _)| *global == dependency.name) else { continue };
+            assert!(name == *owner || name == "chaos-tests", "{name} names {}", dependency.name);
         }
     }
 }

@@ -1,9 +1,7 @@
 //! One request of a client to whichever node answers first.
 //!
-//! In: a request that passes. Out: a node's answer, unchanged, or why there is none. [`Plan`] decides whom to ask and
-//! when; here the asking happens, answers are sorted into good ones and others, and what was learnt is noted in
-//! [`Nodes`]. The tries that lose are dropped, which closes their connections. Deliberately absent: HTTP towards the
-//! client.
+//! [`Plan`] decides whom to ask and when; this file asks, classifies the answers and updates [`Nodes`]. Attempts that
+//! lose are dropped, which closes their connections.
 
 use super::nodes::{Nodes, Server};
 use super::pin::Seen;
@@ -11,10 +9,9 @@ use super::plan::{Next, Plan};
 use super::surface::Passage;
 use super::telemetry;
 use bytes::Bytes;
-use consigner_api::INSTANCE_HEADER;
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError};
-use consigner_node::report;
+use consigner_net::{ClientError, ClientTls, HttpsClient, Response};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
@@ -33,7 +30,7 @@ const HEDGES_AT_ONCE_MAX: usize = 64;
 
 /// Asks the nodes.
 pub(super) struct Dispatcher {
-    nodes: Nodes,
+    pub(super) nodes: Nodes,
     files: ClientTls,
     /// Replaced as a whole when the certificates are read again.
     http: RwLock<HttpsClient>,
@@ -47,14 +44,6 @@ pub(super) struct Request {
     pub(super) passage: Passage,
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) body: Bytes,
-}
-
-/// How a request ended.
-pub(super) enum Ending {
-    /// A node's answer: good, a refusal, or the last "not now" before the deadline.
-    Answer(Response),
-    /// No node answered at all; what each one said.
-    Nothing(String),
 }
 
 /// What one try gave.
@@ -76,18 +65,14 @@ impl Dispatcher {
         files: ClientTls,
         try_timeout: Duration,
         follow_any: bool,
-    ) -> Result<Arc<Self>, TlsError> {
+    ) -> Result<Arc<Self>, Error> {
         let http = RwLock::new(client(&files)?);
         let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
         Ok(Arc::new(Self { nodes, files, http, try_timeout, follow_any, hedges }))
     }
 
-    pub(super) const fn nodes(&self) -> &Nodes {
-        &self.nodes
-    }
-
     /// Reads the certificate files again; requests from now on use new connections. On an error the old ones stay.
-    pub(super) fn reload(&self) -> Result<(), TlsError> {
+    pub(super) fn reload(&self) -> Result<(), Error> {
         let fresh = client(&self.files)?;
         *self.http.write().unwrap_or_else(PoisonError::into_inner) = fresh;
         Ok(())
@@ -101,12 +86,13 @@ impl Dispatcher {
         Ok(response?.status)
     }
 
-    /// Asks until a node answers or `deadline` passes.
-    pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Ending {
+    /// Asks until a node answers or `deadline` passes; then returns the last 5xx, or else why each node failed.
+    pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, String> {
         if !self.nodes.pin().settled(deadline).await {
-            return Ending::Nothing("not every endpoint was looked at yet".to_owned());
+            return Err("not every endpoint was looked at yet".to_owned());
         }
-        let mut course = Course { all: self, request, deadline, extra: Vec::new(), notes: Notes::default() };
+        let mut course =
+            Course { all: self, request, deadline, extra: Vec::new(), not_now: None, reasons: BTreeMap::new() };
         let order = self.nodes.order();
         let mut plan = Plan::new(order, request.passage.patience, self.try_timeout, Instant::now(), deadline);
         let mut tries = FuturesUnordered::new();
@@ -123,7 +109,7 @@ impl Dispatcher {
                 Next::Wait(until) => tokio::select! {
                     Some((node, hedge, tried)) = tries.next() => {
                         if let Some(answer) = course.take(&mut plan, node, hedge, tried) {
-                            return Ending::Answer(answer);
+                            return Ok(answer);
                         }
                     }
                     () = sleep_until(until.into()) => {}
@@ -152,14 +138,12 @@ impl Dispatcher {
         }
         let url = format!("{base}{}", request.passage.path);
         let left = deadline.saturating_duration_since(Instant::now());
-        let (method, mut headers, body) =
-            (request.passage.method.clone(), request.headers.clone(), request.body.clone());
-        // A node of another instance refuses then, before it judges anything.
-        let pinned = self.nodes.pin().pinned().and_then(|pinned| HeaderValue::try_from(pinned.to_string()).ok());
-        headers.extend(pinned.map(|pinned| (INSTANCE_HEADER, pinned)));
-        let tried = match self.http().request(method, &url, &headers, body, left).await {
+        let mut headers = request.headers.clone();
+        headers.extend(self.nodes.pin().header());
+        let method = request.passage.method.clone();
+        let tried = match self.http().request(method, &url, &headers, request.body.clone(), left).await {
             Ok(response) => self.checked(node, response, &request.passage.path),
-            Err(error) => Tried::Failed(report::one_line(&error)),
+            Err(error) => Tried::Failed(one_line(&error)),
         };
         end.0 = match &tried {
             Tried::Good(_) => "answered",
@@ -198,14 +182,9 @@ struct Course<'r> {
     deadline: Instant,
     /// Servers outside of the list to which a redirect led; their positions come after the nodes'.
     extra: Vec<Server>,
-    notes: Notes,
-}
-
-/// What will be said if nobody answers.
-#[derive(Default)]
-struct Notes {
+    /// The last 5xx, which is passed on if nothing better comes.
     not_now: Option<Response>,
-    /// By position, the last one of each.
+    /// The last failure of each position.
     reasons: BTreeMap<usize, String>,
 }
 
@@ -234,21 +213,21 @@ impl Course<'_> {
                 }
                 if !followed {
                     let why = if to.is_some() { "which does not answer" } else { "which is not an --endpoint" };
-                    self.notes.reasons.insert(node, format!("{} redirects to {server}, {why}", self.base(node)));
+                    self.reasons.insert(node, format!("{} redirects to {server}, {why}", self.base(node)));
                 }
             }
             Tried::NotNow(response) => {
-                self.notes.reasons.insert(node, format!("{} answered {}", self.base(node), response.status));
-                self.notes.not_now = Some(response);
+                self.reasons.insert(node, format!("{} answered {}", self.base(node), response.status));
+                self.not_now = Some(response);
                 plan.failed(node, now);
             }
             Tried::Foreign => {
                 let reason = format!("the answers of {} do not name the cluster that is asked here", self.base(node));
-                self.notes.reasons.insert(node, reason);
+                self.reasons.insert(node, reason);
                 plan.failed(node, now);
             }
             Tried::Failed(reason) => {
-                self.notes.reasons.insert(node, reason);
+                self.reasons.insert(node, reason);
                 plan.failed(node, now);
                 self.suspect(node);
             }
@@ -282,22 +261,22 @@ impl Course<'_> {
         }
     }
 
-    fn nothing(mut self, plan: &Plan) -> Ending {
+    fn nothing(mut self, plan: &Plan) -> Result<Response, String> {
         let late = Instant::now() >= self.deadline;
         for node in plan.asked() {
             if late {
                 self.suspect(node);
             }
-            self.notes.reasons.insert(node, format!("{} did not answer in time", self.base(node)));
+            self.reasons.insert(node, format!("{} did not answer in time", self.base(node)));
         }
-        let reasons: Vec<String> = self.notes.reasons.into_values().collect();
+        let reasons: Vec<String> = self.reasons.into_values().collect();
         let reasons = reasons.join("; ");
-        match self.notes.not_now {
+        match self.not_now {
             Some(response) => {
                 tracing::debug!(path = self.request.passage.path, reasons, "the last answer of a node is passed on");
-                Ending::Answer(response)
+                Ok(response)
             }
-            None => Ending::Nothing(reasons),
+            None => Err(reasons),
         }
     }
 }
@@ -325,7 +304,10 @@ fn leader_in(response: &Response, path: &str) -> Option<Server> {
     Server::of(&location).filter(|_| same)
 }
 
-fn client(files: &ClientTls) -> Result<HttpsClient, TlsError> {
+fn client(files: &ClientTls) -> Result<HttpsClient, Error> {
     // Redirects are the plan's business.
-    Ok(HttpsClient::new(client_config(files, ALPN_API)?, IDLE_PER_NODE_MAX))
+    Ok(HttpsClient::new(
+        client_config(files, ALPN_API).context("cannot use the client certificate")?,
+        IDLE_PER_NODE_MAX,
+    ))
 }

@@ -4,16 +4,15 @@
 //! undo what the caller did next. So a node is looked at first, and the call follows on the same connection. That is
 //! HTTP/2: a node gives an import ten minutes there, and pings tell a slow node from a dead one.
 
-use super::credential::{Credential, CredentialError, CredentialFiles};
+use super::credential::{Credential, CredentialFiles};
 use super::dispatch::{Dispatcher, Request};
 use super::nodes::Nodes;
 use super::pin::Seen;
 use bytes::Bytes;
-use consigner_api::INSTANCE_HEADER;
+use consigner_base::error::{Error, one_line};
 use consigner_net::{ChannelError, PeerChannel, Response};
-use consigner_node::report::one_line;
 use http::header::{AUTHORIZATION, RETRY_AFTER};
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -56,13 +55,13 @@ pub(super) enum Unanswered {
 }
 
 impl KeyManager {
-    pub(super) fn new(nodes: Nodes, signing: Arc<Dispatcher>, files: CredentialFiles) -> Result<Self, CredentialError> {
+    pub(super) fn new(nodes: Nodes, signing: Arc<Dispatcher>, files: CredentialFiles) -> Result<Self, Error> {
         let credential = RwLock::new(files.read()?);
         Ok(Self { nodes, signing, files, credential })
     }
 
     /// Reads the credential again. On an error the old one stays.
-    pub(super) fn reload(&self) -> Result<(), CredentialError> {
+    pub(super) fn reload(&self) -> Result<(), Error> {
         let fresh = self.files.read()?;
         *self.credential.write().unwrap_or_else(PoisonError::into_inner) = fresh;
         Ok(())
@@ -70,7 +69,7 @@ impl KeyManager {
 
     /// The answer of the first node that takes the call.
     pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, Unanswered> {
-        if !self.signing.nodes().pin().settled(deadline).await {
+        if !self.signing.nodes.pin().settled(deadline).await {
             return Err(Unanswered::NotTaken("not every endpoint was looked at yet".to_owned()));
         }
         let credential = self.credential.read().unwrap_or_else(PoisonError::into_inner).clone();
@@ -120,7 +119,7 @@ impl KeyManager {
         // The key manager's own listener answers 404, which names the cluster all the same.
         let ready = channel.send(Method::GET, "/ready", &[], Bytes::new(), LOOK_DEADLINE, ANSWER_BYTES_MAX).await;
         let (ready, _server) = ready.map_err(failed)?;
-        if !self.signing.nodes().pin().accepts(Seen::of(ready.headers())) {
+        if !self.signing.nodes.pin().accepts(Seen::of(ready.headers())) {
             return Err(format!("the answers of {addr} do not name the cluster of --endpoint"));
         }
         if ready.status().is_server_error() && !last_resort {
@@ -139,9 +138,7 @@ impl KeyManager {
         let Request { passage, headers, body } = request;
         let mut headers = headers.clone();
         headers.extend(credential.bearer.clone().map(|bearer| (AUTHORIZATION, bearer)));
-        let pinned = self.signing.nodes().pin().pinned();
-        let pinned = pinned.and_then(|pinned| HeaderValue::try_from(pinned.to_string()).ok());
-        headers.extend(pinned.map(|pinned| (INSTANCE_HEADER, pinned)));
+        headers.extend(self.signing.nodes.pin().header());
         let mut waited = Duration::ZERO;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());

@@ -1,12 +1,16 @@
 //! Where the sidecar listens: a loopback address or a Unix socket.
-//!
-//! In: the text of a flag. Out: a [`Listen`], and whether only processes of this machine reach it. Deliberately absent:
-//! the socket itself.
 
-use consigner_node::config::values;
+use crate::unix;
+use consigner_base::error::{Context as _, Result};
+use consigner_net::{Door, DoorConfig, DoorLimits, HttpService};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Beyond a request's own deadline, for its answer to be written at a stop.
+const DRAIN_MARGIN: Duration = Duration::from_secs(1);
 
 /// Where the sidecar listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,15 +22,6 @@ pub enum Listen {
 }
 
 impl Listen {
-    /// Reads `IP:PORT`, `localhost:PORT` or `unix:PATH`.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        match text.strip_prefix("unix:") {
-            Some(path) => (!path.is_empty()).then(|| Self::Unix(PathBuf::from(path))),
-            None => values::listen(text).map(Self::Tcp),
-        }
-    }
-
     /// Whether the two are one listener. Port 0 takes another port each time.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self == other && !matches!(self, Self::Tcp(addr) if addr.port() == 0)
@@ -36,16 +31,10 @@ impl Listen {
     #[must_use]
     pub fn is_private(&self) -> bool {
         match self {
-            Self::Tcp(addr) => is_loopback(addr),
+            Self::Tcp(addr) => addr.ip().to_canonical().is_loopback(),
             Self::Unix(_) => true,
         }
     }
-}
-
-/// Whether only processes of this machine reach the address, in whichever of its spellings.
-#[must_use]
-pub fn is_loopback(addr: &SocketAddr) -> bool {
-    addr.ip().to_canonical().is_loopback()
 }
 
 impl fmt::Display for Listen {
@@ -57,34 +46,46 @@ impl fmt::Display for Listen {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::*;
+/// A bound listener without TLS.
+pub(crate) enum Bound {
+    Tcp(Box<Door>),
+    Unix { socket: unix::Socket, drain: Duration },
+}
 
-    #[test]
-    fn only_loopback_and_socket_files_are_private() {
-        let cases = [
-            ("127.0.0.1:9900", true),
-            ("127.8.9.10:0", true),
-            ("localhost:9900", true),
-            ("[::1]:9900", true),
-            ("[::ffff:127.0.0.1]:9900", true),
-            ("unix:/run/consigner.sock", true),
-            ("0.0.0.0:9900", false),
-            ("[::]:9900", false),
-            ("10.0.0.1:9900", false),
-            ("[::ffff:10.0.0.1]:9900", false),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(Listen::parse(text).unwrap().is_private(), expected, "{text}");
+impl Bound {
+    pub(crate) async fn new(name: &str, listen: Listen, deadline: Duration) -> Result<Self> {
+        match listen {
+            Listen::Tcp(addr) => {
+                let connections_max = DoorLimits::default().connections_max;
+                Ok(Self::Tcp(Box::new(bind_tcp(name, addr, connections_max, deadline).await?)))
+            }
+            Listen::Unix(ref path) => {
+                let socket = unix::Socket::bind(path).with_context(|| format!("cannot listen on {listen}"))?;
+                Ok(Self::Unix { socket, drain: deadline + DRAIN_MARGIN })
+            }
         }
     }
 
-    #[test]
-    fn what_is_no_address_is_refused() {
-        for text in ["", "unix:", "9900", "127.0.0.1", "signer.example:9900", "http://127.0.0.1:9900"] {
-            assert_eq!(Listen::parse(text), None, "{text:?}");
+    pub(crate) fn listen(&self) -> Listen {
+        match self {
+            Self::Tcp(listener) => Listen::Tcp(listener.local_addr()),
+            Self::Unix { socket, .. } => Listen::Unix(socket.path.clone()),
         }
     }
+
+    pub(crate) async fn serve(self, service: impl HttpService, stop: CancellationToken) -> usize {
+        match self {
+            Self::Tcp(listener) => listener.serve(service, stop).await,
+            Self::Unix { socket, drain } => socket.serve(service, stop, drain).await,
+        }
+    }
+}
+
+/// A listener that lets a request take until its `deadline`, also at a stop.
+pub(crate) async fn bind_tcp(name: &str, addr: SocketAddr, connections_max: usize, deadline: Duration) -> Result<Door> {
+    let usual = DoorLimits::default();
+    let drain_timeout = deadline + DRAIN_MARGIN;
+    let stall_timeout = usual.stall_timeout.max(drain_timeout);
+    let limits = DoorLimits { connections_max, drain_timeout, stall_timeout, ..usual };
+    Ok(Door::bind(DoorConfig { name: name.to_owned(), addr, tls: None, admit: None, limits }).await?)
 }

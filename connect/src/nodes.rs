@@ -48,6 +48,9 @@ impl std::fmt::Display for Server {
 impl Nodes {
     /// Each URL is `https://HOST[:PORT]`; one server named twice counts once. `Err` holds what is no such URL.
     pub(crate) fn new(urls: &[String]) -> Result<Self, String> {
+        if urls.is_empty() {
+            return Err(String::new());
+        }
         let mut all: Vec<Node> = Vec::with_capacity(urls.len());
         for url in urls {
             let uri: Option<Uri> = url.parse().ok().filter(|uri: &Uri| uri.path() == "/" && uri.query().is_none());

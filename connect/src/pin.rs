@@ -4,9 +4,9 @@
 //! the process ends, if it has at least half of all: who is silent now may be another cluster, which another sidecar keeps
 //! to. Among equals there is none. A cluster that has no instance id yet is served until an instance has that many.
 
-use consigner_api::INSTANCE_HEADER;
+use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::primitives::InstanceId;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -86,9 +86,9 @@ impl Pin {
         timeout_at(deadline.into(), settled.wait_for(|settled| *settled)).await.is_ok_and(|settled| settled.is_ok())
     }
 
-    /// The instance that requests are for.
-    pub(crate) fn pinned(&self) -> Option<InstanceId> {
-        self.lock().pinned
+    /// The header that names the pinned instance in a request. A node of another instance refuses before it signs.
+    pub(crate) fn header(&self) -> Option<(HeaderName, HeaderValue)> {
+        Some((INSTANCE_HEADER, self.lock().pinned?.to_string().parse().ok()?))
     }
 
     /// Whether an answer that names this may be passed on.
@@ -210,7 +210,7 @@ mod tests {
         assert!(!pin.settled(soon()).await);
         pin.note(1, Seen::Silent);
         assert!(pin.settled(soon()).await);
-        assert_eq!(pin.pinned().map(Seen::Instance), Some(A));
+        assert_eq!(Seen::of(&pin.header().into_iter().collect()), A);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Without it a frozen node would be noticed by a duty. Deliberately absent: verdicts; see [`super::nodes`].
 
 use super::dispatch::Dispatcher;
-use consigner_node::report;
+use consigner_base::error::one_line;
 use http::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +23,11 @@ pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
 }
 
 async fn look(dispatcher: &Dispatcher, node: usize) {
-    let nodes = dispatcher.nodes();
+    let nodes = &dispatcher.nodes;
     let trouble = match dispatcher.look(node, "/upcheck", DEADLINE).await {
         Ok(StatusCode::OK) => None,
         Ok(status) => Some(format!("/upcheck answered {status}")),
-        Err(error) => Some(report::one_line(&error)),
+        Err(error) => Some(one_line(&error)),
     };
     let changed = nodes.mark(node, trouble.is_some());
     match trouble {
@@ -44,7 +44,7 @@ async fn look(dispatcher: &Dispatcher, node: usize) {
 
 /// 200 on the serving leader only.
 async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
-    let nodes = dispatcher.nodes();
+    let nodes = &dispatcher.nodes;
     let leads = matches!(dispatcher.look(node, "/leader", DEADLINE).await, Ok(StatusCode::OK));
     if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
         tracing::info!(node = nodes.url(node), "now asked first: it leads");

@@ -12,6 +12,7 @@
 //! everything else only looks. Deliberately absent: sockets, what an answer means, which answer wins (the first).
 
 use super::surface::Patience;
+use consigner_base::backoff::Backoff;
 use std::time::{Duration, Instant};
 
 /// Tries of one request at one time. One more than a frozen leader needs; more would only multiply an overload.
@@ -21,10 +22,7 @@ const TRIES_AT_ONCE_MAX: usize = 3;
 const HOPS_MAX: usize = 8;
 
 /// After every node refused: nodes hold a request through most of an election, so the next round may well succeed.
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
-
-/// The pause doubles up to here.
-const PAUSE_MAX: Duration = Duration::from_millis(400);
+const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
 /// What to do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +57,7 @@ pub(crate) struct Plan {
     /// No try begins before.
     due: Instant,
     /// Before the next round.
-    pause: Duration,
+    backoff: Backoff,
     /// The last thing that happened was a failure, not silence.
     refused: bool,
 }
@@ -73,9 +71,19 @@ impl Plan {
         now: Instant,
         deadline: Instant,
     ) -> Self {
-        let (tried, running) = (Vec::new(), Vec::new());
-        let (named, hops, due, pause, refused) = (None, 0, now, PAUSE_FIRST, false);
-        Self { order, patience, try_timeout, deadline, tried, running, named, hops, due, pause, refused }
+        Self {
+            order,
+            patience,
+            try_timeout,
+            deadline,
+            tried: Vec::new(),
+            running: Vec::new(),
+            named: None,
+            hops: 0,
+            due: now,
+            backoff: ROUND_BACKOFF,
+            refused: false,
+        }
     }
 
     /// What to do at `now`.
@@ -166,8 +174,7 @@ impl Plan {
             Some(_) | None => {
                 self.tried.clear();
                 self.refused = false;
-                self.due = now + self.pause;
-                self.pause = (self.pause * 2).min(PAUSE_MAX);
+                self.due = now + self.backoff.next_pause();
                 Next::Wait(self.due.min(self.deadline))
             }
         }

@@ -5,30 +5,24 @@
 //!          403/404/405  503    413/408   503     (a node's)
 //! ```
 //!
-//! In: requests of a door. Out: answers. Of a request pass method, path, body, `Accept` and `Content-Type`; of an
-//! answer status, body and the headers of [`PASSED_BACK`]. Deliberately absent: whom to ask (`dispatch`), sockets
-//! (`net`, `unix`).
+//! Only method, path, body and a few headers pass in either direction.
 
-use super::dispatch::{Dispatcher, Ending, Request};
+use super::dispatch::{Dispatcher, Request};
 use super::keymanager::{self, KeyManager, Unanswered};
 use super::surface::{self, Offer, Passage, Patience, Refusal};
-use super::telemetry::{self, Outcome};
+use super::telemetry;
 use bytes::Bytes;
-use consigner_api::error_body;
-use consigner_net::{HostAllowlist, LogThrottle, Response};
-use futures::future::BoxFuture;
+use consigner_net::wire::{error_body, error_response};
+use consigner_net::{HostAllowlist, HttpService, LogThrottle, Response};
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use serde_json::{Value, json};
-use std::convert::Infallible;
+use serde_json::Value;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout_at;
-use tower::Service;
 use zeroize::Zeroizing;
 
 /// What a node reads as a body; more would only be refused there.
@@ -60,10 +54,6 @@ const PASSED_ON: [HeaderName; 2] = [ACCEPT, CONTENT_TYPE];
 const PASSED_BACK: [HeaderName; 4] = [CONTENT_TYPE, RETRY_AFTER, ALLOW, CACHE_CONTROL];
 
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("consigner-connect/", env!("CARGO_PKG_VERSION")));
-
-/// The service of one door. Cheap to clone.
-#[derive(Clone)]
-pub(super) struct Sidecar(Arc<Shared>);
 
 struct Shared {
     dispatcher: Arc<Dispatcher>,
@@ -97,50 +87,37 @@ enum Denied {
     KeyManager(#[from] Unanswered),
 }
 
-impl Sidecar {
-    /// `hosts` is `None` on a Unix socket. `deadline` is for each request of the signing side as a whole.
-    pub(super) fn new(
-        dispatcher: Arc<Dispatcher>,
-        signing: bool,
-        key_manager: Option<Arc<KeyManager>>,
-        hosts: Option<HostAllowlist>,
-        deadline: Duration,
-    ) -> Self {
-        Self(Arc::new(Shared {
-            dispatcher,
-            offer: Offer { signing, key_manager: key_manager.is_some() },
-            key_manager,
-            key_calls: Semaphore::new(KEY_CALLS_MAX),
-            hosts,
-            deadline,
-            admitted: Semaphore::new(ADMITTED_MAX),
-            slots: Semaphore::new(IN_FLIGHT_MAX),
-            bodies_kib: Arc::new(Semaphore::new(BODIES_KIB_MAX)),
-            complaints: LogThrottle::default(),
-        }))
-    }
-}
-
-impl Service<http::Request<Incoming>> for Sidecar {
-    type Response = http::Response<Full<Bytes>>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<Incoming>) -> Self::Future {
-        let shared = self.0.clone();
-        Box::pin(async move { Ok(shared.answer(request).await) })
-    }
+/// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing request as a whole.
+pub(super) fn new(
+    dispatcher: Arc<Dispatcher>,
+    signing: bool,
+    key_manager: Option<Arc<KeyManager>>,
+    hosts: Option<HostAllowlist>,
+    deadline: Duration,
+) -> impl HttpService {
+    let shared = Arc::new(Shared {
+        dispatcher,
+        offer: Offer { signing, key_manager: key_manager.is_some() },
+        key_manager,
+        key_calls: Semaphore::new(KEY_CALLS_MAX),
+        hosts,
+        deadline,
+        admitted: Semaphore::new(ADMITTED_MAX),
+        slots: Semaphore::new(IN_FLIGHT_MAX),
+        bodies_kib: Arc::new(Semaphore::new(BODIES_KIB_MAX)),
+        complaints: LogThrottle::default(),
+    });
+    tower::service_fn(move |request| {
+        let shared = shared.clone();
+        async move { Ok(shared.answer(request).await) }
+    })
 }
 
 impl Shared {
     async fn answer(&self, request: http::Request<Incoming>) -> http::Response<Full<Bytes>> {
         match self.pass(request).await {
             Ok(response) => {
-                telemetry::request(Outcome::Answered(response.status));
+                telemetry::answered(response.status);
                 passed_back(response)
             }
             Err(denied) => {
@@ -172,12 +149,9 @@ impl Shared {
                 Some(slot.map_err(|_elapsed| Denied::Overloaded)?)
             }
         };
-        let ending = self.dispatcher.ask(&request, deadline).await;
+        let answer = self.dispatcher.ask(&request, deadline).await;
         telemetry::took(begun.elapsed());
-        match ending {
-            Ending::Answer(response) => Ok(response),
-            Ending::Nothing(reasons) => Err(Denied::NoAnswer { deadline: self.deadline, reasons }),
-        }
+        answer.map_err(|reasons| Denied::NoAnswer { deadline: self.deadline, reasons })
     }
 
     async fn manage_keys(&self, passage: Passage, headers: &HeaderMap, body: Incoming) -> Result<Response, Denied> {
@@ -241,21 +215,18 @@ impl Denied {
         }
     }
 
-    const fn outcome(&self) -> Outcome {
+    const fn outcome(&self) -> &'static str {
         match self {
-            Self::Surface(_) | Self::TooLarge(_) | Self::Slow | Self::Broken => Outcome::NotPassed,
-            Self::Overloaded => Outcome::Overloaded,
-            Self::NoAnswer { .. } | Self::KeyManager(_) => Outcome::NoAnswer,
+            Self::Surface(_) | Self::TooLarge(_) | Self::Slow | Self::Broken => "not_passed",
+            Self::Overloaded => "overloaded",
+            Self::NoAnswer { .. } | Self::KeyManager(_) => "no_answer",
         }
     }
 
     /// In the shape of a node's errors.
     fn response(&self) -> http::Response<Full<Bytes>> {
-        let body = error_body(self.status(), json!(self.to_string())).to_string();
-        let mut response = http::Response::new(Full::from(body));
-        *response.status_mut() = self.status();
+        let mut response = error_response(self.status(), &self.to_string());
         let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         match self {
             Self::Surface(Refusal::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));

@@ -26,31 +26,19 @@ pub(super) fn describe() {
     describe_counter!(RELOADS, "Reloads of the certificate files by outcome");
 }
 
-/// What became of a client's request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// A node's answer with this status.
-    Answered(StatusCode),
-    /// No node answered in time.
-    NoAnswer,
-    /// Refused here: not part of the surface, not for us, body too long or broken.
-    NotPassed,
-    /// Refused here: too many at one time.
-    Overloaded,
+/// A node's answer was passed back to a client.
+pub(super) fn answered(status: StatusCode) {
+    request(match status {
+        _ if status.is_success() => "answered",
+        StatusCode::PRECONDITION_FAILED => "refused",
+        _ if status.is_client_error() => "client_error",
+        _ => "unavailable",
+    });
 }
 
-/// A request of a client was answered.
-pub(super) fn request(outcome: Outcome) {
-    let word = match outcome {
-        Outcome::Answered(status) if status.is_success() => "answered",
-        Outcome::Answered(StatusCode::PRECONDITION_FAILED) => "refused",
-        Outcome::Answered(status) if status.is_client_error() => "client_error",
-        Outcome::Answered(_) => "unavailable",
-        Outcome::NoAnswer => "no_answer",
-        Outcome::NotPassed => "not_passed",
-        Outcome::Overloaded => "overloaded",
-    };
-    counter!(REQUESTS, "outcome" => word).increment(1);
+/// A client's request ended.
+pub(super) fn request(outcome: &'static str) {
+    counter!(REQUESTS, "outcome" => outcome).increment(1);
 }
 
 /// How long one took that was passed on.

@@ -1,12 +1,11 @@
 //! The plain side on a Unix socket, mode 0600: only the user of the sidecar reaches it.
 //!
-//! In: a path, a service. Out: answers. Deliberately absent: the defences of a door against strangers; whoever opens
-//! this file may also read the sidecar's memory.
+//! It needs none of a TCP listener's defences: whoever opens this file may also read the sidecar's memory.
 
-use super::service::Sidecar;
+use consigner_net::HttpService;
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
 use rustix::fs::Mode;
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -18,7 +17,6 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::Service as _;
 
 /// Connections at one time; more wait in the kernel.
 const CONNECTIONS_MAX: usize = 256;
@@ -35,7 +33,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A bound socket file, removed when dropped.
 pub(super) struct Socket {
     listener: UnixListener,
-    path: PathBuf,
+    pub(super) path: PathBuf,
 }
 
 impl Socket {
@@ -52,24 +50,25 @@ impl Socket {
     }
 
     /// Serves until `stop`, then lets requests under way finish within `drain`.
-    pub(super) async fn serve(self, service: Sidecar, stop: CancellationToken, drain: Duration) -> usize {
-        let (tasks, places) = (TaskTracker::new(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    pub(super) async fn serve(self, service: impl HttpService, stop: CancellationToken, drain: Duration) -> usize {
+        let tasks = TaskTracker::new();
+        let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let next = async {
                 // Never closed.
-                let place = places.clone().acquire_owned().await.ok();
-                self.listener.accept().await.map(|(stream, _)| (stream, place))
+                let slot = slots.clone().acquire_owned().await.ok();
+                self.listener.accept().await.map(|(stream, _)| (stream, slot))
             };
             let accepted = tokio::select! {
                 () = stop.cancelled() => break,
                 accepted = next => accepted,
             };
             match accepted {
-                Ok((stream, place)) => {
+                Ok((stream, slot)) => {
                     let (service, stop) = (service.clone(), stop.clone());
                     tasks.spawn(async move {
                         connection(stream, service, stop).await;
-                        drop(place);
+                        drop(slot);
                     });
                 }
                 Err(error) => {
@@ -106,11 +105,10 @@ fn remove_stale(path: &Path) -> io::Result<()> {
     }
 }
 
-async fn connection(stream: UnixStream, service: Sidecar, stop: CancellationToken) {
-    let answer = service_fn(move |request| service.clone().call(request));
+async fn connection(stream: UnixStream, service: impl HttpService, stop: CancellationToken) {
     let mut protocol = http1::Builder::new();
     protocol.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
-    let mut connection = pin!(protocol.serve_connection(TokioIo::new(stream), answer));
+    let mut connection = pin!(protocol.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = stop.cancelled() => {

@@ -27,15 +27,17 @@ pub mod fuzzing;
 pub mod host;
 pub mod oauth;
 pub mod peer;
+pub mod prometheus;
 mod throttle;
 pub mod tls;
+pub mod wire;
 
 pub use causes::with_causes;
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use door::{
-    AddressRules, Admit, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, IpAllowlist,
-    IpAllowlistError, OnRefusal, Refusal, RefusalKind,
+    AddressRules, Admit, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HttpService,
+    IpAllowlist, IpAllowlistError, OnRefusal, Refusal, RefusalKind,
 };
 pub use host::{HostAllowlist, HostAllowlistError};
 pub use peer::{Peer, PeerCertificate};

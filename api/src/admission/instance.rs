@@ -4,15 +4,13 @@
 
 use crate::app::App;
 use crate::error::ApiError;
+pub use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::State;
 use consigner_rules::primitives::InstanceId;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Of every answer: `cluster.id`.
 pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-cluster");
-
-/// Of every answer once there is one, and of requests that are for this instance only.
-pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
 
 /// Of answers below `/admin/` from a node that is out of contact with a quorum: the log index that it has applied, 0 if it
 /// holds no cluster. A client with several endpoints asks the next one.

@@ -1,12 +1,12 @@
 //! Nodes behind real TLS doors that do as they are told, a sidecar before them, a plain client.
 
+use super::certificates::CertificateDir;
 use crate::{ConnectOptions, Listen, Sidecar};
 use bytes::Bytes;
-use consigner_api::INSTANCE_HEADER;
 use consigner_net::door::{Door, DoorConfig, DoorLimits};
 use consigner_net::tls::{ALPN_API, client_config};
+use consigner_net::wire::INSTANCE_HEADER;
 use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls};
-use consigner_node::certs::CertificateDir;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -200,8 +200,7 @@ pub struct World {
 impl World {
     pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let certs = CertificateDir::new(dir.path().join("certs"));
-        certs.ensure(["node1"].into_iter()).unwrap();
+        let certs = CertificateDir::create(dir.path());
         let client = HttpsClient::new(client_config(&tls(&certs), ALPN_API).unwrap(), 8);
         Self { dir, certs, client }
     }
@@ -213,8 +212,9 @@ impl World {
     /// Deadlines that no loaded machine reaches, and a short patience with each try.
     pub fn options(&self, endpoints: &[&str]) -> ConnectOptions {
         ConnectOptions {
-            listen: Listen::parse("127.0.0.1:0").unwrap(),
+            listen: Listen::Tcp("127.0.0.1:0".parse().unwrap()),
             metrics: None,
+            log_lines_dropped: || 0,
             key_manager: None,
             allow_non_loopback: false,
             hosts: HostAllowlist::parse(&["127.0.0.1", "localhost"]).unwrap(),
@@ -241,7 +241,7 @@ impl World {
     ) -> Response {
         let headers: Vec<(HeaderName, HeaderValue)> =
             headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-        let url = format!("{}{path}", sidecar.listen());
+        let url = format!("{}{path}", sidecar.listen);
         self.client.request(method, &url, &headers, body.into(), PATIENCE).await.unwrap()
     }
 
@@ -251,7 +251,7 @@ impl World {
 
     /// A request to sign on a task of its own.
     pub fn send_later(&self, sidecar: &Sidecar) -> tokio::task::JoinHandle<Response> {
-        let (client, url) = (self.client.clone(), format!("{}{SIGN}", sidecar.listen()));
+        let (client, url) = (self.client.clone(), format!("{}{SIGN}", sidecar.listen));
         tokio::spawn(async move { client.request(Method::POST, &url, &[], Bytes::from("{}"), PATIENCE).await.unwrap() })
     }
 

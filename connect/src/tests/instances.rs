@@ -2,7 +2,7 @@
 
 use super::harness::{FakeNode, NOT_NOW, SIGNED, World, error_of, is_signed};
 use crate::Sidecar;
-use consigner_api::INSTANCE_HEADER;
+use consigner_net::wire::INSTANCE_HEADER;
 use http::StatusCode;
 use std::time::Duration;
 

@@ -9,12 +9,16 @@ const KEYSTORES: &str = "/eth/v1/keystores";
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 const DONE: Manner = Manner::Answer(200, "application/json", r#"{"data":[]}"#);
 
+fn read_token(path: &std::path::Path) -> consigner_base::error::Result<consigner_base::text::Text> {
+    Ok(consigner_base::text::read(path, 1024)?)
+}
+
 /// Both sides on one address; keys are managed by `managing`.
 async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sidecar {
     let token = world.dir.path().join("token");
-    consigner_node::files::replace(&token, TOKEN.as_bytes(), consigner_node::files::SECRET).unwrap();
+    std::fs::write(&token, TOKEN).unwrap();
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
-    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: Some(token) };
+    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: Some(token), read_token };
     let endpoints: Vec<String> = managing.iter().map(|url| (*url).to_owned()).collect();
     // The port is free when it is looked at, but another test may take it first.
     for _ in 0..20 {
@@ -97,11 +101,11 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let mut options = world.options(&[&node.url]);
     options.deadline = Duration::from_millis(200);
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
-    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: None };
+    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: None, read_token };
     let endpoints = vec![node.url.clone()];
     options.key_manager = Some(KeyManagerOptions { listen: options.listen.clone(), endpoints, credential });
     let sidecar = Sidecar::start(options).await.unwrap();
-    let url = format!("{}{KEYSTORES}", sidecar.key_manager().unwrap());
+    let url = format!("{}{KEYSTORES}", sidecar.key_manager_listen.as_ref().unwrap());
     let stop = async {
         node.asked().await;
         let stopping = tokio::spawn(sidecar.stop());

@@ -6,21 +6,25 @@ use http::{Method, StatusCode};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+fn is_usage(error: &ConnectError, words: &str) -> bool {
+    matches!(error, ConnectError::Usage(said) if said.contains(words))
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn other_machines_stay_out_unless_said_otherwise() {
     let world = World::new();
     let mut options = world.options(&["https://127.0.0.1:1"]);
-    options.listen = Listen::parse("0.0.0.0:0").unwrap();
+    options.listen = Listen::Tcp("0.0.0.0:0".parse().unwrap());
     let refused = Sidecar::start(options.clone()).await.err().unwrap();
-    assert!(matches!(refused, ConnectError::NotLoopback(_)) && refused.is_usage(), "{refused}");
+    assert!(is_usage(&refused, "other machines"), "{refused}");
     options.allow_non_loopback = true;
     Sidecar::start(options.clone()).await.unwrap().stop().await;
 
-    options.listen = Listen::parse("127.0.0.1:0").unwrap();
+    options.listen = Listen::Tcp("127.0.0.1:0".parse().unwrap());
     options.metrics = Some("[::]:0".parse().unwrap());
     options.allow_non_loopback = false;
     let refused = Sidecar::start(options).await.err().unwrap();
-    assert!(matches!(refused, ConnectError::NotLoopback(_)), "the metrics, too: {refused}");
+    assert!(is_usage(&refused, "other machines"), "the metrics, too: {refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,16 +32,16 @@ async fn senseless_options_are_usage_errors() {
     let world = World::new();
     for endpoints in [&[][..], &["http://127.0.0.1:1"], &["https://127.0.0.1:1/base"]] {
         let error = Sidecar::start(world.options(endpoints)).await.err().unwrap();
-        assert!(matches!(error, ConnectError::Endpoint(_)) && error.is_usage(), "{error}");
+        assert!(is_usage(&error, "is not https://HOST"), "{error}");
     }
     let mut options = world.options(&["https://127.0.0.1:1"]);
     options.try_timeout = options.deadline;
     let error = Sidecar::start(options).await.err().unwrap();
-    assert!(matches!(error, ConnectError::Deadlines) && error.is_usage());
+    assert!(is_usage(&error, "shorter than --deadline"));
     let mut options = world.options(&["https://127.0.0.1:1"]);
     options.tls.key = world.dir.path().join("nothing.pem");
     let error = Sidecar::start(options).await.err().unwrap();
-    assert!(matches!(error, ConnectError::Tls(_)) && !error.is_usage());
+    assert!(matches!(error, ConnectError::Failed(_)) && error.to_string().contains("client certificate"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +64,7 @@ async fn a_body_longer_than_a_node_takes_is_refused_here() {
 /// The beginning of the answer to these bytes.
 async fn raw(sidecar: &Sidecar, bytes: &[u8]) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let Listen::Tcp(addr) = sidecar.listen() else { panic!("not TCP") };
+    let Listen::Tcp(addr) = sidecar.listen else { panic!("not TCP") };
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = vec![0; 4096];
@@ -74,7 +78,7 @@ async fn a_stop_waits_for_requests_under_way() {
     let go = Arc::new(Notify::new());
     let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let sidecar = world.sidecar(&[&node]).await;
-    let Listen::Tcp(addr) = *sidecar.listen() else { panic!("not TCP") };
+    let Listen::Tcp(addr) = sidecar.listen else { panic!("not TCP") };
     let client = world.send_later(&sidecar);
     node.asked().await;
     let stopping = tokio::spawn(sidecar.stop());
@@ -114,7 +118,7 @@ async fn metrics_tell_of_requests_and_nodes() {
     options.metrics = Some("127.0.0.1:0".parse().unwrap());
     let sidecar = Sidecar::start(options).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
-    let text = world.absolute(&format!("http://{}/metrics", sidecar.metrics().unwrap())).await;
+    let text = world.absolute(&format!("http://{}/metrics", sidecar.metrics.unwrap())).await;
     let server = node.url.strip_prefix("https://").unwrap();
     for line in [
         r#"consigner_connect_requests_total{outcome="answered"} "#.to_owned(),

@@ -37,7 +37,10 @@ async fn a_socket_file_serves_its_owner_and_goes_with_the_sidecar() {
     assert_eq!(node.count(), 1);
 
     let second = Sidecar::start(options.clone()).await.err().unwrap();
-    assert!(matches!(second, ConnectError::Unix { .. }), "{second}");
+    assert!(
+        matches!(second, ConnectError::Failed(_)) && second.to_string().contains("cannot listen on unix:"),
+        "{second}"
+    );
     sidecar.stop().await;
     assert!(!path.exists());
 

@@ -19,6 +19,7 @@ mod lobby;
 pub(crate) mod proxy;
 mod refusal;
 mod room;
+mod service;
 mod standing;
 mod supervision;
 
@@ -29,6 +30,7 @@ pub use limits::{
     HEAD_TIMEOUT, IDLE_TIMEOUT, STALL_TIMEOUT, WAITING_MAX,
 };
 pub use refusal::{OnRefusal, Refusal, RefusalKind};
+pub use service::HttpService;
 
 use std::convert::Infallible;
 use std::io;

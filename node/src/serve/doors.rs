@@ -6,7 +6,7 @@ use super::audit::{self, NodeAudit};
 use super::farewell::{Farewell, IsReady};
 use super::perimeter::Perimeter;
 use super::readiness::Readiness;
-use super::telemetry::{self, MetricsService};
+use super::telemetry;
 use super::token::TokenFile;
 use super::{OnFatal, ServeError, assembly, refusals};
 use crate::config::{Config, OwnDoor};
@@ -14,7 +14,7 @@ use consigner_api::audit::Auditor;
 use consigner_api::{AdminDoor, AdminProof, App, KeyManagerDoor, KeyManagerProof, TokenDoor};
 use consigner_net::door::{AddressRules, Balancers, Door, DoorConfig, DoorCounters, DoorLimits};
 use consigner_net::tls::{ClientAuth, TlsHandle};
-use consigner_net::{DoorError, ReloadableTls};
+use consigner_net::{DoorError, ReloadableTls, prometheus};
 use consigner_raft::PeerService;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Do
     let peers = peers.with_entrance(peer.entrance());
     let peer = Serving::spawn("peer", on_fatal, |stop| {
         // Also where nobody reads metrics: what is recorded is kept until then.
-        tokio::spawn(stop.clone().run_until_cancelled_owned(upkeep(telemetry::recorder())));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
         peer.serve(peers, stop)
     });
     let tls = tls.iter().map(|(door, tls)| ((*door).to_owned(), tls.clone().into())).collect();
@@ -223,14 +223,14 @@ async fn serve_metrics(
     let limits = DoorLimits { connections_max: METRICS_CONNECTIONS_MAX, ..DoorLimits::default() };
     let rules = perimeter.metrics.rules.clone();
     let door = opening.bind("metrics", metrics.listen, None, limits, rules, None).await?;
-    let handle = telemetry::recorder();
+    prometheus::recorder();
     consigner_api::describe_metrics();
     telemetry::describe();
     telemetry::record_cluster(config.cluster_id);
     audit::describe();
     let (app, doors, audit) = (app.clone(), opening.counters, audit.cloned());
     let idle = consigner_api::IdleGauges::default();
-    let before = Arc::new(move || {
+    let before = move || {
         consigner_api::record_gauges(&app);
         consigner_api::record_ready(&app, &ready);
         telemetry::record_keyring(&app.keyring);
@@ -238,14 +238,7 @@ async fn serve_metrics(
         audit.iter().for_each(|audit| audit.record());
         doors.iter().for_each(|(door, counters)| telemetry::record_door(door, counters));
         idle.record(&app)
-    });
-    let service = MetricsService::new(handle, metrics.host_allowlist.clone(), before);
+    };
+    let service = prometheus::service(metrics.host_allowlist.clone(), super::logging::dropped, before);
     Ok(Some(Serving::spawn("metrics", on_fatal, |stop| door.serve(service, stop))))
-}
-
-async fn upkeep(handle: metrics_exporter_prometheus::PrometheusHandle) {
-    loop {
-        tokio::time::sleep(telemetry::UPKEEP_INTERVAL).await;
-        handle.run_upkeep();
-    }
 }

@@ -28,7 +28,7 @@ mod reload;
 pub mod sealers;
 pub mod sources;
 mod stop;
-pub mod telemetry;
+mod telemetry;
 pub mod token;
 
 use crate::config::Config;

@@ -6,7 +6,6 @@
 
 use super::sources::Sources;
 use super::token::TokenFile;
-use crate::report::one_line;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use consigner_api::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
 use consigner_net::tls::TlsHandle;
@@ -61,7 +60,7 @@ impl Reload {
     /// What is wrong with the token's file, if anything is.
     fn token_again(&self) -> Option<String> {
         let token = self.token.as_ref()?;
-        let result = token.read_again().map_err(|error| one_line(&error));
+        let result = token.read_again().map_err(|error| error.to_string());
         let (outcome, reason) = match &result {
             Ok(()) => (Outcome::Done, "keymanager.token-file read again".to_owned()),
             Err(why) => (Outcome::Failed, format!("{why}: the old token stays in use")),

@@ -29,7 +29,7 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
     let mut terminate = signal(SignalKind::terminate()).map_err(ServeError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ServeError::Signals)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(ServeError::Signals)?;
-    super::telemetry::recorder();
+    consigner_net::prometheus::recorder();
     let node = Node::start(prepared, exit_on_fatal()).await?;
     let mut parent_gone = pin!(stdin_end(stop_with_stdin));
     let why = loop {

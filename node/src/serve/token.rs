@@ -2,35 +2,23 @@
 
 use crate::files::{PrivateFileError, open_secret_for};
 use consigner_api::{TOKEN_BYTES_MAX, TokenError, TokenHash};
-use consigner_base::text;
+use consigner_base::error::{Context as _, Error};
+use consigner_base::text::{self, Text};
 use consigner_keys::source::{LooseFiles, Reader};
 use std::path::{Path, PathBuf};
 
-/// Room for white space around the longest token, in UTF-16.
-const FILE_BYTES_MAX: u64 = 2 * TOKEN_BYTES_MAX as u64 + 128;
+/// Room for the longest token in UTF-16, with white space around it.
+const FILE_BYTES_MAX: u64 = 4 * TOKEN_BYTES_MAX as u64;
 
 /// Why a token file cannot be used. Never holds the token.
 #[derive(Debug, thiserror::Error)]
-pub enum TokenFileError {
-    /// It cannot be read.
-    #[error("keymanager.token-file: {} cannot be read", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// It is no file, or not its owner's alone.
-    #[error("keymanager.token-file")]
+pub(super) enum TokenFileError {
+    #[error("{} cannot be read", .0.display())]
+    Read(PathBuf, #[source] std::io::Error),
+    #[error(transparent)]
     Private(#[from] PrivateFileError),
-    /// It holds no token.
-    #[error("keymanager.token-file: {}", path.display())]
-    Token {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: TokenError,
-    },
+    #[error("{}", .0.display())]
+    Token(PathBuf, #[source] TokenError),
 }
 
 /// A token and its file. Clones share the token.
@@ -42,7 +30,7 @@ pub(super) struct TokenFile {
 
 impl TokenFile {
     pub(super) fn open(path: &Path, reader: &Reader) -> Result<Self, TokenFileError> {
-        Ok(Self { path: path.to_owned(), hash: read(path, reader)? })
+        Ok(Self { path: path.to_owned(), hash: read(path, reader)?.1 })
     }
 
     /// What callers are held against, also after it was read again.
@@ -51,26 +39,27 @@ impl TokenFile {
     }
 
     /// Takes the token that lies in the file now; if there is none, the old one stays.
-    pub(super) fn read_again(&self) -> Result<(), TokenFileError> {
-        self.hash.replace(&read(&self.path, &Reader::this_process())?);
+    pub(super) fn read_again(&self) -> Result<(), Error> {
+        self.hash.replace(&read(&self.path, &Reader::this_process()).context("keymanager.token-file")?.1);
         Ok(())
     }
 }
 
-/// Reads the token; its text is erased.
-fn read(path: &Path, reader: &Reader) -> Result<TokenHash, TokenFileError> {
-    let failed = |source| TokenFileError::Read { path: path.to_owned(), source };
+/// The token in a file that only its owner may read, if a node would take it.
+pub fn read_token(path: &Path) -> Result<Text, Error> {
+    Ok(read(path, &Reader::this_process())?.0)
+}
+
+fn read(path: &Path, reader: &Reader) -> Result<(Text, TokenHash), TokenFileError> {
     let (file, _) = open_secret_for(reader, path, LooseFiles::Refuse)?;
-    let text = text::read_open(&file, FILE_BYTES_MAX).map_err(failed)?;
-    TokenHash::of(&text).map_err(|source| TokenFileError::Token { path: path.to_owned(), source })
+    let token = text::read_open(&file, FILE_BYTES_MAX).map_err(|why| TokenFileError::Read(path.to_owned(), why))?;
+    let hash = TokenHash::of(&token).map_err(|why| TokenFileError::Token(path.to_owned(), why))?;
+    Ok((token, hash))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
-    use crate::report::one_line;
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
 
@@ -79,15 +68,42 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
         std::fs::write(&file, "\u{feff}0123456789abcdef0123456789abcdef\n").unwrap();
+        std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+        let token = TokenFile::open(&file, &Reader::this_process()).unwrap();
         for mode in [0o640, 0o604, 0o620] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
-            let error = one_line(&read(&file, &Reader::this_process()).err().unwrap());
+            let error = token.read_again().unwrap_err().to_string();
             let (name, mode) = (file.display(), format!("{mode:o}"));
             assert!(error.contains("keymanager.token-file") && error.contains(&mode), "{error}");
             assert!(error.contains(&format!("chmod 600 {name}")), "{error}");
         }
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        assert!(read(&file, &Reader::this_process()).is_ok());
+        assert!(token.read_again().is_ok());
+    }
+
+    const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+
+    fn token_in(content: &[u8]) -> Result<Text, Error> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, content).unwrap();
+        read_token(file.path())
+    }
+
+    #[test]
+    fn a_token_is_read_as_editors_save_it() {
+        let marked = format!("\u{feff}{TOKEN}\r\n");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for content in [TOKEN.as_bytes(), marked.as_bytes(), &utf16] {
+            assert_eq!(token_in(content).unwrap().trim(), TOKEN);
+        }
+    }
+
+    #[test]
+    fn what_is_no_token_is_refused_without_being_shown() {
+        for (content, said) in [("NIL", "3 characters"), (&format!("{TOKEN}\n{TOKEN}"), "ASCII")] {
+            let error = token_in(content.as_bytes()).err().unwrap().to_string();
+            assert!(error.contains(said) && !error.contains(TOKEN), "{error}");
+        }
     }
 
     #[test]
@@ -97,7 +113,7 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         for path in [&pipe, dir.path()] as [&Path; 2] {
-            let error = one_line(&read(path, &Reader::this_process()).err().unwrap());
+            let error = read(path, &Reader::this_process()).err().unwrap().to_string();
             assert!(error.contains("is no file"), "{error}");
         }
     }

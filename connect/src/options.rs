@@ -1,0 +1,91 @@
+//! What a sidecar is started with, and why it may not start.
+
+use crate::credential::CredentialFiles;
+use crate::listen::Listen;
+use consigner_base::error::Error;
+use consigner_net::{ClientTls, HostAllowlist};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The settings of a sidecar.
+#[derive(Debug, Clone)]
+pub struct ConnectOptions {
+    /// Where validator clients connect, without TLS.
+    pub listen: Listen,
+    /// Where metrics are read, if anywhere.
+    pub metrics: Option<SocketAddr>,
+    /// For the metrics: how many lines the log of the process has dropped.
+    pub log_lines_dropped: fn() -> u64,
+    /// The key manager API, if it is served.
+    pub key_manager: Option<KeyManagerOptions>,
+    /// Whether the listeners may be reachable from other machines.
+    pub allow_non_loopback: bool,
+    /// Which `Host` a client may name.
+    pub hosts: HostAllowlist,
+    /// `https://HOST[:PORT]` of each node.
+    pub endpoints: Vec<String>,
+    /// The identity towards the nodes.
+    pub tls: ClientTls,
+    /// From the head of a request to its answer. Nimbus gives up after 3 s in all.
+    pub deadline: Duration,
+    /// After this much silence another node is asked too. A signature takes milliseconds, so a silent node is frozen, cut
+    /// off, or waiting for an election.
+    pub try_timeout: Duration,
+    /// Follow redirects to nodes that are not among the endpoints.
+    pub follow_any: bool,
+}
+
+/// The key manager API of a sidecar.
+#[derive(Debug, Clone)]
+pub struct KeyManagerOptions {
+    /// A listener of its own, or the one for signing.
+    pub listen: Listen,
+    /// `https://HOST[:PORT]` where each node serves it.
+    pub endpoints: Vec<String>,
+    /// The identity towards the nodes, for these calls only.
+    pub credential: CredentialFiles,
+}
+
+/// Why a sidecar does not run.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// The command line is to blame.
+    #[error("{0}")]
+    Usage(String),
+    /// A file, an address or the system is.
+    #[error("{0}")]
+    Failed(Error),
+}
+
+impl From<Error> for ConnectError {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl ConnectOptions {
+    pub(crate) fn check(&self) -> Result<(), ConnectError> {
+        let signs = "signs with this certificate";
+        self.check_private(&self.listen, signs)?;
+        if let Some(metrics) = self.metrics {
+            self.check_private(&Listen::Tcp(metrics), signs)?;
+        }
+        if let Some(key_manager) = &self.key_manager {
+            self.check_private(&key_manager.listen, "imports and deletes keys")?;
+        }
+        if self.try_timeout >= self.deadline {
+            return Err(ConnectError::Usage("--try-timeout must be shorter than --deadline".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn check_private(&self, listen: &Listen, risk: &str) -> Result<(), ConnectError> {
+        if listen.is_private() || self.allow_non_loopback {
+            return Ok(());
+        }
+        Err(ConnectError::Usage(format!(
+            "{listen} can be reached from other machines, and whoever reaches it {risk}; listen on 127.0.0.1, or say \
+             --allow-non-loopback if a firewall or the container's network keeps others out"
+        )))
+    }
+}

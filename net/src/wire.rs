@@ -1,0 +1,36 @@
+//! What the answers of nodes and of the sidecar have in common.
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderName, HeaderValue, Response, StatusCode};
+use http_body_util::Full;
+use hyper::body::Bytes;
+use serde_json::{Value, json};
+
+/// Names the cluster instance: in every answer once there is one, and in requests meant for that instance only.
+pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
+
+/// The body of an error, made of a sentence or of an object that holds one. Web3Signer's tools read `code` and `message`,
+/// Nimbus and our commands read `error`. Fields that are there already stay as they are.
+pub fn error_body(status: StatusCode, detail: Value) -> Value {
+    let mut body = if detail.is_object() { detail } else { json!({"error": detail}) };
+    let sentence = [&body["error"], &body["message"]].into_iter().find_map(Value::as_str);
+    let sentence = json!(sentence.or(status.canonical_reason()));
+    for (field, value) in [("code", json!(status.as_u16())), ("message", sentence.clone()), ("error", sentence)] {
+        if body[field].is_null() {
+            body[field] = value;
+        }
+    }
+    body
+}
+
+/// A response with an [`error_body`].
+pub fn error_response(status: StatusCode, message: &str) -> Response<Full<Bytes>> {
+    response(status, "application/json", error_body(status, json!(message)).to_string())
+}
+
+pub(crate) fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::from(body));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
