@@ -9,9 +9,9 @@ use crate::audit::AuditError;
 use crate::json::Json;
 use crate::limits::UsedUp;
 use axum::response::{IntoResponse, Response};
+use consigner_base::error::one_line;
 use consigner_keys::SignError;
 pub use consigner_net::wire::error_body;
-pub(crate) use consigner_net::with_causes;
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::{ParseError, PublicKey, Root, Violation};
@@ -234,7 +234,7 @@ impl From<BodyError> for ApiError {
 
 impl From<ParseError> for ApiError {
     fn from(error: ParseError) -> Self {
-        Self::BadRequest(with_causes(&error))
+        Self::BadRequest(one_line(&error))
     }
 }
 
@@ -281,9 +281,9 @@ impl From<Unavailable> for ApiError {
 impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
         match error {
-            ProposeError::TooLarge { .. } => Self::BadRequest(with_causes(&error)),
+            ProposeError::TooLarge { .. } => Self::BadRequest(one_line(&error)),
             ProposeError::Unavailable(unavailable) => unavailable.into(),
-            ProposeError::NeedsRules { .. } => Self::Unavailable(with_causes(&error)),
+            ProposeError::NeedsRules { .. } => Self::Unavailable(one_line(&error)),
             ProposeError::Rejected(rejection) => Self::Conflict(rejection.to_string()),
         }
     }
@@ -291,7 +291,7 @@ impl From<ProposeError> for ApiError {
 
 impl From<MembershipError> for ApiError {
     fn from(error: MembershipError) -> Self {
-        let text = with_causes(&error);
+        let text = one_line(&error);
         match error {
             MembershipError::Refused(MembershipRefusal::IdZero | MembershipRefusal::TokenLifetime { .. }) => {
                 Self::BadRequest(text)
@@ -311,7 +311,7 @@ impl From<InitialiseError> for ApiError {
     fn from(error: InitialiseError) -> Self {
         match error {
             InitialiseError::Members(text) => Self::BadRequest(text),
-            InitialiseError::AlreadyInitialised | InitialiseError::Raft(_) => Self::Conflict(with_causes(&error)),
+            InitialiseError::AlreadyInitialised | InitialiseError::Raft(_) => Self::Conflict(one_line(&error)),
             InitialiseError::Unavailable(text) => Self::Unavailable(text),
         }
     }
@@ -324,7 +324,7 @@ impl From<InterchangeError> for ApiError {
             InterchangeError::Json(_)
             | InterchangeError::TooLarge { .. }
             | InterchangeError::Version { .. }
-            | InterchangeError::Field { .. } => Self::BadRequest(with_causes(&error)),
+            | InterchangeError::Field { .. } => Self::BadRequest(one_line(&error)),
         }
     }
 }

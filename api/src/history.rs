@@ -2,7 +2,8 @@
 
 use crate::admission::now_ms;
 use crate::app::App;
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
+use consigner_base::error::one_line;
 use consigner_raft::restore::{FarAhead, RESUME_MARGIN, ahead, check_ahead};
 use consigner_raft::{Cluster, ProposeError};
 use consigner_rules::interchange::Interchange;
@@ -99,7 +100,7 @@ pub(crate) async fn merge(
             Ok(outcomes) => results.extend(keys.zip(outcomes.iter().map(raised))),
             Err(why) if results.is_empty() => return Err(why),
             Err(why) => {
-                let why = format!("not known to be merged, import the file again: {}", with_causes(&why));
+                let why = format!("not known to be merged, import the file again: {}", one_line(&why));
                 results.extend(keys.map(|key| (key, Err(why.clone()))));
                 stopped = Some(why);
             }

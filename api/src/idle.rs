@@ -2,7 +2,7 @@
 
 use crate::admission::now_ms;
 use crate::app::App;
-use consigner_raft::iso_8601;
+use consigner_base::time;
 use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use metrics::{describe_gauge, gauge};
@@ -106,7 +106,7 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
 /// `None` for an epoch that is too far away to have one.
 fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
     let ms = clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX)?;
-    Some(iso_8601(UNIX_EPOCH + Duration::from_millis(ms)))
+    Some(time::format(UNIX_EPOCH + Duration::from_millis(ms)))
 }
 
 /// Looks at the keys that `reached` leaves.

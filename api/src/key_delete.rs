@@ -9,12 +9,13 @@
 
 use crate::app::App;
 use crate::audit::{self, Actor, AuditError, Auditor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::history::interchange;
 use crate::key_import::{BATCH_DEADLINE, Deletions, held_of};
 use crate::keymanager::{DELETE_SETTLE, note_unreached};
 use crate::offload::{compute, to_its_end};
+use consigner_base::error::one_line;
 use consigner_raft::Cluster;
 use consigner_rules::command::KeyDeletion;
 use consigner_rules::{Command, HistoryImport, Outcome, PublicKey};
@@ -117,7 +118,7 @@ async fn disable(cluster: &Cluster, told: &Told, keys: &[PublicKey]) -> Result<B
         let outcomes = match cluster.propose_logged(commands, BATCH_DEADLINE).await {
             Ok(outcomes) => outcomes,
             Err(why) => {
-                let why = format!("whether all keys are disabled is not known, repeat the call: {}", with_causes(&why));
+                let why = format!("whether all keys are disabled is not known, repeat the call: {}", one_line(&why));
                 told.each(&unique, audit::Outcome::Failed, &why).await?;
                 return Err(ApiError::Unavailable(why));
             }

@@ -2,8 +2,8 @@
 
 use crate::admission::now_ms;
 use crate::archive::ArchiveAccess;
-use crate::error::with_causes;
 use crate::key_import::{Candidate, held_of};
+use consigner_base::error::one_line;
 use consigner_raft::Cluster;
 use consigner_raft::restore::{floor_of_running_epoch, newest_epoch};
 use consigner_rules::command::Floor;
@@ -149,7 +149,7 @@ impl KeyFloor {
         let Some(archive) = &self.archive else { return Vec::new() };
         let why = match tokio::time::timeout(ARCHIVE_DEADLINE, archive.signed_at_most(keys)).await {
             Ok(Ok(known)) => return known,
-            Ok(Err(fault)) => with_causes(&fault),
+            Ok(Err(fault)) => one_line(&fault),
             Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
         };
         tracing::warn!(keys = keys.len(), why, "keys without a history are imported without what the archive knows");

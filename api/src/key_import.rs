@@ -11,9 +11,9 @@
 
 use crate::audit::{self, Actor, AuditError, Auditor};
 use crate::data_key::{current_data_key, renewed_data_key};
-use crate::error::with_causes;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::key_floor::KeyFloor;
+use consigner_base::error::one_line;
 use consigner_keys::{Custody, CustodyError, SecretKey};
 use consigner_raft::{Cluster, Logged};
 use consigner_rules::command::{Rejection, SealedKey};
@@ -266,7 +266,7 @@ async fn attempt(
     let (mut outcomes, error) = match cluster.propose_logged(sound.map(import).collect(), BATCH_DEADLINE).await {
         Ok(outcomes) => (outcomes.into_iter(), None),
         Err(why) => {
-            let why = format!("not known to be imported, import it again: {}", with_causes(&why));
+            let why = format!("not known to be imported, import it again: {}", one_line(&why));
             (Vec::new().into_iter(), Some(why))
         }
     };
@@ -287,7 +287,7 @@ async fn seal_all(
     let sealing = tokio::task::spawn_blocking(move || {
         let refused = |why: CustodyError| {
             let is_closed = matches!(why, CustodyError::NotOpen { .. });
-            Answer::NotSealed { why: with_causes(&why), is_closed }
+            Answer::NotSealed { why: one_line(&why), is_closed }
         };
         secrets.iter().map(|candidate| custody.seal(&data_key, &candidate.secret).map_err(refused)).collect()
     });

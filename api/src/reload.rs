@@ -12,7 +12,7 @@ use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
-use consigner_raft::iso_8601;
+use consigner_base::time;
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -134,7 +134,7 @@ fn told(status: &ReloadStatus) -> Value {
     };
     let mut told = json!({"status": word});
     if let Some(time) = status.last_operation {
-        told["lastOperationTime"] = json!(iso_8601(time));
+        told["lastOperationTime"] = json!(time::format(time));
     }
     if let Some(error) = &status.last_error {
         told["lastError"] = json!(error);

@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command prints")]
 
 use clap::{Parser, ValueEnum as _};
+use consigner_base::error::one_line;
 use consigner_chaos::archive::throughput::{self, ThroughputOptions};
 use consigner_chaos::archive::{self, ArchiveOptions, Trouble, Way};
 use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
@@ -12,7 +13,6 @@ use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
 use consigner_chaos::{binary, cluster::ports::Turn};
-use consigner_net::with_causes;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -181,7 +181,7 @@ async fn main() -> ExitCode {
         report = reported(args, json) => match report {
             Ok(code) => code,
             Err(error) => {
-                eprintln!("{}", with_causes(&*error));
+                eprintln!("{}", one_line(&*error));
                 ExitCode::from(COULD_NOT)
             }
         },

@@ -74,7 +74,7 @@ async fn services() -> Option<(Kms, Vault)> {
             eprintln!("SKIPPED: keys_move_between_sealers_under_load_and_a_failing_sealer_stops_nobody: {absent}");
             None
         }
-        (Err(error), _) | (_, Err(error)) => panic!("{}", consigner_net::with_causes(&error)),
+        (Err(error), _) | (_, Err(error)) => panic!("{}", consigner_base::error::one_line(&error)),
     }
 }
 

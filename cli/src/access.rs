@@ -143,7 +143,7 @@ impl AccessError {
     /// Says what is wrong and how the command ends.
     #[must_use]
     pub fn report(&self) -> super::Exit {
-        output::complain(&consigner_node::report::one_line(self));
+        output::complain(&consigner_base::error::one_line(self));
         self.exit()
     }
 }

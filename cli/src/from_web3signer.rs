@@ -2,6 +2,7 @@
 
 use super::{Exit, output};
 use clap::Args;
+use consigner_base::error::one_line;
 use consigner_keys::LocalSealer;
 use consigner_net::HostAllowlist;
 use consigner_node::certs::{CertificateDir, Names};
@@ -11,7 +12,6 @@ use consigner_node::config::tree::Tree;
 use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{self, Origin, Settings, values};
 use consigner_node::files;
-use consigner_node::report::one_line;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -170,6 +170,6 @@ fn blocking(command: impl Future<Output = Exit>) -> Exit {
 
 /// Says why and how the command ends.
 pub(crate) fn fail(error: &(dyn std::error::Error + 'static)) -> Exit {
-    output::complain(&consigner_node::report::one_line(error));
+    output::complain(&consigner_base::error::one_line(error));
     Exit::Failed
 }

@@ -178,7 +178,7 @@ pub fn main(args: &RunArgs) -> Exit {
     match ended {
         Ok(()) => Exit::Done,
         Err(error) => {
-            tracing::error!(error = %consigner_node::report::one_line(&error), "the node cannot run");
+            tracing::error!(error = %consigner_base::error::one_line(&error), "the node cannot run");
             Exit::Failed
         }
     }

@@ -16,7 +16,6 @@
 //!
 //! Deliberately absent: what a request means, HTTP error answers, permissions. Those belong to `rules` and `api`.
 
-mod causes;
 pub mod channel;
 pub mod client;
 mod dial;
@@ -32,7 +31,6 @@ mod throttle;
 pub mod tls;
 pub mod wire;
 
-pub use causes::with_causes;
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use door::{

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_net::tls::ALPN_PEER;
-use consigner_net::{ChannelError, Detour, DoorConfig, DoorLimits, Peer, PeerChannel, ReloadableTls, with_causes};
+use consigner_net::{ChannelError, Detour, DoorConfig, DoorLimits, Peer, PeerChannel, ReloadableTls};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use support::pki::{LONG, Pki};
@@ -320,7 +321,7 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
         for _ in 0..2 {
             let error = call(&channel, b"").await.unwrap_err();
             assert!(matches!(error, ChannelError::Connect { .. }), "{error:?}");
-            assert!(with_causes(&error).contains("TCP connect took too long"), "{error:?}");
+            assert!(one_line(&error).contains("TCP connect took too long"), "{error:?}");
         }
     }
 }

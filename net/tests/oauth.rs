@@ -318,7 +318,8 @@ fn a_file_that_cannot_be_used_is_named_at_the_start() {
     assert!(matches!(error, OAuthError::Read { .. }) && error.to_string().contains("keys.json"), "{error}");
     for (text, words) in [("{".to_owned(), "not JSON"), ("x".repeat(300_000), "larger than 256 KiB")] {
         std::fs::write(&file, text).unwrap();
-        let error = consigner_net::with_causes(&TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err());
+        let error =
+            consigner_base::error::one_line(&TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err());
         assert!(error.contains(words), "{words:?} is missing in {error:?}");
     }
     for saved in support::encodings("{\"keys\": []}\r\n") {

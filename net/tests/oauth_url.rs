@@ -301,5 +301,5 @@ fn a_url_or_bundle_that_cannot_be_used_is_refused_at_the_start() {
     let missing = Some(PathBuf::from("/nowhere/ca.pem"));
     let error = TokenVerifier::new(oauth("https://idp.example/keys".to_owned(), missing, REFRESH_MAX)).unwrap_err();
     assert!(matches!(error, OAuthError::Tls(_)), "{error}");
-    assert!(consigner_net::with_causes(&error).contains("/nowhere/ca.pem"), "{error:?}");
+    assert!(consigner_base::error::one_line(&error).contains("/nowhere/ca.pem"), "{error:?}");
 }

@@ -224,7 +224,7 @@ async fn a_revoked_server_is_refused_by_those_who_connect_to_it() {
     pki.crl("crl.pem", &List::of(&[support::pki::SERVER_SERIAL]));
     outgoing.reload().unwrap();
     let error = get(&HttpsClient::new(outgoing.config(), 1), &door).await.expect_err("revoked");
-    assert!(consigner_net::with_causes(&error).contains("Revoked"), "{error:?}");
+    assert!(consigner_base::error::one_line(&error).contains("Revoked"), "{error:?}");
 }
 
 #[tokio::test]
@@ -253,7 +253,7 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
                 Ok(_) => assert!(reason == "expired" && std::time::Instant::now() < end, "{reason}"),
             }
         };
-        assert!(consigner_net::with_causes(&error).contains(reason), "{reason:?} is missing in {error:?}");
+        assert!(consigner_base::error::one_line(&error).contains(reason), "{reason:?} is missing in {error:?}");
     }
 }
 
@@ -282,7 +282,7 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
     outgoing.reload().unwrap();
     until("both connections to be cut", || bad.counters.open() == 0 && !to_bad.is_connected()).await;
     let error = call(&to_bad).await.expect_err("revoked");
-    assert!(error.is_unreachable() && consigner_net::with_causes(&error).contains("Revoked"), "{error:?}");
+    assert!(error.is_unreachable() && consigner_base::error::one_line(&error).contains("Revoked"), "{error:?}");
     get(&client, &bad).await.expect_err("revoked");
     call(&to_good).await.unwrap();
     get(&client, &good).await.unwrap();

@@ -5,7 +5,7 @@
 //! [`Gathered::reads`] tells what there is to tell.
 
 use crate::config::SourceConfig;
-use crate::report::one_line;
+use consigner_base::error::one_line;
 use consigner_keys::remote::ConfigError;
 use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LooseFiles, Material, SourceError};
 

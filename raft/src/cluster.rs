@@ -30,6 +30,7 @@ use crate::same_network::SameNetwork;
 use crate::settle::OnSettle;
 use crate::typ::{Metrics, Raft};
 use crate::types::{Leadership, Member, Timing};
+use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
@@ -307,7 +308,7 @@ impl Cluster {
 
     /// Stops the node: going on could lose a record.
     pub(crate) fn stop_for(&self, danger: &dyn std::error::Error) {
-        (self.inner.on_fatal)(&crate::chain(danger));
+        (self.inner.on_fatal)(&one_line(danger));
     }
 
     pub(crate) fn raft(&self) -> &Raft {

@@ -8,6 +8,7 @@ use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
+use consigner_base::error::one_line;
 use consigner_rules::command::Floor;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, State};
@@ -177,7 +178,7 @@ impl Cluster {
         tracing::warn!(validators = below.len(), "records may be lost: histories are raised before anything is signed");
         for chunk in below.chunks(CHUNK) {
             if let Err(error) = self.propose(chunk.to_vec(), RAISE_DEADLINE).await {
-                tracing::warn!(error = crate::chain(&error), "histories are not raised yet");
+                tracing::warn!(error = one_line(&error), "histories are not raised yet");
                 return;
             }
         }

@@ -8,6 +8,7 @@ use crate::peer::link::Links;
 use crate::peer::pace::{Work, turn};
 use crate::peer::wire::{self, Failure};
 use crate::types::{Logged, Member};
+use consigner_base::error::one_line;
 use consigner_rules::{SignIntent, Verdict};
 use std::pin::pin;
 use std::sync::Arc;
@@ -130,7 +131,7 @@ async fn send(links: &Arc<Links>, jobs: Vec<Job>) {
     let mut answers = match called {
         Ok(answers) => answers.into_iter(),
         Err(error) => {
-            let failure = Failure::Unreachable(crate::chain(&error));
+            let failure = Failure::Unreachable(one_line(&error));
             vec![Err(failure); jobs.len()].into_iter()
         }
     };

@@ -9,6 +9,7 @@ use crate::peer::pace::Work;
 use crate::peer::wire;
 use crate::typ::Metrics;
 use crate::types::{Election, Leadership, Member};
+use consigner_base::error::one_line;
 use openraft::ServerState;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -143,7 +144,7 @@ impl Cluster {
             let patience = self.inner.links.paces.patience(*id, Work::None, GOODBYE);
             let told: Result<(), _> = self.inner.links.call((*id, member), wire::GOODBYE, &(), patience).await;
             if let Err(error) = told {
-                tracing::debug!(node = id, error = crate::chain(&error), "a peer did not hear the goodbye");
+                tracing::debug!(node = id, error = one_line(&error), "a peer did not hear the goodbye");
             }
         });
         futures::future::join_all(told).await;
@@ -183,7 +184,7 @@ impl Cluster {
                 Ok(false) => {
                     refused.insert(id);
                 }
-                Err(error) => tracing::debug!(node = id, error = crate::chain(&error), "a successor was not reached"),
+                Err(error) => tracing::debug!(node = id, error = one_line(&error), "a successor was not reached"),
             }
             tried.insert(id);
             // Whoever is asked next must be level, and for that it must hear this leader.

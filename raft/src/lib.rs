@@ -84,9 +84,7 @@ pub use archive::{
 };
 pub use authorize::{Admit, AuthorizeError, Routing};
 pub use backup::{BackupError, BackupMember, BackupSummary, Maxima, ReadBackupError, read_backup};
-pub use clock::iso_8601;
 pub use cluster::{Cluster, ClusterOptions, OnFatal, OnPolicy, Release, Unavailable};
-use consigner_net::with_causes as chain;
 pub use description::{
     CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing,
 };

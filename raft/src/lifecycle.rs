@@ -35,6 +35,7 @@ use crate::settle::SETTLES_MAX;
 use crate::typ::Raft;
 use crate::types::{Election, Leadership, Member, NodeStatus, Role, Timing};
 use crate::versions;
+use consigner_base::error::one_line;
 use consigner_storage::LogPosition;
 use consigner_storage::log::WalOptions;
 use futures::future::BoxFuture;
@@ -120,7 +121,7 @@ impl Cluster {
         let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&floors), log.flushed());
         let raft = Raft::new(options.node_id, config, network, log, machine)
             .await
-            .map_err(|error| OpenError::Raft(crate::chain(&error)))?;
+            .map_err(|error| OpenError::Raft(one_line(&error)))?;
         // Closed, the gate keeps openraft's own timers from standing, too.
         raft.runtime_config().elect(entry.is_open() && options.timing.election == Election::Builtin);
         let electorate = std::mem::take(&mut recovered.electorate);
@@ -263,7 +264,7 @@ async fn close(recovered: Recovered) {
     }
     let closed = tokio::task::spawn_blocking(move || {
         let closed = match Arc::try_unwrap(store) {
-            Ok(store) => store.close().map_err(|error| crate::chain(&error)),
+            Ok(store) => store.close().map_err(|error| one_line(&error)),
             Err(_) => Err("the state machine is still in use".to_owned()),
         };
         drop(dir);

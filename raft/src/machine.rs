@@ -9,6 +9,7 @@ use crate::cluster::{OnFatal, OnPolicy};
 use crate::key_feed::{self, KeyFeed, OnKeys};
 use crate::snapshot_body;
 use crate::typ::{self, Answer, Entry, LogId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig};
+use consigner_base::error::one_line;
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
 use consigner_rules::{Change, CommandBatch, Root, State, codec};
@@ -151,7 +152,7 @@ impl Machine {
     pub fn new(shared: Arc<Shared>, parts: MachineParts) -> Self {
         let applied = shared.read_standing(|_, standing| standing.applied.map_or(0, |applied| applied.index));
         if let Err(error) = parts.store.outbox_begins(applied) {
-            (parts.on_fatal)(&format!("the state store failed: {}", crate::chain(&error)));
+            (parts.on_fatal)(&format!("the state store failed: {}", one_line(&error)));
         }
         shared.read(|state| {
             (parts.on_keys)(KeyFeed::Replaced(state));
@@ -161,7 +162,7 @@ impl Machine {
     }
 
     fn fatal<E: std::error::Error + 'static>(&self, what: &str, error: &E) {
-        (self.parts.on_fatal)(&format!("{what}: {}", crate::chain(error)));
+        (self.parts.on_fatal)(&format!("{what}: {}", one_line(error)));
     }
 
     /// A panic in `apply` is a bug that the next entry must not be built upon.

@@ -8,6 +8,7 @@ use crate::machine::{Machine, MachineParts, Shared, Standing};
 use crate::recover::{OpenError, recover};
 use crate::typ::{self, Entry, LogId, Proposal, TypeConfig};
 use crate::types::Member;
+use consigner_base::error::one_line;
 use consigner_rules::command::{Checkpoint, ClusterIdentity};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::CorruptRecord;
@@ -154,7 +155,7 @@ async fn a_log_with_an_unknown_command_says_to_run_a_newer_binary_and_stays_as_i
     assert!(durable.await.unwrap());
     let mut log = LogStore::new(Arc::clone(&wal), None);
     let error = log.try_get_log_entries(0..1).await.unwrap_err();
-    let said = crate::chain(&error);
+    let said = one_line(&error);
     assert!(said.contains("run a newer binary") && said.contains("Levitate"), "{said}");
     assert_eq!(wal.read(0..1, usize::MAX).unwrap(), [(position, unknown_entry().into())]);
 }
@@ -188,7 +189,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
         let Err(error) = open() else { panic!("a state of unknown rules was used") };
         let found = RULES_VERSION + 1;
         assert!(matches!(error, OpenError::Record(CorruptRecord::NewerRules { found: is }) if is == found), "{error}");
-        assert!(crate::chain(&error).contains("run a newer binary"), "{}", crate::chain(&error));
+        assert!(one_line(&error).contains("run a newer binary"), "{}", one_line(&error));
     }
     assert_eq!(names(), before, "nothing was set aside or rebuilt");
 }

@@ -8,6 +8,7 @@ use crate::peer::wire;
 use crate::restore::{ClockBehind, check_clock};
 use crate::types::Member;
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
@@ -107,7 +108,7 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
         // A node of another cluster refuses this one and names its own.
         Ok((_, said)) if String::from_utf8_lossy(&said).contains(&cluster.to_string()) => Found::OldCluster(who),
         Ok(_) => Found::Nobody,
-        Err(error) if is_anybody_at(peer_addr).await => Found::Unclear(format!("{who}: {}", crate::chain(&error))),
+        Err(error) if is_anybody_at(peer_addr).await => Found::Unclear(format!("{who}: {}", one_line(&error))),
         Err(_) => Found::Nobody,
     }
 }

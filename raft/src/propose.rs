@@ -10,6 +10,7 @@ use crate::peer::pace::Work;
 use crate::peer::wire::{self, Failure, Voted};
 use crate::quorum::is_quorum;
 use crate::types::{Leadership, Logged, Member};
+use consigner_base::error::one_line;
 use consigner_rules::command::{COMMAND_BYTES_MAX, ClusterIdentity, Proposal, Rejection};
 use consigner_rules::{Command, Outcome, codec};
 use futures::StreamExt;
@@ -127,7 +128,7 @@ impl Cluster {
             let members = self.identify_founders(members).await?;
             match self.raft().initialize(members).await {
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-                Err(error) => return Err(InitialiseError::Raft(crate::chain(&error))),
+                Err(error) => return Err(InitialiseError::Raft(one_line(&error))),
             }
         }
         let outcomes = self.propose(vec![Command::Initialise(identity.clone())], INITIALISE_DEADLINE).await;
@@ -252,7 +253,7 @@ impl Cluster {
                     let call = self.inner.links.call((id, &member), wire::PROPOSE, &commands, left.min(PROPOSE_TRY));
                     match self.unless_deposed(id, call).await {
                         Some(Ok(proposed)) => proposed,
-                        Some(Err(error)) => vec![Err(Failure::Unreachable(crate::chain(&error)))],
+                        Some(Err(error)) => vec![Err(Failure::Unreachable(one_line(&error)))],
                         None => vec![Err(Failure::Unknown)],
                     }
                 }
@@ -342,7 +343,7 @@ impl Cluster {
                 let called: Option<Result<Result<Option<u64>, Failure>, _>> = self.unless_deposed(id, call).await;
                 match called {
                     Some(Ok(confirmed)) => confirmed.map_err(|failure| failure.to_string()),
-                    Some(Err(error)) => Err(crate::chain(&error)),
+                    Some(Err(error)) => Err(one_line(&error)),
                     None => Err("the leader changed".to_owned()),
                 }
             }

@@ -10,6 +10,7 @@ use crate::log_store;
 use crate::machine::Standing;
 use crate::snapshot_body::{self, Truncated};
 use crate::typ::{self, Vote};
+use consigner_base::error::one_line;
 use consigner_rules::State;
 use consigner_rules::codec::{self, DecodeError};
 use consigner_rules::primitives::ClusterId;
@@ -203,7 +204,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
     let state = State::from_records(records).map_err(|error| match error {
         CorruptRecord::NewerRules { .. } => Unverified::Newer(error),
         CorruptRecord::UnknownKey(_) | CorruptRecord::Value { .. } | CorruptRecord::Misplaced(_) => {
-            Unverified::Damaged(crate::chain(&error))
+            Unverified::Damaged(one_line(&error))
         }
     })?;
     if loaded.meta.is_empty() && loaded.records.is_empty() {
@@ -217,7 +218,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
             hex::encode(digest)
         )));
     }
-    let standing = codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(crate::chain(&error)))?;
+    let standing = codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(one_line(&error)))?;
     Ok((state, standing))
 }
 

@@ -14,6 +14,7 @@ use crate::clock;
 use crate::cluster::{Cluster, Release, Unavailable};
 use crate::peer::wire::{self, Settling};
 use crate::types::Member;
+use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -169,10 +170,10 @@ impl Cluster {
                 Ok(Settling::Done) => return Ok(true),
                 Ok(unsettled) => unsettled.to_string(),
                 Err(error) if grace.is_over() => {
-                    tracing::info!(node = id, reason = crate::chain(&error), "a member was not reached to settle");
+                    tracing::info!(node = id, reason = one_line(&error), "a member was not reached to settle");
                     return Ok(false);
                 }
-                Err(error) => format!("may still serve and gives no answer: {}", crate::chain(&error)),
+                Err(error) => format!("may still serve and gives no answer: {}", one_line(&error)),
             };
             if Instant::now() >= until {
                 return Err(reason);

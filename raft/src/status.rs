@@ -9,6 +9,7 @@ use crate::peer::pace::Work;
 use crate::peer::wire;
 use crate::typ::Metrics;
 use crate::types::{Member, NodeStatus, Role};
+use consigner_base::error::one_line;
 use openraft::ServerState;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -92,7 +93,7 @@ impl Cluster {
                 return (id, Ok(self.status()));
             }
             let called = self.inner.links.call((id, &member), wire::STATUS, &wire::STATUS_FORM, STATUS_DEADLINE).await;
-            (id, called.map_err(|error| crate::chain(&error)))
+            (id, called.map_err(|error| one_line(&error)))
         });
         let mut answers: BTreeMap<_, _> = futures::future::join_all(asked).await.into_iter().collect();
         answers.entry(self.node_id()).or_insert_with(|| Ok(self.status()));

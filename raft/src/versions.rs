@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::peer::wire::Failure;
 use crate::propose::ProposeError;
 use crate::types::{Leadership, NodeStatus};
+use consigner_base::error::one_line;
 use consigner_rules::codec::DecodeError;
 use consigner_rules::primitives::InstanceId;
 use consigner_rules::{Command, Outcome, RULES_VERSION};
@@ -80,7 +81,7 @@ async fn name_instance(cluster: &Cluster) {
         return;
     }
     if let Err(error) = cluster.propose(vec![command], RAISE_DEADLINE).await {
-        tracing::info!(error = crate::chain(&error), "the cluster has no instance id yet");
+        tracing::info!(error = one_line(&error), "the cluster has no instance id yet");
     }
 }
 
@@ -88,7 +89,7 @@ async fn raise(cluster: &Cluster, version: u32) {
     match cluster.propose(vec![Command::RaiseRules { version }], RAISE_DEADLINE).await {
         Ok(outcomes) if outcomes == [Outcome::RulesRaised(version)] => {}
         Ok(outcomes) => tracing::warn!(version, ?outcomes, "the rules were not raised"),
-        Err(error) => tracing::info!(version, error = crate::chain(&error), "the rules could not be raised yet"),
+        Err(error) => tracing::info!(version, error = one_line(&error), "the rules could not be raised yet"),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::admission::Admin;
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
 use crate::data_key::add_data_key;
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::key_import::BATCH_DEADLINE;
@@ -16,6 +16,7 @@ use crate::offload::to_its_end;
 use crate::secrets::understand;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_keys::sealing::LOCAL_SEALER;
 use consigner_rules::command::Rejection;
 use consigner_rules::{Command, Outcome};
@@ -40,7 +41,7 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
     let asked = elsewhere.map(|sealer| async move {
         let why = match tokio::time::timeout(REFRESH_DEADLINE, sealer.refresh(&app.identity.cluster_id)).await {
             Ok(Ok(())) => return None,
-            Ok(Err(why)) => with_causes(&why),
+            Ok(Err(why)) => one_line(&why),
             Err(_late) => format!("no answer within {} s", REFRESH_DEADLINE.as_secs()),
         };
         Some((sealer.kind(), why))
@@ -181,7 +182,7 @@ async fn remove_all(app: &App, actor: &Actor, ids: &[[u8; 16]]) -> Result<Vec<Re
     let outcomes = match cluster.propose(commands, BATCH_DEADLINE).await {
         Ok(outcomes) => outcomes,
         Err(why) => {
-            let why = format!("whether all data keys are removed is not known, repeat the call: {}", with_causes(&why));
+            let why = format!("whether all data keys are removed is not known, repeat the call: {}", one_line(&why));
             audit.conclude(&event(audit::Outcome::Failed, &why)).await?;
             return Err(ApiError::Unavailable(why));
         }

@@ -9,12 +9,13 @@ use super::{history_query, history_turn};
 use crate::admission::{Admin, BodyRules, read_body};
 use crate::app::{App, Shared};
 use crate::audit;
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::history::{Merged, check_future, future_warning, merge};
 use crate::json::Json;
 use crate::offload::{compute, to_its_end};
 use axum::extract::{RawQuery, Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_rules::interchange::{Interchange, InterchangeError, ValidatorReport};
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use serde::Serialize;
@@ -101,7 +102,7 @@ async fn merge_all(
     let mut results = match merged {
         Ok(results) => results,
         Err(why) => {
-            let reason = &with_causes(&why);
+            let reason = &one_line(&why);
             app.audit.conclude(&audit::Event { outcome: audit::Outcome::Failed, reason, ..event }).await?;
             return Err(why.into());
         }

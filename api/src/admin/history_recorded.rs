@@ -12,13 +12,14 @@ use crate::admission::Admin;
 use crate::app::{App, Shared};
 use crate::archive::ArchiveAccess;
 use crate::audit;
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::history::knows_all;
 use crate::json::JSON;
 use crate::offload::compute;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_raft::{Cluster, Recorded, RecordedError};
 use consigner_rules::interchange::{Interchange, add_change};
 use consigner_rules::{Change, PublicKey, Root};
@@ -209,7 +210,7 @@ fn failed(error: RecordedError) -> ApiError {
     match error {
         RecordedError::Stopping(unavailable) => unavailable.into(),
         RecordedError::Outbox(_) | RecordedError::Row { .. } => {
-            tracing::error!(error = with_causes(&error), "the outbox cannot be read");
+            tracing::error!(error = one_line(&error), "the outbox cannot be read");
             ApiError::Internal
         }
     }

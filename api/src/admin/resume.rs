@@ -7,12 +7,13 @@
 use crate::admission::{Admin, BodyRules, now_ms, read_body};
 use crate::app::Shared;
 use crate::audit;
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_raft::restore::{ResumeAt, Resumption, resume_floor};
 use consigner_rules::command::Floor;
 use consigner_rules::{Command, Epoch, Outcome};
@@ -58,7 +59,7 @@ pub(crate) async fn post(
         if !app.cluster.read(consigner_rules::State::awaiting_floor) {
             return Err(ApiError::Conflict("the cluster does not wait for a floor: its keys sign".to_owned()));
         }
-        app.cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(with_causes(&why)))?;
+        app.cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(one_line(&why)))?;
         let clock = app.key_floor.clock.as_deref();
         let resumption = app.cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
         let Resumption { epoch, floor, wait, ahead } =
@@ -110,7 +111,7 @@ fn raised(outcome: Option<&Outcome>) -> Result<u64, ApiError> {
         return Ok(*raised);
     }
     if let Some(Outcome::Rejected(rejection)) = outcome {
-        return Err(ApiError::Conflict(with_causes(rejection)));
+        return Err(ApiError::Conflict(one_line(rejection)));
     }
     Err(ApiError::Internal)
 }

@@ -9,7 +9,7 @@ use super::id;
 use crate::admission::Admin;
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor, AuditError};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::key_import::{BATCH_DEADLINE, rejection};
@@ -18,6 +18,7 @@ use crate::offload::{compute, to_its_end};
 use crate::secrets::understand;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_keys::{Custody, CustodyError};
 use consigner_rules::command::{DataKey, ResealedKey};
 use consigner_rules::{Command, SealedKey, State as Agreed};
@@ -121,7 +122,7 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
         return Err(ApiError::Conflict(format!("the cluster holds no data key {}", hex::encode(to))));
     };
     app.custody.open_data_key(&data_key).await.map_err(|why| {
-        ApiError::Conflict(format!("data key {} is not open on this node: {}", hex::encode(to), with_causes(&why)))
+        ApiError::Conflict(format!("data key {} is not open on this node: {}", hex::encode(to), one_line(&why)))
     })
 }
 
@@ -167,7 +168,7 @@ async fn reseal(
         for (key, result) in batch.iter().zip(results) {
             match result {
                 Ok(sealed) => moved.push(ResealedKey { from: key.data_key, sealed }),
-                Err(error) => why.push(with_causes(&error)),
+                Err(error) => why.push(one_line(&error)),
             }
         }
         (moved, why)

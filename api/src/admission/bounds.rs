@@ -4,7 +4,7 @@
 //! another one. A list that this program does not understand allows nobody: `policy apply` refuses such a list, so only a
 //! newer version can have let it in. Deliberately absent: this node's own lists (`host`, `net`).
 
-use crate::error::with_causes;
+use consigner_base::error::one_line;
 use consigner_net::{HostAllowlist, IpAllowlist};
 use consigner_raft::Cluster;
 use consigner_rules::State;
@@ -66,11 +66,11 @@ impl Bounds {
     /// Which list is not understood, and why.
     pub(crate) fn of(policy: &Policy) -> Result<Self, String> {
         let hosts = policy.hosts.as_deref().map(HostAllowlist::parse).transpose();
-        let hosts = hosts.map_err(|why| format!("hosts: {}", with_causes(&why)))?;
+        let hosts = hosts.map_err(|why| format!("hosts: {}", one_line(&why)))?;
         let list = |group: AddressGroup, name: &str| match entries_of(policy, group) {
             None => Ok(IpAllowlist::default()),
             Some(entries) => {
-                IpAllowlist::parse(entries).map_err(|why| format!("addresses: {name}: {}", with_causes(&why)))
+                IpAllowlist::parse(entries).map_err(|why| format!("addresses: {name}: {}", one_line(&why)))
             }
         };
         list(AddressGroup::Metrics, "metrics")?;

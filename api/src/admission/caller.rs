@@ -16,8 +16,9 @@ use super::door::Door;
 use super::host;
 use crate::app::App;
 use crate::audit::{Actor, Proof};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::keymanager::TokenHash;
+use consigner_base::error::one_line;
 use consigner_net::{Peer, PeerCertificate};
 use consigner_rules::State;
 use consigner_rules::policy::{self, CertificateNames, Claims, TokenRecord};
@@ -211,7 +212,7 @@ async fn access_token(
         Some(oauth) if has_policy => {
             let claims = oauth.verify(text).await.map_err(|why| {
                 let neither = if wants_node_token { "this is not the token of this node; as an " } else { "" };
-                let reason = format!("{neither}access token: {}", with_causes(&why));
+                let reason = format!("{neither}access token: {}", one_line(&why));
                 if why.is_unavailable() {
                     Unknown::from(ApiError::Unavailable(reason))
                 } else {

@@ -2,10 +2,10 @@
 
 mod choice;
 
-use crate::error::with_causes;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::key_import::{BATCH_DEADLINE, rejection};
 use choice::{BEING_OPENED, Held, Survey};
+use consigner_base::error::one_line;
 use consigner_keys::{Custody, DataKeyStatus};
 use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
 use consigner_rules::command::DataKey;
@@ -145,15 +145,15 @@ pub(crate) async fn add_data_key(
     custody: &Arc<Custody>,
     kind: Option<&str>,
 ) -> Result<[u8; 16], String> {
-    let data_key = custody.generate_data_key(kind).await.map_err(|why| with_causes(&why))?;
+    let data_key = custody.generate_data_key(kind).await.map_err(|why| one_line(&why))?;
     let id = data_key.id;
     if let Err(why) = custody.try_data_key(&data_key).await {
         custody.discard_data_key(&id);
-        return Err(with_causes(&why));
+        return Err(one_line(&why));
     }
     let outcomes = cluster.propose(vec![Command::AddDataKey(data_key)], BATCH_DEADLINE).await;
     let refused = match outcomes {
-        Err(why) => with_causes(&why),
+        Err(why) => one_line(&why),
         Ok(outcomes) => match outcomes.first() {
             Some(Outcome::DataKeyHeld) => return Ok(id),
             other => other.and_then(rejection).unwrap_or_else(|| "the cluster answered another question".to_owned()),

@@ -6,11 +6,12 @@ use super::{IMPORT_SETTLE, note_unreached};
 use crate::admission::{Reach, now_ms};
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::history::{check_future, merge, rises};
 use crate::key_floor::KeyFloor;
 use crate::key_import::{self, Candidate, ImportResult, ImportStatus, Origin, Wish};
 use crate::offload::compute;
+use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::policy::{AdminVerb, Operation};
@@ -66,8 +67,7 @@ impl Along {
     /// 400 for a text that is not EIP-3076 or is for another chain.
     pub(crate) fn read(text: Option<&str>, accepted: BTreeSet<PublicKey>, root: &Root) -> Result<Self, ApiError> {
         let Some(text) = text else { return Ok(Self { accepted, ..Self::default() }) };
-        let refuse =
-            |why: InterchangeError| ApiError::BadRequest(format!("slashing_protection: {}", with_causes(&why)));
+        let refuse = |why: InterchangeError| ApiError::BadRequest(format!("slashing_protection: {}", one_line(&why)));
         let file = Interchange::parse(text.as_bytes()).map_err(refuse)?;
         file.check_genesis(root).map_err(refuse)?;
         let doubted = file.report().into_iter().filter(|report| report.two_signers);
@@ -127,7 +127,7 @@ impl Along {
         app.audit.begin(&event).await?;
         let histories = may_merge.iter().filter_map(|key| self.histories.get(key)).cloned().collect();
         let merged = merge(&app.cluster, still, histories).await;
-        let failure = merged.as_ref().err().map(|why| with_causes(why));
+        let failure = merged.as_ref().err().map(|why| one_line(why));
         let outcome = if failure.is_some() { audit::Outcome::Failed } else { audit::Outcome::Done };
         let reason = failure.as_deref().unwrap_or(begun);
         app.audit.conclude(&audit::Event { outcome, reason, ..event }).await?;

@@ -9,13 +9,14 @@
 use super::import::{Along, Import, Line, acknowledge, conclude, genesis_root, named, nameless};
 use super::{KEY_BODY, Manager, SharedState, key_turn};
 use crate::app::{App, Shared};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::json::Json;
 use crate::key_import::{Deletions, Origin, Wish, held_of};
 use crate::offload::{compute, to_its_end};
 use crate::secrets::{self, SecretText, understand};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
 use consigner_keys::keystore::{Keystore, Password};
 use consigner_keys::secret_file::Reading;
@@ -201,9 +202,9 @@ async fn open(app: &App, text: String, password: SecretText) -> Opened {
             Opened::Secret(secret)
         }
         Err(why) if name.is_none() => {
-            Opened::Failed(None, format!("{}; it names no key, so no history was merged for it", with_causes(&why)))
+            Opened::Failed(None, format!("{}; it names no key, so no history was merged for it", one_line(&why)))
         }
-        Err(why) => Opened::Failed(name, with_causes(&why)),
+        Err(why) => Opened::Failed(name, one_line(&why)),
     }
 }
 
@@ -211,6 +212,6 @@ pub(crate) fn parsed(text: &str, SecretText(password): &SecretText) -> Result<(K
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(format!("password longer than {PASSWORD_BYTES_MAX} bytes"));
     }
-    let keystore = Keystore::parse(text.as_bytes()).map_err(|why| with_causes(&why))?;
+    let keystore = Keystore::parse(text.as_bytes()).map_err(|why| one_line(&why))?;
     Ok((keystore, Password::new(password)))
 }

@@ -7,8 +7,9 @@ use super::history::{History, Phase, Reply};
 use super::message::Message;
 use crate::cluster::Manifest;
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError, with_causes};
+use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
 use http::{HeaderValue, Method};
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl Courier {
             let exchange = self.history.sending(at.node, phase, message, hop > 0)?;
             let reply = match self.post(&at.url, message, agent).await {
                 Ok(response) => answer(response),
-                Err(error) => Reply::Lost(with_causes(&error)),
+                Err(error) => Reply::Lost(one_line(&error)),
             };
             self.history.replied(exchange, reply.clone());
             match self.next_hop(&reply) {

@@ -6,8 +6,9 @@
 use super::outside::Tool;
 use super::relay::{Relay, Route};
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
-use consigner_net::{ClientTls, HttpsClient, TlsError, with_causes};
+use consigner_net::{ClientTls, HttpsClient, TlsError};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue, Method};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -98,7 +99,7 @@ impl Caller {
         let response = client.request(call.method.clone(), &url, &headers, call.body.clone(), CALL_DEADLINE).await;
         match response {
             Ok(response) => Came::Answer { status: response.status.as_u16(), body: response.body },
-            Err(error) => Came::Nothing(with_causes(&error)),
+            Err(error) => Came::Nothing(one_line(&error)),
         }
     }
 }

@@ -11,9 +11,10 @@ use super::{printed_json, segments};
 use crate::history::{KeysArgs, Sink};
 use crate::{Exit, fail, output};
 use clap::Args;
+use consigner_base::error::one_line;
+use consigner_base::time;
 use consigner_node::client::records::{File, Which};
-use consigner_node::report::one_line;
-use consigner_raft::{iso_8601, restore};
+use consigner_raft::restore;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::interchange::{Interchange, add_change, add_history};
 use consigner_rules::{Change, PublicKey, Root};
@@ -217,7 +218,7 @@ fn history(public_key: PublicKey, [slot, source, target]: super::maxima::Marks) 
 
 /// For people; milliseconds since the Unix epoch.
 fn moment(ms: u64) -> String {
-    iso_8601(UNIX_EPOCH + Duration::from_millis(ms))
+    time::format(UNIX_EPOCH + Duration::from_millis(ms))
 }
 
 #[cfg(feature = "postgres")]

@@ -1,10 +1,10 @@
 //! One row for people and for scripts.
 
 use crate::audit::escaped;
+use consigner_base::time;
 use consigner_rules::AgreedDuty;
 use consigner_rules::archive::ArchiveRow;
 use consigner_storage::archive::project::{Marks, Projection, unescape};
-use consigner_storage::audit::time_text;
 use serde::Serialize;
 
 /// What a row says. Numbers beyond 53 bits do not occur but in slots and epochs, which are texts.
@@ -62,7 +62,7 @@ impl Line {
             lineage: lineage.to_owned(),
             log_index: row.index,
             ordinal: row.ordinal,
-            time: time_text(row.proposed_at_ms),
+            time: time::format_with_millis(row.proposed_at_ms),
             time_ms: row.proposed_at_ms,
             what,
             duty: asked.map(|asked| duty(asked.duty)),

@@ -3,8 +3,8 @@
 use crate::run::load;
 use crate::{Exit, output};
 use clap::{Args, ValueEnum};
+use consigner_base::error::one_line;
 use consigner_node::config::{Config, PostgresConfig, PostgresPassword, PostgresServer};
-use consigner_node::report::one_line;
 use consigner_rules::Root;
 use consigner_rules::primitives::ClusterId;
 use std::path::{Path, PathBuf};

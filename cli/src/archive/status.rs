@@ -7,8 +7,8 @@ use crate::progress::human;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::{ArchiveTrouble, ArchiveView, ExporterState};
+use consigner_base::error::one_line;
 use consigner_node::client::archive::{self, Look};
-use consigner_node::report::one_line;
 use consigner_raft::OutboxLevel;
 use serde_json::json;
 use std::time::Duration;
@@ -149,7 +149,7 @@ const fn state_text(state: ExporterState) -> &'static str {
 
 fn trouble_text(when: &str, trouble: &ArchiveTrouble) -> String {
     let ArchiveTrouble { class, reason, since_ms, last_ms, times } = trouble;
-    let time = consigner_storage::audit::time_text;
+    let time = consigner_base::time::format_with_millis;
     format!("{when} [{class}] {reason} ({times} times, {} to {})", time(*since_ms), time(*last_ms))
 }
 

@@ -67,7 +67,7 @@ pub(super) fn find(args: &PlaceArgs, dev: Option<&Path>) -> Result<Vec<Place>, E
         }
         (None, None, Some(dev)) => match Deployment::read(dev) {
             Ok(deployment) => Ok(deployment.nodes.iter().map(|node| in_dev(node.id, &node.data_dir)).collect()),
-            Err(error) => usage(consigner_node::report::one_line(&error)),
+            Err(error) => usage(consigner_base::error::one_line(&error)),
         },
         (None, None, None) => {
             usage("say whose lines: --data-dir DIR, --config FILE, or --dir of `consigner dev`".to_owned())

@@ -4,8 +4,9 @@ use super::escape::{escaped, escaped_json, value};
 use super::place::{self, Place, PlaceArgs};
 use crate::{Exit, output};
 use clap::Args;
+use consigner_base::time;
 use consigner_storage::AuditError;
-use consigner_storage::audit::{Filter, parse_time, show};
+use consigner_storage::audit::{Filter, show};
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -179,7 +180,7 @@ pub(crate) fn moment(text: &str) -> Result<u64, String> {
 
 /// Milliseconds since 1970 of a time, or of so long before `now_ms`.
 pub(super) fn moment_at(text: &str, now_ms: u64) -> Result<u64, String> {
-    if let Some(time) = parse_time(text) {
+    if let Some(time) = time::parse(text) {
         return Ok(time);
     }
     let ago = text.find(|c: char| !c.is_ascii_digit()).and_then(|at| {

@@ -6,9 +6,10 @@ use crate::access::AccessArgs;
 use crate::progress::Progress;
 use crate::{Exit, output};
 use clap::Args;
+use consigner_base::time;
 use consigner_node::client::audit;
 use consigner_storage::AuditError;
-use consigner_storage::audit::{Expect, VerifyError, VerifyFailure, VerifyReport, time_text, verify};
+use consigner_storage::audit::{Expect, VerifyError, VerifyFailure, VerifyReport, verify};
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -107,7 +108,7 @@ async fn anchors(args: &VerifyArgs) -> Result<(Option<Vec<consigner_storage::aud
     match audit::anchors(&client).await {
         Ok(found) => Ok((Some(found.anchors), found.silent)),
         Err(error) => {
-            let why = consigner_node::report::one_line(&error);
+            let why = consigner_base::error::one_line(&error);
             output::complain(&format!("the cluster cannot be asked what it remembers of the logs: {why}"));
             if args.access.endpoint.is_empty() {
                 output::complain("with --offline the logs are verified without it");
@@ -163,7 +164,7 @@ fn print(answer: &Answer) {
 
 fn text(report: &VerifyReport) -> String {
     let VerifyReport { node, files, lines, checkpoints, first_seq, last_seq, unsigned, .. } = report;
-    let (from, to) = (time_text(report.first_time_ms), time_text(report.last_time_ms));
+    let (from, to) = (time::format_with_millis(report.first_time_ms), time::format_with_millis(report.last_time_ms));
     let anchor = match report.anchor {
         Some(anchor) => format!("; the cluster remembers line {anchor}, and it is the same"),
         None => "; not compared with what the cluster remembers".to_owned(),

@@ -223,7 +223,7 @@ fn tell(file: &Path, summary: &BackupSummary, json: bool) {
     output::line(&format!("  up to     {at}, {records} records, digest {digest}"));
     output::line(&format!(
         "  made      {} by node {node}, version {version}",
-        consigner_node::report::date(*taken_at_ms)
+        consigner_base::time::format_ms(*taken_at_ms)
     ));
     output::line(&format!("  keys      {keys} sealed"));
     output::line(&format!("  signed    {}", describe(&summary.maxima)));

@@ -4,10 +4,10 @@ use super::super::access::AccessArgs;
 use super::super::{Exit, fail, output};
 use super::members::lifetime;
 use clap::Args;
+use consigner_base::time;
 use consigner_node::client::ClusterClient;
 use consigner_node::client::membership::{self, JoinTokenEntry};
 use consigner_node::files;
-use consigner_node::report::date;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -77,7 +77,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, id: u64) -> Exit {
             "join token {} for node {id} is in {}; it ends {}",
             made.id,
             file.display(),
-            date(made.expires_ms)
+            time::format_ms(made.expires_ms)
         ));
     }
     Exit::Done
@@ -124,5 +124,5 @@ fn row(token: &JoinTokenEntry) -> Vec<String> {
     let lives = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
     let state =
         if token.expired { "expired".to_owned() } else { format!("made for {}", super::super::progress::human(lives)) };
-    vec![token.id.clone(), token.node.to_string(), state, date(token.expires_ms)]
+    vec![token.id.clone(), token.node.to_string(), state, time::format_ms(token.expires_ms)]
 }

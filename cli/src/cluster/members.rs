@@ -3,10 +3,10 @@
 use super::super::access::AccessArgs;
 use super::super::{Exit, fail, output};
 use clap::Args;
+use consigner_base::time;
 use consigner_node::client::membership::{self, Membership, NewMember};
 use consigner_node::client::{CallError, ClusterClient};
 use consigner_node::config::values;
-use consigner_storage::audit::parse_time;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The node to be taken in.
@@ -170,7 +170,7 @@ pub(super) fn seconds(text: &str) -> Result<Duration, String> {
 
 /// [`seconds`], or the time from now until a date.
 pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
-    let Some(end_ms) = parse_time(text) else {
+    let Some(end_ms) = time::parse(text) else {
         return seconds(text).map_err(|why| format!("{why}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z"));
     };
     let left = (UNIX_EPOCH + Duration::from_millis(end_ms)).duration_since(SystemTime::now());
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn a_lifetime_may_end_at_a_date() {
-        let in_an_hour = consigner_raft::iso_8601(SystemTime::now() + Duration::from_secs(3_600));
+        let in_an_hour = consigner_base::time::format(SystemTime::now() + Duration::from_secs(3_600));
         assert!((3_000..=3_600).contains(&lifetime(&in_an_hour).unwrap().as_secs()));
         assert_eq!(lifetime("2m"), Ok(Duration::from_secs(120)));
         assert!(lifetime("2020-01-31").unwrap_err().contains("has passed"));

@@ -3,9 +3,9 @@
 use super::super::access::AccessArgs;
 use super::super::{Exit, fail, output};
 use clap::Args;
+use consigner_base::time;
 use consigner_node::client::admin::{self, ClusterStatus, Endpoint, MemberStatus};
 use consigner_node::client::{CallError, ClusterClient};
-use consigner_node::report::date_of_seconds;
 use consigner_raft::{Description, NodeStatus, Sealing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
@@ -88,8 +88,8 @@ fn frame(looked: &Result<ClusterStatus, CallError>, json: bool, terminal: bool) 
     let text = match looked {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
         Ok(status) => format!("{}\n", rendered(status, now_unix())),
-        Err(error) if json => serde_json::json!({"error": consigner_node::report::one_line(error)}).to_string(),
-        Err(error) => consigner_node::report::one_line(error),
+        Err(error) if json => serde_json::json!({"error": consigner_base::error::one_line(error)}).to_string(),
+        Err(error) => consigner_base::error::one_line(error),
     };
     if terminal && !json { format!("{CLEAR}{text}") } else { text }
 }
@@ -175,7 +175,7 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
     let Some(status) = &node.status else { return vec![node.id.to_string(), "no answer".to_owned()] };
     let Description { certificate, disk_used_percent, .. } = &status.description;
     let certificate = certificate.as_ref().map(|end| {
-        format!("{}, {} d ({})", date_of_seconds(end.not_after), (end.not_after - now).div_euclid(86_400), end.what)
+        format!("{}, {} d ({})", time::format_secs(end.not_after), (end.not_after - now).div_euclid(86_400), end.what)
     });
     let disk = disk_used_percent.map(|percent| format!("{percent} %"));
     vec![

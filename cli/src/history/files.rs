@@ -103,7 +103,7 @@ fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> HistoryFileError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_node::report::one_line;
+    use consigner_base::error::one_line;
     use consigner_rules::{PublicKey, Root};
     use serde_json::json;
 

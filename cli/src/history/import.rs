@@ -6,9 +6,9 @@ use super::web3signer;
 use crate::access::AccessArgs;
 use crate::{Exit, fail, output};
 use clap::Args;
+use consigner_base::error::one_line;
 use consigner_node::client::ClusterClient;
 use consigner_node::client::admin::{self, ImportLine, ImportReport};
-use consigner_node::report::one_line;
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use std::path::PathBuf;
 

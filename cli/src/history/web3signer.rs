@@ -87,14 +87,14 @@ impl DbArgs {
         };
         let password = self.db_password_file.as_deref().map(password).transpose()?;
         if let Some(key) = &self.db_key {
-            files::open_private(key).map_err(|error| consigner_node::report::one_line(&error))?;
+            files::open_private(key).map_err(|error| consigner_base::error::one_line(&error))?;
         }
         Ok(Web3SignerDb { url, password, server, deadline: Duration::from_secs(self.db_timeout) })
     }
 }
 
 fn password(file: &Path) -> Result<Zeroizing<String>, String> {
-    let opened = files::open_private(file).map_err(|error| consigner_node::report::one_line(&error))?;
+    let opened = files::open_private(file).map_err(|error| consigner_base::error::one_line(&error))?;
     let text = text::read_open(&opened, PASSWORD_BYTES_MAX);
     let text = text.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
     Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
@@ -224,7 +224,7 @@ type Limited = Result<HighMark, String>;
 
 /// Takes Web3Signer's limit over, each half only where it is lower than the cluster's own.
 async fn limit(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Limited {
-    let told = |error: &CallError| consigner_node::report::one_line(error);
+    let told = |error: &CallError| consigner_base::error::one_line(error);
     let now = records::watermarks(client, &Which::All).await.map_err(|error| told(&error))?;
     let ours = now.high_watermark;
     let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);

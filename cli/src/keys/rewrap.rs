@@ -10,10 +10,10 @@ use crate::progress::Progress;
 use crate::{Exit, fail, output};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use consigner_base::error::one_line;
 use consigner_node::client::keys::{self, DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use consigner_node::client::{CallError, ClusterClient, members};
 use consigner_node::config::keys::SEALERS;
-use consigner_node::report::one_line;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 

@@ -6,9 +6,10 @@ use crate::progress::human;
 use crate::{Exit, fail, output};
 use clap::{Args, Subcommand};
 use consigner_api::TOKEN_LIFE_MAX;
+use consigner_base::error::one_line;
+use consigner_base::time;
 use consigner_node::client::policy::{self, NewToken, Revoked, TokenEntry};
 use consigner_node::files;
-use consigner_node::report::{date, one_line};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -171,8 +172,8 @@ async fn list(args: &ListArgs) -> Exit {
 fn row(token: &TokenEntry) -> Vec<String> {
     let ends = match (token.expires_ms, token.expired) {
         (None, _) => "never".to_owned(),
-        (Some(ends), true) => format!("has ended, {}", date(ends)),
-        (Some(ends), false) => format!("in {}, {}", left(ends), date(ends)),
+        (Some(ends), true) => format!("has ended, {}", time::format_ms(ends)),
+        (Some(ends), false) => format!("in {}, {}", left(ends), time::format_ms(ends)),
     };
     vec![token.id.clone(), token.name.clone(), token.roles.join(","), ends]
 }

@@ -62,7 +62,7 @@ async fn not_ready(admin: &ClusterClient) -> Vec<String> {
         match answer {
             Ok(answer) if answer.response.status == StatusCode::OK => {}
             Ok(answer) => missing.push(format!("{endpoint}: {}", answer.message())),
-            Err(error) => missing.push(consigner_node::report::one_line(&error)),
+            Err(error) => missing.push(consigner_base::error::one_line(&error)),
         }
     }
     missing

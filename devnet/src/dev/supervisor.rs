@@ -133,7 +133,7 @@ impl Shared {
         let mut deployment = self.deployment.lock().unwrap_or_else(PoisonError::into_inner);
         deployment.nodes.retain(|node| node.id != id);
         if let Err(error) = deployment.write(&self.layout.dir) {
-            say(&consigner_node::report::one_line(&error));
+            say(&consigner_base::error::one_line(&error));
         }
     }
 
@@ -144,7 +144,7 @@ impl Shared {
         }
         // Under the lock, so that the file never goes back to an older list.
         if let Err(error) = deployment.write(&self.layout.dir) {
-            say(&consigner_node::report::one_line(&error));
+            say(&consigner_base::error::one_line(&error));
         }
     }
 }

@@ -142,7 +142,7 @@ fn what_every_node_would_refuse_is_said_once() {
     std::fs::write(&raw_keys, "# fine\n\nnot hexadecimal\n").unwrap();
     let network = dir.path().join("network.yaml");
     std::fs::write(&network, "PRESET_BASE: minimal\nSECONDS_PER_SLOT: 6\nGENESIS_FORK_VERSION: 0x00000001\n").unwrap();
-    let refused = |options: DevOptions| prepare(&options).err().map(|error| consigner_node::report::one_line(&error));
+    let refused = |options: DevOptions| prepare(&options).err().map(|error| consigner_base::error::one_line(&error));
     let bad_key = refused(DevOptions { raw_keys: Some(raw_keys.clone()), ..options(dir.path()) }).unwrap();
     assert!(bad_key.starts_with(&format!("{}:3: a secret key is", raw_keys.display())), "{bad_key}");
     assert!(!bad_key.contains("not hexadecimal"), "a line may be a secret: {bad_key}");

@@ -72,7 +72,7 @@ fn tell(text: &str) {
 }
 
 async fn prepare(dir: &Path, plan: &Plan, follower_requests: &str) -> Result<Tour, String> {
-    let said = |error: &(dyn std::error::Error + 'static)| consigner_node::report::one_line(error);
+    let said = |error: &(dyn std::error::Error + 'static)| consigner_base::error::one_line(error);
     let config = NetworkConfig::new(plan.network.clone(), plan.genesis_validators_root);
     let (network, root) = network::load(&config).map_err(|error| said(&error))?;
     let chain = Chain::new(network, root);

@@ -3,9 +3,9 @@
 use super::{Report, tell};
 use crate::faults::{self, Kill};
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_node::client::signing::{Chain, Duty, Signed, Vote, sign, sign_as};
 use consigner_node::client::{ClusterClient, Deployment};
-use consigner_node::report::one_line;
 use consigner_rules::{Epoch, PublicKey, Signature};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -28,10 +28,10 @@ use super::room::Seat;
 use super::standing::{Caller, Standing};
 use super::supervision::{Activity, Verdict, Watch};
 use super::{Arrival, Gatekeeper, Shutdown, proxy};
-use crate::causes::with_causes;
 use crate::channel::Tunnel;
 use crate::peer::Peer;
 use crate::tls::ReloadableTls;
+use consigner_base::error::one_line;
 
 /// After an orderly close was begun, a connection without a request in flight gets this long to write out what hyper
 /// still buffers and to say goodbye.
@@ -148,7 +148,7 @@ async fn supervise<I, S, B>(
     let mut leaving = false;
     let why = loop {
         tokio::select! {
-            result = connection.as_mut() => break result.err().map(|error| with_causes(error.as_ref())),
+            result = connection.as_mut() => break result.err().map(|error| one_line(error.as_ref())),
             () = shutdown.cut.cancelled() => break Some("cut at shutdown".to_owned()),
             reason = standing.lost() => break Some(keeper.expelled(&caller.now(), reason)),
             () = shutdown.begun.cancelled(), if !leaving => leaving = true,
@@ -192,7 +192,7 @@ async fn leave<C: Future<Output = Result<(), Box<dyn Error + Send + Sync>>>>(
     let mut quiet_since = None;
     loop {
         tokio::select! {
-            result = connection.as_mut() => return result.err().map(|error| with_causes(error.as_ref())),
+            result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
             () = shutdown.cut.cancelled() => return Some("cut at shutdown".to_owned()),
             _ = tick.tick() => {}
         }

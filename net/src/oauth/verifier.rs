@@ -12,8 +12,8 @@ use super::fetch::{self, FETCH_DEADLINE};
 use super::jwk::Keys;
 use super::token::{self, Claims, Expected};
 use super::{JwtError, KeySet, OAuth, OAuthError};
-use crate::causes::with_causes;
 use crate::tls::stamps::Stamps;
+use consigner_base::error::one_line;
 
 /// While the issuer cannot be reached its keys are believed for this long: an outage over a day is rare, and a key that
 /// was stolen and withdrawn must not live as long as somebody can keep us from hearing of it.
@@ -229,7 +229,7 @@ impl TokenVerifier {
                 Ok(())
             }
             Err(error) => {
-                self.failed(with_causes(&error));
+                self.failed(one_line(&error));
                 Err(())
             }
         };

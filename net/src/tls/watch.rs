@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::stamps::Stamps;
 use super::{Expiry, ReloadableClientTls, ReloadableTls, TlsError, What};
-use crate::causes::with_causes;
 use alarm::Alarm;
+use consigner_base::error::one_line;
 
 /// How often the files are looked at: two looks and the closing of connections fit into the 2 s within which a revoked
 /// client is out. A look at one file is one system call.
@@ -141,7 +141,7 @@ impl Watched {
     fn reload(&self, state: &mut State, seen: Stamps, now: Instant) -> Result<(), String> {
         let is_change = state.tried.as_ref() != Some(&seen);
         (state.tried, state.pending) = (Some(seen), None);
-        let result = self.handle.reload().map_err(|error| with_causes(&error));
+        let result = self.handle.reload().map_err(|error| one_line(&error));
         let outcome = if result.is_ok() { "reloaded" } else { "failed" };
         metrics::counter!("consigner_tls_reloads_total", "door" => self.door.clone(), "outcome" => outcome)
             .increment(1);

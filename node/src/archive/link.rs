@@ -1,7 +1,8 @@
 //! The connection to the archive: opened with what certificates and password are now, checked, entered.
 
 use super::trouble::Trouble;
-use consigner_raft::{Cluster, iso_8601};
+use consigner_base::time;
+use consigner_raft::Cluster;
 use consigner_rules::PublicKey;
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, Lineage, OtherWriter};
@@ -50,7 +51,7 @@ impl Link {
 /// What it means for a cluster to write where another one did, for people.
 pub fn one_must_stop(other: &OtherWriter) -> String {
     let OtherWriter { cluster_id, written_ms, keys, .. } = other;
-    let written = iso_8601(UNIX_EPOCH + Duration::from_millis(*written_ms));
+    let written = time::format(UNIX_EPOCH + Duration::from_millis(*written_ms));
     let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
     if keys.is_empty() {
         return format!("{wrote}; keys that both may sign with: none");

@@ -3,7 +3,7 @@
 //! In: errors of database, cluster and disk. Out: a [`Trouble`]. Deliberately absent: troubles that end by giving up.
 //! Each is looked at again, so that the export resumes by itself when its cause is gone.
 
-use crate::report::one_line;
+use consigner_base::error::one_line;
 use consigner_raft::{AdvanceError, ProposeError, RecordedError};
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::archive::ArchiveError;

@@ -42,7 +42,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
         let anchors = match ask(&client.only(endpoint)).await {
             Ok(anchors) => anchors,
             Err(error) => {
-                found.silent.push(format!("{endpoint}: {}", crate::report::one_line(&error)));
+                found.silent.push(format!("{endpoint}: {}", consigner_base::error::one_line(&error)));
                 failure = failure.or(error);
                 continue;
             }

@@ -23,7 +23,7 @@ pub use deployment::{Deployment, NodeEntry};
 use bytes::Bytes;
 use consigner_api::INSTANCE_HEADER;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError};
+use consigner_net::{ClientTls, HttpsClient, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -177,7 +177,7 @@ impl ClusterClient {
                         best = Some((rank, Answer { url, response }));
                     }
                 }
-                Err(error) => refusals.push(chain(&error)),
+                Err(error) => refusals.push(consigner_base::error::one_line(&error)),
             }
         }
         best.map(|(_, answer)| answer).ok_or(CallError::Unreachable(refusals))
@@ -257,9 +257,4 @@ impl Answer {
         serde_json::from_slice(&self.response.body)
             .map_err(|error| CallError::Answer { url: self.url.clone(), reason: error.to_string() })
     }
-}
-
-/// An error with its causes on one line.
-fn chain(error: &ClientError) -> String {
-    crate::report::one_line(error)
 }

@@ -2,7 +2,7 @@
 
 use super::error::{ConfigError, Problem};
 use super::settings::Settings;
-use crate::report::one_line;
+use consigner_base::error::one_line;
 use std::error::Error;
 use std::io;
 

@@ -18,7 +18,7 @@ pub fn number(text: &str, least: u64) -> Option<u64> {
 
 /// Seconds since 1970, written as such or as a date.
 pub fn date(text: &str) -> Option<u64> {
-    number(text, 1).or_else(|| Some(consigner_storage::audit::parse_time(text)? / 1000).filter(|seconds| *seconds > 0))
+    number(text, 1).or_else(|| Some(consigner_base::time::parse(text)? / 1000).filter(|seconds| *seconds > 0))
 }
 
 /// The name of a node.

@@ -23,7 +23,7 @@ pub(super) fn reader(file: Option<PathBuf>) -> JoinTokenHash {
 
 pub(super) fn read(file: &Path, reader: &Reader) -> Result<[u8; 32], String> {
     let (opened, _) =
-        open_secret_for(reader, file, LooseFiles::Refuse).map_err(|error| crate::report::one_line(&error))?;
+        open_secret_for(reader, file, LooseFiles::Refuse).map_err(|error| consigner_base::error::one_line(&error))?;
     let text = text::read_open(&opened, FILE_BYTES_MAX);
     let text = text.map_err(|error| format!("{} holds no join token: {error}", file.display()))?;
     if text.trim().is_empty() {

@@ -274,7 +274,7 @@ fn start_import(config: &Config, parts: &Parts, app: &App, readiness: &Readiness
             Ok(()) => readiness.set_importing(false),
             Err(error) => {
                 // The node still signs with the keys that the cluster holds, but says that it is not complete.
-                tracing::error!(error = %crate::report::one_line(&error), "keys.import cannot be done");
+                tracing::error!(error = %consigner_base::error::one_line(&error), "keys.import cannot be done");
             }
         }
     };

@@ -2,7 +2,8 @@
 
 use crate::config::keys::Form;
 use crate::config::{Config, Findings, NetworkConfig};
-use consigner_raft::{check_noted_network, iso_8601};
+use consigner_base::time;
+use consigner_raft::check_noted_network;
 use consigner_rules::Network;
 use consigner_rules::network::{NetworkError, NetworkSpec};
 use consigner_rules::primitives::Root;
@@ -88,7 +89,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
     }
     let Some((asked, own)) = config.genesis_time.zip(network.genesis_time()) else { return warnings };
     let dated = |seconds: u64| {
-        let date = UNIX_EPOCH.checked_add(Duration::from_secs(seconds)).map(iso_8601);
+        let date = UNIX_EPOCH.checked_add(Duration::from_secs(seconds)).map(time::format);
         format!("{seconds} ({})", date.unwrap_or_default())
     };
     let owner = public().find(|public| public.genesis_time() == Some(asked));

@@ -151,7 +151,7 @@ mod tests {
         assert!(moved.is_current(&fresh) && without.unwrap_data_key(&fresh, &cluster).is_ok());
 
         let gone = config(LocalSecret::KeyFile(dir.path().join("old.key")), vec![], vec![dir.path().join("gone")]);
-        let error = crate::report::one_line(&build_local(&gone, &cluster).unwrap_err());
+        let error = consigner_base::error::one_line(&build_local(&gone, &cluster).unwrap_err());
         assert!(error.contains("keys.sealer.local.previous-passphrase-files"), "{error}");
     }
 }

@@ -13,6 +13,7 @@ use super::{Healing, KeepError, MemberRows, OutboxMode};
 use crate::cluster::Cluster;
 use crate::peer::wire::{self, AskRows, Row, Rows};
 use crate::types::Member;
+use consigner_base::error::one_line;
 use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError, SegmentError};
 use std::collections::BTreeMap;
@@ -169,8 +170,8 @@ async fn fill(outbox: &Arc<Outbox>, (after, upto): Range, rows: Vec<Row>) -> Res
         Err(KeepError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) => Err(Unused::Contradicts(index)),
         Err(error) => {
             metrics::counter!("consigner_outbox_failures_total").increment(1);
-            tracing::error!(error = crate::chain(&error), "rows of a member cannot be kept");
-            Err(Unused::Silent(format!("its rows cannot be kept: {}", crate::chain(&error))))
+            tracing::error!(error = one_line(&error), "rows of a member cannot be kept");
+            Err(Unused::Silent(format!("its rows cannot be kept: {}", one_line(&error))))
         }
     }
 }
@@ -227,7 +228,7 @@ impl Cluster {
 
     async fn ask_rows(&self, to: (u64, &Member), question: AskRows, left: Duration) -> Result<Rows, String> {
         let called = self.inner.links.call(to, wire::RECORDED, &question, left.min(CALL_DEADLINE)).await;
-        called.map_err(|error| crate::chain(&error))
+        called.map_err(|error| one_line(&error))
     }
 
     /// The rows of a range from its begin on, as many as one page takes, the member has in a row and the turn leaves time

@@ -9,6 +9,7 @@
 use super::heal::above;
 use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus};
 use crate::cluster::Cluster;
+use consigner_base::error::one_line;
 use consigner_rules::archive::ArchiveMark;
 use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
@@ -44,7 +45,7 @@ impl Cluster {
             };
             if let Some(error) = failed {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
-                tracing::error!(error = crate::chain(&error), "the outbox cannot be kept");
+                tracing::error!(error = one_line(&error), "the outbox cannot be kept");
             }
             self.heal(&outbox).await;
         }

@@ -13,6 +13,7 @@ use super::serve::{ROWS_MAX, read};
 use crate::cluster::Cluster;
 use crate::outbox::{Recorded, decoded};
 use crate::peer::wire::{AskRows, Row, Rows};
+use consigner_base::error::one_line;
 use std::collections::BTreeMap;
 
 /// Nodes that are not asked any more, by their ids, and why.
@@ -90,9 +91,9 @@ impl Cluster {
     }
 
     async fn ask_myself(&self, asked: AskRows) -> Result<Rows, String> {
-        let (outbox, applied) = (self.outbox().map_err(|error| crate::chain(&error))?, self.applied_index());
+        let (outbox, applied) = (self.outbox().map_err(|error| one_line(&error))?, self.applied_index());
         let answer = super::off_the_runtime(move || Ok(read(&outbox, asked, applied)?)).await;
-        answer.map_err(|error| crate::chain(&error))
+        answer.map_err(|error| one_line(&error))
     }
 }
 

@@ -19,6 +19,7 @@ use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
 use crate::typ::Vote;
 use crate::types::{Election, Member};
+use consigner_base::error::one_line;
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -275,7 +276,7 @@ impl Cluster {
                 | CallError::Decode { .. }
                 | CallError::Channel { .. }
                 | CallError::Stranger { .. }),
-            ) => Answer::Silent(crate::chain(&error)),
+            ) => Answer::Silent(one_line(&error)),
         }
     }
 

@@ -7,6 +7,7 @@
 use super::floors;
 use crate::cluster::Cluster;
 use crate::types::Leadership;
+use consigner_base::error::one_line;
 use consigner_rules::Command;
 use consigner_rules::command::NodePosition;
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ pub async fn note_positions(cluster: Cluster) {
         }
         match cluster.propose_logged(vec![Command::NotePositions(news)], NOTE_DEADLINE).await {
             Ok(outcomes) => last_note = outcomes.first().map_or(last_note, |outcome| outcome.index),
-            Err(error) => tracing::debug!(error = crate::chain(&error), "positions were not noted"),
+            Err(error) => tracing::debug!(error = one_line(&error), "positions were not noted"),
         }
     }
 }

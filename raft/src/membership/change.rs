@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::peer::wire;
 use crate::typ::TypeConfig;
 use crate::types::{Leadership, Member};
+use consigner_base::error::one_line;
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
@@ -211,7 +212,7 @@ impl Cluster {
             Ok(answer) => answer,
             // Certainly not begun there.
             Err(error) if error.is_unreachable() => Err(MembershipError::NotLeader { node: leader }),
-            Err(error) => Err(MembershipError::Unavailable(crate::chain(&error))),
+            Err(error) => Err(MembershipError::Unavailable(one_line(&error))),
         }
     }
 
@@ -307,9 +308,7 @@ impl Cluster {
             RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))) => {
                 MembershipError::Busy
             }
-            error @ (RaftError::APIError(_) | RaftError::Fatal(_)) => {
-                MembershipError::Unavailable(crate::chain(&error))
-            }
+            error @ (RaftError::APIError(_) | RaftError::Fatal(_)) => MembershipError::Unavailable(one_line(&error)),
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::wire;
 use crate::types::Member;
+use consigner_base::error::one_line;
 use consigner_rules::network::NetworkSpec;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -104,12 +105,12 @@ impl Cluster {
         let (identified, server): (Identified, _) = called.map_err(|error| match error {
             // It answers, and says why it is not the one.
             CallError::Refused { status: StatusCode::FORBIDDEN, reason, .. } => other(reason).into(),
-            CallError::Stranger { .. } => other(crate::chain(&error)).into(),
+            CallError::Stranger { .. } => other(one_line(&error)).into(),
             CallError::Refused { .. }
             | CallError::Expelled { .. }
             | CallError::Decode { .. }
             | CallError::Channel { .. } => {
-                MembershipError::Silent { node, address: address.to_owned(), why: crate::chain(&error) }
+                MembershipError::Silent { node, address: address.to_owned(), why: one_line(&error) }
             }
         })?;
         if identified.node != node {

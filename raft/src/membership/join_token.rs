@@ -6,6 +6,7 @@ use super::identify::{Identified, Identify, join_proof};
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
 use crate::propose::ProposeError;
+use consigner_base::error::one_line;
 use consigner_rules::command::{JoinToken, Proposal, proposal};
 use sha2::{Digest as _, Sha256};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -101,7 +102,7 @@ impl Cluster {
         match self.commit(proposal, PROPOSE_DEADLINE).await {
             Ok(logged) => Ok(logged.answer),
             Err(ProposeError::Rejected(rejection)) => Err(MembershipRefusal::Rejected(rejection.to_string()).into()),
-            Err(error) => Err(MembershipError::Unavailable(crate::chain(&error))),
+            Err(error) => Err(MembershipError::Unavailable(one_line(&error))),
         }
     }
 }

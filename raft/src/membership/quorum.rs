@@ -5,6 +5,7 @@ use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
 use crate::peer::wire;
 use crate::types::{Member, NodeStatus};
+use consigner_base::error::one_line;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -72,6 +73,6 @@ impl Cluster {
             return Ok(self.status());
         }
         let called = self.inner.links.call((node, member), wire::STATUS, &wire::STATUS_FORM, LOOK).await;
-        called.map_err(|error| crate::chain(&error))
+        called.map_err(|error| one_line(&error))
     }
 }

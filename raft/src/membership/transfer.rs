@@ -2,6 +2,7 @@
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
+use consigner_base::error::one_line;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -28,14 +29,14 @@ impl Cluster {
         self.check_live_quorum(&view.voters, &view.nodes).await?;
         self.hand_over_for(true, to, HAND_OVER_DEADLINE)
             .await
-            .map_err(|error| MembershipError::HandOver(crate::chain(&error)))
+            .map_err(|error| MembershipError::HandOver(one_line(&error)))
     }
 
     /// A leader that is to leave lets another lead; the change goes on there.
     pub(super) async fn leave_the_lead<T>(&self) -> Result<T, MembershipError> {
         let node = self.node_id();
         let handed = self.hand_over(None, HAND_OVER_DEADLINE).await;
-        handed.map_err(|error| MembershipError::HandOver(crate::chain(&error)))?;
+        handed.map_err(|error| MembershipError::HandOver(one_line(&error)))?;
         Err(MembershipError::NotLeader { node })
     }
 }

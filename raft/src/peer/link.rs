@@ -15,6 +15,7 @@ use crate::peer::tunnel::{Tunnels, detour};
 use crate::peer::wire;
 use crate::types::Member;
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;
 use consigner_net::{ChannelError, PeerCertificate, PeerChannel};
 use consigner_rules::codec;
@@ -355,7 +356,7 @@ impl Links {
                 tracing::error!(node, reason = %source, "an answer is not used");
             }
             if let BootRefusal::Memory(_) = &source {
-                (self.on_fatal)(&crate::chain(&source));
+                (self.on_fatal)(&one_line(&source));
             }
             CallError::Stranger { node, source }
         };

@@ -1,6 +1,7 @@
 //! Tells from its probes when a peer has gone and when it is back, each once.
 
 use crate::peer::error::CallError;
+use consigner_base::error::one_line;
 use consigner_net::ChannelError;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -49,7 +50,7 @@ impl Presence {
             matches!(failure, CallError::Refused { .. } | CallError::Channel { source: ChannelError::Tls { .. }, .. });
         let is_news = seen.missed == MISSED_MAX || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_told);
         seen.is_refusal_told |= is_news && refuses;
-        is_news.then(|| News::Gone(crate::chain(failure)))
+        is_news.then(|| News::Gone(one_line(failure)))
     }
 
     /// Whether the last news of it was that it is gone.
@@ -75,8 +76,8 @@ mod tests {
             (0..count).filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure)).collect()
         };
         assert_eq!((probes(2, None, Some(&silent)), probes(1, None, None)), (vec![], vec![]), "a hiccup");
-        assert_eq!(probes(50, None, Some(&silent)), [News::Gone(crate::chain(&silent))]);
-        assert_eq!(probes(50, None, Some(&refused)), [News::Gone(crate::chain(&refused))]);
+        assert_eq!(probes(50, None, Some(&silent)), [News::Gone(one_line(&silent))]);
+        assert_eq!(probes(50, None, Some(&refused)), [News::Gone(one_line(&refused))]);
         assert!(matches!(probes(50, None, None)[..], [News::Back(_)]));
         assert_eq!(probes(6, Some(long_ago), Some(&silent)), [], "sent before the return");
     }

@@ -12,6 +12,7 @@ use crate::peer::wire;
 use crate::typ::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::versions;
 use bytes::Bytes;
+use consigner_base::error::one_line;
 use consigner_net::{Entrance, LogThrottle, Peer};
 use consigner_rules::codec;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
@@ -160,7 +161,7 @@ impl PeerService {
             wire::WHO => answer(&()),
             wire::RESTORED => match cluster.restored_here().await {
                 Ok(restored) => answer(&restored),
-                Err(error) => Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, crate::chain(&error))),
+                Err(error) => Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))),
             },
             wire::IDENTIFY => self.identify(&body).await,
             wire::MEMBERSHIP => answer(&cluster.change_here(read(&body)?).await),
@@ -223,7 +224,7 @@ impl PeerService {
         let failed = |error: KeepError| match error {
             KeepError::Busy => Refused(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
             KeepError::Stopping(_) | KeepError::Outbox(_) | KeepError::Panicked(_) => {
-                Refused(StatusCode::INTERNAL_SERVER_ERROR, crate::chain(&error))
+                Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))
             }
         };
         answer(&self.cluster.rows_for_peer(read(body)?).await.map_err(failed)?)
@@ -315,7 +316,7 @@ async fn read_body(body: Incoming) -> Result<Bytes, Refused> {
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
-    codec::decode(body).map_err(|error| Refused(StatusCode::BAD_REQUEST, crate::chain(&error)))
+    codec::decode(body).map_err(|error| Refused(StatusCode::BAD_REQUEST, one_line(&error)))
 }
 
 fn answer<T: Serialize>(value: &T) -> Result<Bytes, Refused> {

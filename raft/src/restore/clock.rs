@@ -1,6 +1,6 @@
 //! Whether this machine's clock is behind what the old cluster has left: a floor that is reckoned from it is too low then.
 
-use crate::clock::iso_8601;
+use consigner_base::time;
 use consigner_storage::backup::Restored;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -31,6 +31,6 @@ pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), ClockBehind> 
     if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {
         return Ok(());
     }
-    let shown = |ms| iso_8601(UNIX_EPOCH + Duration::from_millis(ms));
+    let shown = |ms| time::format(UNIX_EPOCH + Duration::from_millis(ms));
     Err(ClockBehind { now: shown(now_ms), newest: shown(*newest_ms), newest_of: newest_of.clone() })
 }

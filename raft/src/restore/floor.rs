@@ -1,6 +1,6 @@
 //! From which epoch on a restored cluster may sign: the clock says it; a future record binds its own validator alone.
 
-use crate::clock::iso_8601;
+use consigner_base::time;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
 use serde::{Deserialize, Serialize};
@@ -218,7 +218,7 @@ pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
 }
 
 fn date(ms: u64) -> String {
-    iso_8601(UNIX_EPOCH + Duration::from_millis(ms))
+    time::format(UNIX_EPOCH + Duration::from_millis(ms))
 }
 
 /// The validator of a history that reaches `from` or a later epoch.

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::entry::AuditEntry;
 use super::key::{AuditKey, is_signed};
 use super::options::LINE_BYTES_MAX;
-use super::text::{time_text, unhex};
+use super::text::unhex;
+use consigner_base::time;
 
 /// SHA-256.
 pub type Hash = [u8; 32];
@@ -95,7 +96,7 @@ pub(crate) fn compose(
     time_ms: u64,
     body: &Body,
 ) -> Option<(String, Hash)> {
-    let frame = Frame { seq, prev: hex::encode(prev), time_ms, time: time_text(time_ms), node, body };
+    let frame = Frame { seq, prev: hex::encode(prev), time_ms, time: time::format_with_millis(time_ms), node, body };
     let mut text = serde_json::to_string(&frame).ok()?;
     text.pop(); // the closing brace
     if matches!(body, Body::Checkpoint(_)) {

@@ -50,5 +50,4 @@ pub use log::{AuditLog, Lookup, Written};
 pub use open::check_owner;
 pub use options::AuditOptions;
 pub use show::{Filter, Shown, Shows, show};
-pub use text::{parse_time, time_text};
 pub use verify::{Anchor, Expect, Fault, Notice, VerifyError, VerifyFailure, VerifyReport, verify, verify_on};

@@ -9,10 +9,11 @@ use crate::admin::policy::understood;
 use crate::admission::{Admin, read_body};
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::{Request, State};
+use consigner_base::error::one_line;
 use consigner_raft::Claim;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -55,9 +56,9 @@ async fn accept(app: &App, actor: &Actor, id: u64) -> Result<Json<Value>, ApiErr
             Ok(Json(json!({"id": id, "accepted": true, "missing": missing, "follows": follows})))
         }
         Err(why) => {
-            let reason = format!("{named}: {}", with_causes(&why));
+            let reason = format!("{named}: {}", one_line(&why));
             app.audit.conclude(&event(audit::Outcome::Failed, &reason)).await?;
-            Err(ApiError::Conflict(with_causes(&why)))
+            Err(ApiError::Conflict(one_line(&why)))
         }
     }
 }

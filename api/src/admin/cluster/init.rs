@@ -7,11 +7,12 @@
 use crate::admission::{Admin, BodyRules, read_body};
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_raft::Member;
 use http::Uri;
 use serde::Deserialize;
@@ -61,7 +62,7 @@ async fn initialise(app: &App, actor: &Actor, members: BTreeMap<u64, Member>) ->
     let event = |outcome, reason| audit::Event::new(actor, audit::Operation::ClusterInit, outcome, reason);
     app.audit.begin(&event(audit::Outcome::Begun, reason)).await?;
     if let Err(why) = app.cluster.initialise(members, app.identity.clone()).await {
-        let reason = &format!("{reason}: {}", with_causes(&why));
+        let reason = &format!("{reason}: {}", one_line(&why));
         app.audit.conclude(&event(audit::Outcome::Failed, reason)).await?;
         return Err(why.into());
     }

@@ -8,12 +8,13 @@ use crate::admin::policy::understood;
 use crate::admission::{Admin, now_ms, read_body};
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_raft::NewJoinToken;
 use http::header::CACHE_CONTROL;
 use serde::Deserialize;
@@ -88,7 +89,7 @@ async fn make(app: &App, actor: &Actor, asked: Create) -> Result<NewJoinToken, A
             Ok(made)
         }
         Err(why) => {
-            let reason = format!("{named}: {}", with_causes(&why));
+            let reason = format!("{named}: {}", one_line(&why));
             app.audit.conclude(&event(audit::Outcome::Failed, &reason)).await?;
             Err(why.into())
         }
@@ -120,7 +121,7 @@ async fn take_back(app: &App, actor: &Actor, id: [u8; 8]) -> Result<bool, ApiErr
             Ok(was_held)
         }
         Err(why) => {
-            let reason = format!("{named}: {}", with_causes(&why));
+            let reason = format!("{named}: {}", one_line(&why));
             app.audit.conclude(&event(audit::Outcome::Failed, &reason)).await?;
             Err(why.into())
         }

@@ -12,10 +12,11 @@ use crate::admin::policy::understood;
 use crate::admission::{Admin, read_body};
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::to_its_end;
 use axum::extract::{Request, State};
+use consigner_base::error::one_line;
 use consigner_raft::{AddMember, Change, MembershipChange};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -155,7 +156,7 @@ async fn make(app: &App, actor: &Actor, wanted: Wanted) -> Result<MembershipChan
             Ok(made)
         }
         Err(why) => {
-            let reason = format!("{sentence}: {}", with_causes(&why));
+            let reason = format!("{sentence}: {}", one_line(&why));
             app.audit.conclude(&event(audit::Outcome::Failed, &reason)).await?;
             Err(why.into())
         }

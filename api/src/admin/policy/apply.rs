@@ -11,7 +11,7 @@ use super::{BODY, refused, settle, understood};
 use crate::admission::{Admin, Bounds, Caller, check_host, now_ms, read_body};
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::key_import::{BATCH_DEADLINE, rejection};
@@ -19,6 +19,7 @@ use crate::offload::{compute, to_its_end};
 use crate::permission::Asking;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_rules::command::Rejection;
 use consigner_rules::policy::{AdminVerb, Operation, Policy, diff};
 use consigner_rules::{Command, Outcome, State as Agreed};
@@ -174,7 +175,7 @@ async fn propose(
     let outcomes = app.cluster.propose_logged(vec![command], BATCH_DEADLINE).await.map_err(|why| {
         ApiError::Unavailable(format!(
             "whether the policy is applied is not known, repeat the call: {}",
-            with_causes(&why)
+            one_line(&why)
         ))
     })?;
     let logged = outcomes.first();

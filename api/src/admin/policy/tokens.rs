@@ -12,7 +12,7 @@ use crate::admission::{
 };
 use crate::app::{App, Shared};
 use crate::audit::{self, Actor};
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::key_import::{BATCH_DEADLINE, rejection};
@@ -21,6 +21,7 @@ use crate::offload::to_its_end;
 use crate::permission::Asking;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_rules::command::Rejection;
 use consigner_rules::policy::{AdminVerb, KeyScope, Operation, Policy, Role, TokenRecord};
 use consigner_rules::{Command, Outcome, PublicKey, State as Agreed};
@@ -180,7 +181,7 @@ async fn add(app: &App, actor: &Actor, record: TokenRecord, policy_version: u64)
 async fn propose_token(app: &App, token: TokenRecord, policy_version: u64) -> Result<u64, ApiError> {
     let command = Command::AddToken { token, policy_version };
     let outcomes = app.cluster.propose_logged(vec![command], BATCH_DEADLINE).await.map_err(|why| {
-        let why = with_causes(&why);
+        let why = one_line(&why);
         ApiError::Unavailable(format!(
             "whether the token was made is not known; look at the list, revoke it, make another: {why}"
         ))
@@ -274,7 +275,7 @@ async fn propose_revocation(app: &App, id: [u8; TOKEN_ID_BYTES]) -> Result<((boo
         app.cluster.propose_logged(vec![Command::RevokeToken { id }], BATCH_DEADLINE).await.map_err(|why| {
             ApiError::Unavailable(format!(
                 "whether the token is revoked is not known, repeat the call: {}",
-                with_causes(&why)
+                one_line(&why)
             ))
         })?;
     match outcomes.first().map(|logged| (&logged.answer, logged.index)) {

@@ -6,13 +6,14 @@ use super::{BODY, Marks, understand};
 use crate::admission::{Admin, read_body};
 use crate::app::{App, Shared};
 use crate::audit;
-use crate::error::{ApiError, with_causes};
+use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::history::{check_future, future_warning, merge};
 use crate::json::Json;
 use crate::offload::{compute, to_its_end};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
 use consigner_rules::command::{ImportedAttestation, ImportedBlock};
 use consigner_rules::slashing::History;
 use consigner_rules::{HistoryImport, PublicKey};
@@ -177,7 +178,7 @@ async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]
     let mut merged = match merge(&app.cluster, &|| admin.is_still(shared), imports).await {
         Ok(merged) => merged,
         Err(why) => {
-            let reason = &with_causes(&why);
+            let reason = &one_line(&why);
             app.audit.conclude(&audit::Event { outcome: audit::Outcome::Failed, reason, ..event }).await?;
             return Err(why.into());
         }

@@ -186,7 +186,7 @@ pub fn record(verified: &Result<VerifyReport, VerifyError>, was_asked: bool) -> 
             let fix = "keep a copy of the record, find out who could write there, then `consigner audit verify --from`";
             Verdict::fail(failure.to_string(), fix)
         }
-        Err(VerifyError::Audit(error)) => Verdict::skip(consigner_node::report::one_line(error)),
+        Err(VerifyError::Audit(error)) => Verdict::skip(consigner_base::error::one_line(error)),
     }
 }
 

@@ -40,7 +40,7 @@ pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
         }
     };
     let name = format!("{door}: {what} {subject}");
-    let date = consigner_node::report::date_of_seconds(*unix);
+    let date = consigner_base::time::format_secs(*unix);
     match left {
         ..0 => Verdict::fail(format!("{name} ended {} day(s) ago, {date}", -left), fix),
         left if left < ENDS_DAYS => Verdict::fail(format!("{name} ends in {left} day(s), {date}"), fix),

@@ -106,7 +106,7 @@ fn literals_in(directory: &Path) -> Verdict {
     let candidates = match source.read() {
         Ok(candidates) => candidates,
         Err(SourceError::NoKeystores { .. }) => Vec::new(),
-        Err(error) => return Verdict::skip(consigner_node::report::one_line(&error)),
+        Err(error) => return Verdict::skip(consigner_base::error::one_line(&error)),
     };
     let literal = |material: &Material| match material {
         Material::Raw(_) => Some(Literal::PrivateKey),

@@ -93,7 +93,7 @@ fn certificates_of(plan: &Plan, door: &DoorPlan) -> (Verdict, Vec<Verdict>) {
             )
         }
         Err(error) => {
-            let reason = format!("{section}: {}", consigner_node::report::one_line(&error));
+            let reason = format!("{section}: {}", consigner_base::error::one_line(&error));
             (Verdict::fail(reason, "mend the file; a node would refuse it"), lengths)
         }
     }

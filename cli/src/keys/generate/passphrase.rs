@@ -3,11 +3,11 @@
 use crate::access::AccessArgs;
 use crate::output;
 use clap::ValueEnum;
+use consigner_base::error::one_line;
 use consigner_keys::generate::{Mnemonic, Seed};
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_keys::secret_file::SecretFile;
 use consigner_node::client::keys;
-use consigner_node::report::one_line;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -4,8 +4,8 @@
 //! where every user of the machine could read it.
 
 use super::flags::{GenerateArgs, read_secret};
+use consigner_base::error::one_line;
 use consigner_keys::generate::{Mnemonic, write_private};
-use consigner_node::report::one_line;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use super::logged;
 use crate::config::{Config, Findings, TlsConfig};
-use crate::report::one_line;
+use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ALPN_PEER, OwnCertificate, ServerIdentity, What};
 use consigner_net::{ReloadableClientTls, ReloadableTls, TlsError};
 use std::path::Path;

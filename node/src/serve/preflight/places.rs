@@ -2,8 +2,8 @@
 //! is final.
 
 use crate::config::{Config, Findings};
-use crate::report::one_line;
 use crate::user::{self, User};
+use consigner_base::error::one_line;
 use consigner_storage::{AuditOptions, DataDir, NodeIdentity, RealDisk, audit};
 use rustix::fs::Access;
 use std::path::Path;

@@ -4,10 +4,10 @@
 //! run that is cut short loses nothing.
 
 use super::{Sources, access};
-use crate::report::one_line;
 use crate::source::{self, Gathered, SourceRead};
 use consigner_api::audit::{self, AuditError};
 use consigner_api::{BulkLoad, ImportResult, ImportStatus, Origin, ReloadState, Wish, import_secrets};
+use consigner_base::error::one_line;
 use consigner_keys::source::{Candidate, Loaded, Loading, LooseFiles, Outcome, Progress, SourceError, fetcher};
 use consigner_keys::{KeystoreError, SecretKey};
 use consigner_rules::PublicKey;
