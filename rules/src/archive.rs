@@ -7,6 +7,7 @@
 //! The chain is format 1: what it hashes may never change, or an old archive could not be verified any more.
 
 use crate::codec;
+pub use crate::command::ArchiveMark;
 use crate::command::Change;
 use crate::primitives::{ClusterId, Root};
 use serde::{Deserialize, Serialize};
@@ -37,17 +38,6 @@ pub struct ArchiveRow {
 /// The rows of one entry, in the order in which its changes happened.
 pub fn archive_rows(index: u64, proposed_at_ms: u64, changes: Vec<Change>) -> impl Iterator<Item = ArchiveRow> {
     (0_u32..).zip(changes).map(move |(ordinal, change)| ArchiveRow { index, ordinal, proposed_at_ms, change })
-}
-
-/// How far the archive of one lineage (the life of one cluster id) has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ArchiveMark {
-    /// All entries up to and with this log index are archived, or lie in a gap that the archive names.
-    pub index: u64,
-    /// Rows since the lineage's begin; in an archive that was lost and begun anew, since then.
-    pub rows: u64,
-    /// The chain over these rows and gaps.
-    pub chain: Root,
 }
 
 impl ArchiveMark {

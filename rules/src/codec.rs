@@ -12,6 +12,12 @@ use serde::{Serialize, de::DeserializeOwned};
 /// The format version that this binary writes.
 pub const FORMAT_VERSION: u8 = 1;
 
+/// Upper bound of one encoded command and of one encoded batch, in bytes.
+///
+/// openraft 0.9 gives an append one heartbeat interval to cross and resends for ever, so an entry must cross quickly
+/// on any link that deserves a cluster.
+pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
+
 /// Why bytes could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {

@@ -3,10 +3,9 @@
 //! In: a committed verdict, or a request of a type that cannot be slashed. Out: a [`SignPermit`], which is moved, never
 //! cloned. Deliberately absent: any way to build a permit from a local request for a block, an attestation or an exit.
 
-use crate::command::Verdict;
-use crate::message::SigningType;
+pub use crate::message::{Unslashable, UnslashableType};
 use crate::primitives::{PublicKey, Root};
-use crate::slashing::Ruling;
+use crate::slashing::{Ruling, Verdict};
 
 /// Leave to make one signature. Holds what was checked: key and root.
 #[derive(Debug)]
@@ -61,54 +60,3 @@ impl SignPermit {
         &self.signing_root
     }
 }
-
-/// A request whose signature cannot be slashed. Cannot hold a block, an attestation or an exit: [`UnslashableType`]
-/// has no such case.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unslashable {
-    /// The validator.
-    pub public_key: PublicKey,
-    /// What the signature would cover.
-    pub signing_root: Root,
-    /// What is asked for.
-    pub kind: UnslashableType,
-}
-
-macro_rules! unslashable_types {
-    ($($name:ident),+ $(,)?) => {
-        /// The signing types that any node may sign alone (DESIGN: not slashable, not irrevocable).
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum UnslashableType {
-            $(
-                #[doc = concat!("See [`SigningType::", stringify!($name), "`].")]
-                $name,
-            )+
-        }
-
-        impl From<UnslashableType> for SigningType {
-            fn from(kind: UnslashableType) -> Self {
-                match kind {
-                    $(UnslashableType::$name => Self::$name,)+
-                }
-            }
-        }
-    };
-}
-
-unslashable_types!(
-    AggregationSlot,
-    AggregateAndProof,
-    AggregateAndProofV2,
-    RandaoReveal,
-    Deposit,
-    SyncCommitteeMessage,
-    SyncCommitteeSelectionProof,
-    SyncCommitteeContributionAndProof,
-    ValidatorRegistration,
-    ExecutionPayloadBid,
-    ExecutionPayloadEnvelope,
-    PayloadAttestationMessage,
-    ProposerPreferences,
-    BuilderRequestAuth,
-    InclusionList,
-);

@@ -171,6 +171,17 @@ impl RequestId {
     }
 }
 
+/// What a cluster is, fixed at its initialisation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterIdentity {
+    /// Random identity of the cluster.
+    pub cluster_id: ClusterId,
+    /// Name of the network, for people.
+    pub network: String,
+    /// The chain's genesis validators root; requests and imports for another chain are refused.
+    pub genesis_validators_root: Root,
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]

@@ -177,7 +177,7 @@ pub enum Rejection {
         node: u64,
     },
     /// There are as many anchors as a cluster holds.
-    #[error("the cluster holds {} audit anchors already", crate::state::AUDIT_ANCHORS_MAX)]
+    #[error("the cluster holds {} audit anchors already", super::AUDIT_ANCHORS_MAX)]
     TooManyAudits,
     /// The cluster judges by rules that do not know the command yet.
     #[error("the command needs rules version {needed}; the cluster raises its rules once every member knows them")]
@@ -201,7 +201,7 @@ pub enum Rejection {
         node: u64,
     },
     /// There are as many join tokens as a cluster holds.
-    #[error("the cluster holds {} join tokens already; revoke some", crate::state::JOIN_TOKENS_MAX)]
+    #[error("the cluster holds {} join tokens already; revoke some", super::JOIN_TOKENS_MAX)]
     TooManyJoinTokens,
     /// Node ids are used once.
     #[error("the id {node} was used by a node before; choose one that never was")]
@@ -210,7 +210,7 @@ pub enum Rejection {
         node: u64,
     },
     /// There are as many nodes, present and past, as a cluster remembers.
-    #[error("the cluster remembers {} nodes already", crate::state::NODES_MAX)]
+    #[error("the cluster remembers {} nodes already", super::NODES_MAX)]
     TooManyNodes,
     /// The cluster was not restored, or was resumed already.
     #[error("the cluster does not wait for a floor: its keys sign")]

@@ -4,8 +4,18 @@
 //! all that the cluster keeps) and the membership, which travels in entries of its own.
 
 use super::Command;
-use crate::primitives::{Epoch, Slot};
+use crate::primitives::{Epoch, Root, Slot};
 use serde::{Deserialize, Serialize};
+
+/// Most audit logs that are anchored: every node has one, and a new one when it loses its disk.
+pub const AUDIT_ANCHORS_MAX: usize = 1_024;
+
+/// Most join tokens held at once: an operator makes one per node, just before it joins.
+pub const JOIN_TOKENS_MAX: usize = 64;
+
+/// Most nodes, present and past, that are remembered: ids are used once, and a cluster of seven that replaces a node
+/// every week gets there in twenty years.
+pub const NODES_MAX: usize = 1_024;
 
 /// Leave for one node, yet unknown, to join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +54,17 @@ pub struct Floor {
     pub source: Epoch,
     /// Nothing with a target at or below this epoch is signed.
     pub target: Epoch,
+}
+
+/// How far the archive of one lineage (the life of one cluster id) has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveMark {
+    /// All entries up to and with this log index are archived, or lie in a gap that the archive names.
+    pub index: u64,
+    /// Rows since the lineage's begin; in an archive that was lost and begun anew, since then.
+    pub rows: u64,
+    /// The chain over these rows and gaps.
+    pub chain: Root,
 }
 
 impl Command {

@@ -10,23 +10,19 @@ mod recorded;
 #[cfg(test)]
 mod tests;
 
-use crate::archive::ArchiveMark;
+pub use crate::codec::COMMAND_BYTES_MAX;
 use crate::policy::{Policy, TokenRecord};
-use crate::primitives::{ClusterId, Epoch, InstanceId, PublicKey, RequestId, Root, Slot};
-use crate::slashing::{AgreedDuty, Ruling};
+pub use crate::primitives::ClusterIdentity;
+use crate::primitives::{InstanceId, PublicKey, RequestId, Root};
+use crate::slashing::AgreedDuty;
+pub use crate::slashing::{HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock, Verdict};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
-pub use lifecycle::{Floor, JoinToken, NodePosition};
+pub use lifecycle::{AUDIT_ANCHORS_MAX, ArchiveMark, Floor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition};
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// Upper bound of one encoded command and of one encoded batch, in bytes.
-///
-/// openraft 0.9 gives an append one heartbeat interval to cross and resends for ever, so an entry must cross quickly
-/// on any link that deserves a cluster.
-pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
 
 /// The payload of one Raft entry: commands that arrived together, judged in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,17 +165,6 @@ pub struct AuditAnchor {
     pub hash: [u8; 32],
 }
 
-/// What a cluster is, fixed at its initialisation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterIdentity {
-    /// Random identity of the cluster.
-    pub cluster_id: ClusterId,
-    /// Name of the network, for people.
-    pub network: String,
-    /// The chain's genesis validators root; requests and imports for another chain are refused.
-    pub genesis_validators_root: Root,
-}
-
 /// A request to sign something that must be agreed first, as it travels through the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignIntent {
@@ -195,21 +180,6 @@ pub struct SignIntent {
     pub peer: String,
     /// The policy version under which the client was admitted.
     pub policy_version: u64,
-}
-
-/// The judgement on one [`SignIntent`], echoing the committed record. Permits are minted from this and nothing else.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
-    /// The request that is answered.
-    pub request_id: RequestId,
-    /// The validator of the committed record.
-    pub public_key: PublicKey,
-    /// The duty of the committed record.
-    pub duty: AgreedDuty,
-    /// The signing root of the committed record.
-    pub signing_root: Root,
-    /// The judgement.
-    pub ruling: Ruling,
 }
 
 /// A data key of the key store, wrapped by a sealer (local key file, KMS, Vault). The plain data key never rests.
@@ -254,46 +224,6 @@ pub struct ResealedKey {
     pub from: [u8; 16],
     /// What replaces it.
     pub sealed: SealedKey,
-}
-
-/// History of one validator reduced to what the minimal rule keeps (EIP-3076, "minimal" strategy).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HistoryImport {
-    /// The validator.
-    pub public_key: PublicKey,
-    /// The newest block that was signed elsewhere.
-    pub block: Option<ImportedBlock>,
-    /// The attestation maxima of elsewhere.
-    pub attestation: Option<ImportedAttestation>,
-}
-
-/// The newest imported block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImportedBlock {
-    /// Greatest slot in the import.
-    pub slot: Slot,
-    /// The one signing root that the import names at that slot; `None` when it names none or several.
-    pub signing_root: Option<Root>,
-}
-
-/// Maxima over all imported attestations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImportedAttestation {
-    /// Greatest source epoch in the import.
-    pub max_source_epoch: Epoch,
-    /// Greatest target epoch in the import.
-    pub max_target_epoch: Epoch,
-    /// Source and root of the one attestation at the greatest target; `None` when there is no root or several.
-    pub at_max_target: Option<(Epoch, Root)>,
-}
-
-/// A global limit as Web3Signer has it: nothing at or above it is signed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HighWatermark {
-    /// Source and target epochs must stay below.
-    pub epoch: Epoch,
-    /// Block slots must stay below.
-    pub slot: Slot,
 }
 
 impl fmt::Debug for DataKey {

@@ -4,11 +4,11 @@ use super::containers::{ATTESTATION, ATTESTATION_DATA, SIGNATURE, UINT64};
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Limit, Schema};
+use super::signing_type::UnslashableType;
 use super::versioned::{schema_of, unwrap};
 use crate::network::Fork;
-use crate::permit::UnslashableType;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>, kind: UnslashableType) -> Result<Message, ParseError> {
     let payload = body.field("aggregate_and_proof")?;

@@ -6,7 +6,7 @@ use super::containers::ATTESTATION_DATA;
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use crate::slashing::AgreedDuty;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {

@@ -9,7 +9,7 @@ use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::{Fault, ParseError};
 use super::json::clip;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
 use crate::network::Fork;
 use crate::slashing::AgreedDuty;

@@ -6,11 +6,11 @@ use super::containers::UINT64;
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::{Fault, ParseError};
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
+use super::signing_type::UnslashableType;
 use super::versioned::unwrap;
 use crate::network::Fork;
-use crate::permit::UnslashableType;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let payload = match body.optional("request_auth")? {

@@ -4,10 +4,10 @@ use super::containers::{BYTES32, BYTES48, UINT64};
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
+use super::signing_type::UnslashableType;
 use crate::network::Version;
-use crate::permit::UnslashableType;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let deposit = body.field("deposit")?;

@@ -4,11 +4,11 @@ use super::containers::{ADDRESS, BYTES32, BYTES48, UINT64};
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
+use super::signing_type::UnslashableType;
 use super::versioned::{schema_of, unwrap};
 use crate::network::Fork;
-use crate::permit::UnslashableType;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_bid")?;

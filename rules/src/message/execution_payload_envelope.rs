@@ -6,11 +6,11 @@ use super::containers::{ADDRESS, BYTES32, BYTES48, SIGNATURE, TRANSACTIONS, UINT
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
+use super::signing_type::UnslashableType;
 use super::versioned::unwrap;
 use crate::network::Fork;
-use crate::permit::UnslashableType;
 
 /// Gloas and heze share the shape, so the version is only checked to have envelopes at all.
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {

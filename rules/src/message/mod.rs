@@ -18,6 +18,7 @@ mod error;
 mod json;
 mod merkle;
 mod particulars;
+mod reader;
 mod request;
 mod schema;
 mod signing_type;
@@ -44,5 +45,6 @@ mod tests;
 
 pub use error::{Fault, ParseError};
 pub use particulars::{Moment, Particulars};
-pub use request::{SignPath, SignRequest};
-pub use signing_type::SigningType;
+pub use reader::SignPath;
+pub use request::{SignRequest, Unslashable};
+pub use signing_type::{SigningType, UnslashableType};

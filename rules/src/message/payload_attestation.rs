@@ -4,11 +4,11 @@ use super::containers::{BOOL, BYTES32, UINT64};
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
+use super::signing_type::UnslashableType;
 use super::versioned::unwrap;
 use crate::network::Fork;
-use crate::permit::UnslashableType;
 
 /// The remote-signing API's name, Lighthouse's, and that of Grandine and earlier Lodestar. The first that is given counts.
 const KEYS: [&str; 3] = ["payload_attestation_message", "payload_attestation_data", "payload_attestation"];

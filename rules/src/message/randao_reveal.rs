@@ -4,8 +4,8 @@ use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
 use super::merkle::uint64_chunk;
-use super::request::{Context, Message};
-use crate::permit::UnslashableType;
+use super::reader::{Context, Message};
+use super::signing_type::UnslashableType;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let epoch = body.field("randao_reveal")?.field("epoch")?.uint64()?;

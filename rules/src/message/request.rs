@@ -5,22 +5,22 @@
 //! the cluster's, and whether the message may be signed.
 
 use super::cursor::Cursor;
-use super::domain::{self, DomainType, ForkInfo};
+use super::domain::{self, ForkInfo};
 use super::error::ParseError;
-use super::json::Json;
-use super::merkle::Chunk;
-use super::particulars::{Moment, Particulars};
-use super::schema::{Schema, hash_tree_root};
-use super::signing_type::SigningType;
+use super::json::{Json, clip};
+use super::particulars::Particulars;
+use super::reader::{Context, Message, SignPath};
+use super::signing_type::{SigningType, UnslashableType};
 use super::{
     aggregate, aggregation_slot, attestation, block, builder_request_auth, deposit, execution_payload_bid,
     execution_payload_envelope, inclusion_list, payload_attestation, proposer_preferences, randao_reveal,
     sync_committee, validator_registration, voluntary_exit,
 };
-use crate::network::{Network, Version};
-use crate::permit::{Unslashable, UnslashableType};
-use crate::primitives::{Address, Epoch, PublicKey, Root, Slot};
-use crate::slashing::AgreedDuty;
+use crate::network::Network;
+use crate::primitives::{PublicKey, Root};
+
+/// Lodestar has a client for this type; a validator's signing key must never answer it.
+const BLS_TO_EXECUTION_CHANGE: &str = "BLS_TO_EXECUTION_CHANGE";
 
 /// A request that was understood: what is to be signed and under which rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,13 +39,16 @@ pub struct SignRequest {
     pub particulars: Particulars,
 }
 
-/// The two ways to a permit.
+/// A request whose signature cannot be slashed. Cannot hold a block, an attestation or an exit: [`UnslashableType`]
+/// has no such case.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SignPath {
-    /// Through the log: blocks, attestations, exits.
-    Agreed(AgreedDuty),
-    /// Locally, under the serving lease.
-    Local(UnslashableType),
+pub struct Unslashable {
+    /// The validator.
+    pub public_key: PublicKey,
+    /// What the signature would cover.
+    pub signing_root: Root,
+    /// What is asked for.
+    pub kind: UnslashableType,
 }
 
 impl SignRequest {
@@ -56,10 +59,10 @@ impl SignRequest {
     pub fn parse(public_key: PublicKey, body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
-        let signing_type = SigningType::parse(body.field("type")?.text()?)?;
+        let signing_type = signing_type(body.field("type")?.text()?)?;
         let context = Context { network };
         let message =
-            context.read(signing_type, &body).map_err(|error| context.unknown_fork(&body).unwrap_or(error))?;
+            read(signing_type, &body, &context).map_err(|error| unknown_fork(&body, network).unwrap_or(error))?;
         let signing_root = domain::signing_root(&message.object_root, &message.domain);
         let is_confirmed = compare_with_claim(&body, signing_root);
         // An unknown fork may have changed any container: only the client's own root shows that it has not.
@@ -85,6 +88,13 @@ impl SignRequest {
     }
 }
 
+fn signing_type(text: &str) -> Result<SigningType, ParseError> {
+    if text.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
+        return Err(ParseError::BlsToExecutionChange);
+    }
+    SigningType::by_name(text).ok_or_else(|| ParseError::UnknownType { found: clip(text).into_owned() })
+}
+
 /// Compares the client's root, under either name that clients give it, with the computed one. `false` if it sent none.
 fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
     let mut is_confirmed = false;
@@ -100,149 +110,32 @@ fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, Par
     Ok(is_confirmed)
 }
 
-/// What the readers of all message kinds need besides the body.
-pub(super) struct Context<'n> {
-    /// Fork schedule and preset.
-    pub(super) network: &'n Network,
-}
-
-impl Context<'_> {
-    fn read(&self, signing_type: SigningType, body: &Cursor<'_, '_>) -> Result<Message, ParseError> {
-        match signing_type {
-            SigningType::Block => block::read(body, self),
-            SigningType::BlockV2 => block::read_v2(body, self),
-            SigningType::Attestation => attestation::read(body, self),
-            SigningType::VoluntaryExit => voluntary_exit::read(body, self),
-            SigningType::AggregationSlot => aggregation_slot::read(body, self),
-            SigningType::AggregateAndProof => aggregate::read(body, self, UnslashableType::AggregateAndProof),
-            SigningType::AggregateAndProofV2 => aggregate::read(body, self, UnslashableType::AggregateAndProofV2),
-            SigningType::RandaoReveal => randao_reveal::read(body, self),
-            SigningType::Deposit => deposit::read(body, self),
-            SigningType::SyncCommitteeMessage => sync_committee::read_message(body, self),
-            SigningType::SyncCommitteeSelectionProof => sync_committee::read_selection_proof(body, self),
-            SigningType::SyncCommitteeContributionAndProof => sync_committee::read_contribution(body, self),
-            SigningType::ValidatorRegistration => validator_registration::read(body, self),
-            SigningType::ExecutionPayloadBid => execution_payload_bid::read(body, self),
-            SigningType::ExecutionPayloadEnvelope => execution_payload_envelope::read(body, self),
-            SigningType::PayloadAttestationMessage => payload_attestation::read(body, self),
-            SigningType::ProposerPreferences => proposer_preferences::read(body, self),
-            SigningType::BuilderRequestAuth => builder_request_auth::read(body, self),
-            SigningType::InclusionList => inclusion_list::read(body, self),
-        }
-    }
-
-    /// The likely cause of a body that cannot be read: it is written for a fork that the network does not have.
-    fn unknown_fork(&self, body: &Cursor<'_, '_>) -> Option<ParseError> {
-        let fork_info = ForkInfo::read(body).ok()?;
-        domain::check_known(fork_info.current_version(), fork_info.genesis_validators_root, self.network).err()
-    }
-
-    /// The hash tree root of an object.
-    pub(super) fn hash(&self, schema: &Schema, at: &Cursor<'_, '_>) -> Result<Chunk, ParseError> {
-        hash_tree_root(schema, at, self.network.preset())
-    }
-
-    /// The body's `fork_info`.
-    pub(super) fn fork_info(&self, body: &Cursor<'_, '_>) -> Result<ForkInfo, ParseError> {
-        ForkInfo::read(body)
+fn read(signing_type: SigningType, body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
+    match signing_type {
+        SigningType::Block => block::read(body, context),
+        SigningType::BlockV2 => block::read_v2(body, context),
+        SigningType::Attestation => attestation::read(body, context),
+        SigningType::VoluntaryExit => voluntary_exit::read(body, context),
+        SigningType::AggregationSlot => aggregation_slot::read(body, context),
+        SigningType::AggregateAndProof => aggregate::read(body, context, UnslashableType::AggregateAndProof),
+        SigningType::AggregateAndProofV2 => aggregate::read(body, context, UnslashableType::AggregateAndProofV2),
+        SigningType::RandaoReveal => randao_reveal::read(body, context),
+        SigningType::Deposit => deposit::read(body, context),
+        SigningType::SyncCommitteeMessage => sync_committee::read_message(body, context),
+        SigningType::SyncCommitteeSelectionProof => sync_committee::read_selection_proof(body, context),
+        SigningType::SyncCommitteeContributionAndProof => sync_committee::read_contribution(body, context),
+        SigningType::ValidatorRegistration => validator_registration::read(body, context),
+        SigningType::ExecutionPayloadBid => execution_payload_bid::read(body, context),
+        SigningType::ExecutionPayloadEnvelope => execution_payload_envelope::read(body, context),
+        SigningType::PayloadAttestationMessage => payload_attestation::read(body, context),
+        SigningType::ProposerPreferences => proposer_preferences::read(body, context),
+        SigningType::BuilderRequestAuth => builder_request_auth::read(body, context),
+        SigningType::InclusionList => inclusion_list::read(body, context),
     }
 }
 
-/// What a reader found.
-pub(super) struct Message {
-    object_root: Chunk,
-    domain: Chunk,
-    /// The version from `fork_info` that the signing root depends on.
-    fork_version: Option<Version>,
-    genesis_validators_root: Option<Root>,
-    path: SignPath,
-    particulars: Particulars,
-}
-
-/// A message whose path is still to be named.
-pub(super) struct Pathless {
-    object_root: Chunk,
-    domain: Chunk,
-    /// The version from `fork_info` that the signing root depends on.
-    fork_version: Option<Version>,
-    genesis_validators_root: Option<Root>,
-    particulars: Particulars,
-}
-
-impl Message {
-    /// A message of an epoch on the chain of `fork_info`.
-    pub(super) fn on_chain(object_root: Chunk, kind: DomainType, epoch: Epoch, fork_info: &ForkInfo) -> Pathless {
-        Self::with_version(object_root, kind, fork_info.version_at(epoch), fork_info)
-    }
-
-    /// A message on the chain of `fork_info`, under a given fork version.
-    pub(super) fn with_version(
-        object_root: Chunk,
-        kind: DomainType,
-        version: Version,
-        fork_info: &ForkInfo,
-    ) -> Pathless {
-        let root = fork_info.genesis_validators_root;
-        Pathless {
-            object_root,
-            domain: domain::domain(kind, version, &root),
-            fork_version: Some(version),
-            genesis_validators_root: Some(root),
-            particulars: Particulars::default(),
-        }
-    }
-
-    /// A message that belongs to no chain.
-    pub(super) fn without_chain(object_root: Chunk, kind: DomainType, genesis_fork_version: Version) -> Pathless {
-        let domain = domain::domain_without_chain(kind, genesis_fork_version);
-        Pathless {
-            object_root,
-            domain,
-            fork_version: None,
-            genesis_validators_root: None,
-            particulars: Particulars::default(),
-        }
-    }
-}
-
-impl Pathless {
-    /// The message is for this slot.
-    pub(super) const fn for_slot(mut self, slot: Slot) -> Self {
-        self.particulars.moment = Some(Moment::Slot(slot));
-        self
-    }
-
-    /// The message is for this epoch.
-    pub(super) const fn for_epoch(mut self, epoch: Epoch, network: &Network) -> Self {
-        let first_slot = epoch.saturating_mul(network.slots_per_epoch());
-        self.particulars.moment = Some(Moment::Epoch { epoch, first_slot });
-        self
-    }
-
-    /// The domain was chosen by this version.
-    pub(super) const fn depending_on(mut self, version: Version) -> Self {
-        self.fork_version = Some(version);
-        self
-    }
-
-    /// By the message the proposer's fees go there.
-    pub(super) const fn paying_to(mut self, fee_recipient: Address) -> Self {
-        self.particulars.fee_recipient = Some(fee_recipient);
-        self
-    }
-
-    /// Through the log.
-    pub(super) fn agreed(self, duty: AgreedDuty) -> Message {
-        self.finish(SignPath::Agreed(duty))
-    }
-
-    /// By one node alone.
-    pub(super) fn local(self, kind: UnslashableType) -> Message {
-        self.finish(SignPath::Local(kind))
-    }
-
-    fn finish(self, path: SignPath) -> Message {
-        let Self { object_root, domain, fork_version, genesis_validators_root, particulars } = self;
-        Message { object_root, domain, fork_version, genesis_validators_root, path, particulars }
-    }
+/// The likely cause of a body that cannot be read: it is written for a fork that the network does not have.
+fn unknown_fork(body: &Cursor<'_, '_>, network: &Network) -> Option<ParseError> {
+    let fork_info = ForkInfo::read(body).ok()?;
+    domain::check_known(fork_info.current_version(), fork_info.genesis_validators_root, network).err()
 }

@@ -1,8 +1,5 @@
 //! The values of the body's `type` field.
 
-use super::error::ParseError;
-use super::json::clip;
-
 macro_rules! signing_types {
     ($($name:ident = $wire:literal),+ $(,)?) => {
         /// The values of the body's `type` field (remote-signing API, Web3Signer, and what clients send beyond them).
@@ -51,6 +48,45 @@ signing_types!(
     InclusionList = "INCLUSION_LIST",
 );
 
+macro_rules! unslashable_types {
+    ($($name:ident),+ $(,)?) => {
+        /// The signing types that any node may sign alone: neither slashable nor irrevocable.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum UnslashableType {
+            $(
+                #[doc = concat!("See [`SigningType::", stringify!($name), "`].")]
+                $name,
+            )+
+        }
+
+        impl From<UnslashableType> for SigningType {
+            fn from(kind: UnslashableType) -> Self {
+                match kind {
+                    $(UnslashableType::$name => Self::$name,)+
+                }
+            }
+        }
+    };
+}
+
+unslashable_types!(
+    AggregationSlot,
+    AggregateAndProof,
+    AggregateAndProofV2,
+    RandaoReveal,
+    Deposit,
+    SyncCommitteeMessage,
+    SyncCommitteeSelectionProof,
+    SyncCommitteeContributionAndProof,
+    ValidatorRegistration,
+    ExecutionPayloadBid,
+    ExecutionPayloadEnvelope,
+    PayloadAttestationMessage,
+    ProposerPreferences,
+    BuilderRequestAuth,
+    InclusionList,
+);
+
 /// Names that clients send for a type before the remote-signing API named it (Lighthouse, Grandine).
 const ALIASES: &[(&str, SigningType)] = &[
     ("PAYLOAD_ATTESTATION", SigningType::PayloadAttestationMessage),
@@ -58,19 +94,12 @@ const ALIASES: &[(&str, SigningType)] = &[
     ("REQUEST_AUTH", SigningType::BuilderRequestAuth),
 ];
 
-/// Lodestar has a client for this type; a validator's signing key must never answer it.
-const BLS_TO_EXECUTION_CHANGE: &str = "BLS_TO_EXECUTION_CHANGE";
-
 impl SigningType {
-    /// Reads a `type`, in any case (as Web3Signer does), under its name or an alias.
-    pub(super) fn parse(text: &str) -> Result<Self, ParseError> {
+    /// The type of this name or alias, in any case, as Web3Signer reads it.
+    pub(super) fn by_name(text: &str) -> Option<Self> {
         let canonical = Self::ALL.iter().copied().find(|known| known.name().eq_ignore_ascii_case(text));
-        let alias = || ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(text)).map(|(_, known)| *known);
-        match canonical.or_else(alias) {
-            Some(known) => Ok(known),
-            None if text.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) => Err(ParseError::BlsToExecutionChange),
-            None => Err(ParseError::UnknownType { found: clip(text).into_owned() }),
-        }
+        canonical
+            .or_else(|| ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(text)).map(|(_, known)| *known))
     }
 
     /// All names, for an error message.

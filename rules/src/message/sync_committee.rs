@@ -4,9 +4,9 @@ use super::containers::{BYTES32, SIGNATURE, UINT64};
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
-use crate::permit::UnslashableType;
+use super::signing_type::UnslashableType;
 
 /// What is signed is the block root alone; the slot only selects the domain.
 pub(super) fn read_message(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {

@@ -7,9 +7,9 @@ use super::containers::{ADDRESS, BYTES48, UINT64};
 use super::cursor::Cursor;
 use super::domain::DomainType;
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
-use crate::permit::UnslashableType;
+use super::signing_type::UnslashableType;
 use crate::primitives::Address;
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {

@@ -8,7 +8,7 @@ use super::containers::VOLUNTARY_EXIT;
 use super::cursor::Cursor;
 use super::domain::{DomainType, ForkInfo};
 use super::error::ParseError;
-use super::request::{Context, Message};
+use super::reader::{Context, Message};
 use crate::network::{Fork, Network, Version};
 use crate::primitives::Epoch;
 use crate::slashing::AgreedDuty;

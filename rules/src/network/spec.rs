@@ -1,8 +1,7 @@
 //! What all members of a cluster must agree on about their network, and how two such views differ.
 
 use super::{Fork, Network};
-use crate::command::ClusterIdentity;
-use crate::primitives::Epoch;
+use crate::primitives::{ClusterIdentity, Epoch};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

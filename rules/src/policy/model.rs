@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Upper bound of an encoded policy, in bytes: with its envelope it must fit into one command.
 pub const POLICY_BYTES_MAX: usize = 224 * 1024;
 
-const _: () = assert!(POLICY_BYTES_MAX + 16 * 1024 <= crate::command::COMMAND_BYTES_MAX);
+const _: () = assert!(POLICY_BYTES_MAX + 16 * 1024 <= crate::codec::COMMAND_BYTES_MAX);
 
 /// Who may ask what, on every node alike. What is not granted is denied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,6 @@
 //! Attestations: no double vote, no surround, judged by the greatest source and target epochs.
 
-use super::{Ruling, Violation};
-use crate::command::{HighWatermark, ImportedAttestation};
+use super::{HighWatermark, ImportedAttestation, Ruling, Violation};
 use crate::primitives::{Epoch, Root};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,6 @@
 //! Blocks: at most one root per slot, and never below the newest slot.
 
-use super::{Ruling, Violation};
-use crate::command::{HighWatermark, ImportedBlock};
+use super::{HighWatermark, ImportedBlock, Ruling, Violation};
 use crate::primitives::{Root, Slot};
 use serde::{Deserialize, Serialize};
 

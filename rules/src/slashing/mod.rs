@@ -9,8 +9,7 @@ mod block;
 #[cfg(test)]
 mod tests;
 
-use crate::command::{HighWatermark, HistoryImport};
-use crate::primitives::{Epoch, Root, Slot};
+use crate::primitives::{Epoch, PublicKey, RequestId, Root, Slot};
 pub use attestation::{AttestationMark, NewestAttestation};
 pub use block::BlockMark;
 use serde::{Deserialize, Serialize};
@@ -196,4 +195,59 @@ impl History {
                     .is_some_and(|known| known.max_source_epoch >= source && known.max_target_epoch >= target)
             })
     }
+}
+
+/// History of one validator reduced to what the minimal rule keeps (EIP-3076, "minimal" strategy).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryImport {
+    /// The validator.
+    pub public_key: PublicKey,
+    /// The newest block that was signed elsewhere.
+    pub block: Option<ImportedBlock>,
+    /// The attestation maxima of elsewhere.
+    pub attestation: Option<ImportedAttestation>,
+}
+
+/// The newest imported block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedBlock {
+    /// Greatest slot in the import.
+    pub slot: Slot,
+    /// The one signing root that the import names at that slot; `None` when it names none or several.
+    pub signing_root: Option<Root>,
+}
+
+/// Maxima over all imported attestations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedAttestation {
+    /// Greatest source epoch in the import.
+    pub max_source_epoch: Epoch,
+    /// Greatest target epoch in the import.
+    pub max_target_epoch: Epoch,
+    /// Source and root of the one attestation at the greatest target; `None` when there is no root or several.
+    pub at_max_target: Option<(Epoch, Root)>,
+}
+
+/// A global limit as Web3Signer has it: nothing at or above it is signed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HighWatermark {
+    /// Source and target epochs must stay below.
+    pub epoch: Epoch,
+    /// Block slots must stay below.
+    pub slot: Slot,
+}
+
+/// The judgement on one [`SignIntent`], echoing the committed record. Permits are minted from this and nothing else.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// The request that is answered.
+    pub request_id: RequestId,
+    /// The validator of the committed record.
+    pub public_key: PublicKey,
+    /// The duty of the committed record.
+    pub duty: AgreedDuty,
+    /// The signing root of the committed record.
+    pub signing_root: Root,
+    /// The judgement.
+    pub ruling: Ruling,
 }

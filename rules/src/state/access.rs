@@ -6,23 +6,12 @@
 
 use super::apply::Step;
 use super::records;
-use super::{Cluster, State};
+use super::{Cluster, HeldPolicy, State};
 use crate::codec;
-use crate::command::{AuditAnchor, Change, Outcome, Rejection};
+use crate::command::{AUDIT_ANCHORS_MAX, AuditAnchor, Change, Outcome, Rejection};
 use crate::policy::{POLICY_BYTES_MAX, Policy, TOKENS_MAX, TokenRecord};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::Arc;
-
-/// Most audit logs that are anchored: every node has one, and a new one when it loses its disk.
-pub const AUDIT_ANCHORS_MAX: usize = 1_024;
-
-/// The policy that holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct HeldPolicy {
-    /// The policy version with which it came; later revocations raise the version and leave the document.
-    pub(super) since: u64,
-    pub(super) policy: Arc<Policy>,
-}
 
 impl State {
     /// The policy, if one was applied.

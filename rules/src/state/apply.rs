@@ -1,9 +1,8 @@
 //! Applying committed commands, in log order: the only place where the state changes.
 
 use super::digest::Digest;
-use super::keys::TouchedKeys;
-use super::records::{self, Record, RecordWrite};
-use super::{Applied, Cluster, State};
+use super::records::{self, RecordWrite};
+use super::{Applied, Cluster, Record, State, TouchedKeys};
 use crate::command::{
     Change, ClusterIdentity, Command, CommandBatch, HighWatermark, HistoryImport, Outcome, Rejection, SignIntent,
     Verdict,

@@ -3,7 +3,7 @@
 //! The sum, lane by lane modulo 2^64, of the SHA-256 of every record. It detects divergence between honest nodes and
 //! damaged disks; it is no defence against somebody who may choose records at will.
 
-use super::records::Record;
+use super::Record;
 use crate::primitives::Root;
 use sha2::{Digest as _, Sha256};
 

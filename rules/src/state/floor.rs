@@ -6,22 +6,11 @@
 
 use super::apply::Step;
 use super::records;
-use super::{Cluster, State, Validator};
+use super::{Cluster, HeldFloor, State, Validator};
 use crate::command::{Change, ClusterIdentity, DataKey, Floor, Outcome, Rejection, SealedKey};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// What a restored cluster knows of its floor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum HeldFloor {
-    /// None yet: nothing is signed.
-    Awaited,
-    /// All histories were raised to this, and so is that of every key that comes later: it may have signed in the old
-    /// cluster after the backup was made.
-    Raised(Floor),
-}
 
 /// What makes a new cluster out of an old one's state.
 #[derive(Debug, Clone)]

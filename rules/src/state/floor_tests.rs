@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-use super::floor::HeldFloor;
+use super::HeldFloor;
 use super::rules_tests::raised;
 use super::tests::*;
 use super::*;

@@ -9,17 +9,8 @@ use super::records;
 use crate::command::{Change, DataKey, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The keys that a batch added, replaced or removed; what became of them stands in the state after the batch.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TouchedKeys {
-    /// Validators whose sealed key changed.
-    pub keys: BTreeSet<PublicKey>,
-    /// Data keys that changed.
-    pub data_keys: BTreeSet<[u8; 16]>,
-}
 
 impl State {
     /// How many validator keys are sealed under a data key. Walks all keys.

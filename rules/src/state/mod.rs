@@ -29,21 +29,18 @@ mod rules_tests;
 mod tests;
 
 use crate::archive::ArchiveMark;
+pub use crate::command::{AUDIT_ANCHORS_MAX, JOIN_TOKENS_MAX, NODES_MAX};
 use crate::command::{
-    AuditAnchor, Change, ClusterIdentity, DataKey, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock,
-    JoinToken, NodePosition, Outcome, SealedKey,
+    AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, ImportedAttestation,
+    ImportedBlock, JoinToken, NodePosition, Outcome, SealedKey,
 };
-use crate::policy::TokenRecord;
+use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
 use crate::slashing::History;
-pub use access::AUDIT_ANCHORS_MAX;
-use access::HeldPolicy;
 use digest::Digest;
-use floor::HeldFloor;
 pub use floor::Rebirth;
-pub use keys::TouchedKeys;
-pub use nodes::{JOIN_TOKENS_MAX, NODES_MAX, NodeRecord};
-pub use records::{CorruptRecord, Record, RecordWrite};
+pub use nodes::NodeRecord;
+pub use records::{CorruptRecord, RecordWrite};
 use rules::RULES_VERSION_AT_BIRTH;
 pub use rules::{RULES_VERSION, TooNew};
 use serde::{Deserialize, Serialize};
@@ -98,6 +95,33 @@ pub struct Validator {
     pub deletions: u64,
 }
 
+/// The policy that holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct HeldPolicy {
+    /// The policy version with which it came; later revocations raise the version and leave the document.
+    since: u64,
+    policy: Arc<Policy>,
+}
+
+/// What a restored cluster knows of its floor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum HeldFloor {
+    /// None yet: nothing is signed.
+    Awaited,
+    /// All histories were raised to this, and so is that of every key that comes later: it may have signed in the old
+    /// cluster after the backup was made.
+    Raised(Floor),
+}
+
+/// One record of the state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// Kind and name.
+    pub key: Vec<u8>,
+    /// Encoded content.
+    pub value: Vec<u8>,
+}
+
 /// What applying one batch brought.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Applied {
@@ -111,6 +135,15 @@ pub struct Applied {
     pub admission_changed: bool,
     /// The records to persist or to remove, each once, with its content after the batch.
     pub records: Vec<RecordWrite>,
+}
+
+/// The keys that a batch added, replaced or removed; what became of them stands in the state after the batch.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TouchedKeys {
+    /// Validators whose sealed key changed.
+    pub keys: BTreeSet<PublicKey>,
+    /// Data keys that changed.
+    pub data_keys: BTreeSet<[u8; 16]>,
 }
 
 impl State {

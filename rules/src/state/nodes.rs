@@ -7,16 +7,9 @@
 use super::State;
 use super::apply::Step;
 use super::records;
-use crate::command::{Change, JoinToken, NodePosition, Outcome, Rejection};
+use crate::command::{Change, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition, Outcome, Rejection};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// Most join tokens held at once: an operator makes one per node, just before it joins.
-pub const JOIN_TOKENS_MAX: usize = 64;
-
-/// Most nodes, present and past, that are remembered: ids are used once, and a cluster of seven that replaces a node
-/// every week gets there in twenty years.
-pub const NODES_MAX: usize = 1_024;
 
 /// What is known of a node id that was used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

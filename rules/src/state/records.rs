@@ -21,10 +21,8 @@
 //! version 2, `m` with 3, `i` with 4. A new kind of record needs a new version of the rules, and a kind never changes its
 //! form.
 
-use super::access::HeldPolicy;
 use super::digest::Digest;
-use super::floor::HeldFloor;
-use super::{Cluster, NodeRecord, RULES_VERSION, State};
+use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, RULES_VERSION, Record, State};
 use crate::archive::ArchiveMark;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
@@ -47,15 +45,6 @@ const POLICY: u8 = b'p';
 const POSITION: u8 = b'q';
 const TOKEN: u8 = b't';
 const DELETIONS: u8 = b'x';
-
-/// One record of the state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
-    /// Kind and name.
-    pub key: Vec<u8>,
-    /// Encoded content.
-    pub value: Vec<u8>,
-}
 
 /// What the store must do to one record.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! The clients of a policy: what each must prove, and which roles it then has.
 
 use super::PolicyError;
-use super::fields::{Fields, quoted, unknown};
+use super::fields::{Fields, unknown};
 use super::network;
+use super::tree::quoted;
 use super::tree::{Node, Value};
 use crate::policy::model::{CertificateMatch, JwtMatch, PolicyClient, Rate, Role};
 use crate::policy::token::ROLES_OF_ONE_MAX;

@@ -2,15 +2,12 @@
 
 use super::PolicyError;
 use super::nearest::nearest;
-use super::tree::{At, Entry, Node, Value};
+use super::tree::{At, Entry, Node, Value, quoted};
 use crate::policy::check_name;
 use std::collections::BTreeMap;
 
 /// Longest value from a certificate or a JWT.
 const TEXT_BYTES_MAX: usize = 512;
-
-/// Longest part of the text that an error repeats.
-const QUOTED_CHARS_MAX: usize = 64;
 
 /// Most names of a mapping or list that an error lists.
 const LISTED_MAX: usize = 40;
@@ -178,10 +175,4 @@ pub(super) fn unknown<'a>(kind: &str, word: &str, known: impl Iterator<Item = &'
 
 fn no_name(text: &str) -> String {
     format!("{} is no name: 1 to 64 of letters, digits and . _ - @ /", quoted(text))
-}
-
-/// A part of the text, in quotes, shortened, with nothing in it that a terminal would act upon.
-pub(super) fn quoted(text: &str) -> String {
-    let short: String = text.chars().take(QUOTED_CHARS_MAX).collect();
-    if short.len() < text.len() { format!("{short:?}..") } else { format!("{short:?}") }
 }

@@ -1,8 +1,9 @@
 //! The sections of a policy but the clients: hosts, addresses, tags, roles.
 
 use super::PolicyError;
-use super::fields::{Fields, quoted, unknown};
+use super::fields::{Fields, unknown};
 use super::network;
+use super::tree::quoted;
 use super::tree::{Node, Value};
 use crate::policy::model::{Addresses, KeyScope, Role};
 use crate::policy::operation::Grant;

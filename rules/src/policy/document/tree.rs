@@ -2,7 +2,6 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
 
 use super::PolicyError;
-use super::fields::quoted;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 use std::collections::BTreeMap;
 
@@ -158,4 +157,13 @@ fn scan_error(error: &ScanError) -> PolicyError {
     let marker = error.marker();
     let at = At { line: marker.line().max(1), column: marker.col() + 1 };
     at.error(format!("not YAML: {}", error.info()))
+}
+
+/// Longest part of the text that an error repeats.
+const QUOTED_CHARS_MAX: usize = 64;
+
+/// A part of the text, in quotes, shortened, with nothing in it that a terminal would act upon.
+pub(super) fn quoted(text: &str) -> String {
+    let short: String = text.chars().take(QUOTED_CHARS_MAX).collect();
+    if short.len() < text.len() { format!("{short:?}..") } else { format!("{short:?}") }
 }
