@@ -3,8 +3,9 @@
 //! In: requests before they are sent, answers when they are read to the end. Out: the list, in the order of sending.
 //! Times count from the start of the run and come from one monotonic clock, so that "after" means something.
 
-use super::custody::{Deletion, Import};
+use super::custody::{Deletion, Import, Promise};
 use super::message::Message;
+use super::observation::Marks;
 use bytes::Bytes;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
@@ -23,6 +24,12 @@ pub enum Phase {
     /// When everything is healed: the last word on what may still be signed.
     Probe,
 }
+
+/// A response passes from the connection's task to the caller's, then perhaps once more for its body.
+const TURNS: u32 = 3;
+
+/// One turn: the reactor looks at all sockets before a timer of this length fires.
+const TURN: Duration = Duration::from_millis(2);
 
 /// One request to one node and what came back.
 #[derive(Debug, Clone)]
@@ -205,5 +212,61 @@ impl std::fmt::Display for Exchange {
                 write!(formatter, "; {:.3} s {status} {}", at.as_secs_f64(), String::from_utf8_lossy(body))
             }
         }
+    }
+}
+
+impl History {
+    /// Writes an import down before it is sent; answers with its place.
+    pub fn importing(&self, node: u64, validator: PublicKey, marks: Option<Marks>) -> usize {
+        let sent_at = self.clock().now();
+        let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
+        imports.push(Import { node, validator, marks, sent_at, answered_at: None });
+        imports.len() - 1
+    }
+
+    /// Writes down that an import was answered, with whatever status.
+    pub fn imported(&self, import: usize) {
+        let now = self.clock().now();
+        let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(import) = imports.get_mut(import) {
+            import.answered_at = Some(now);
+        }
+    }
+
+    /// Writes a deletion down before it is sent; answers with its place.
+    pub fn deleting(&self, node: u64, validator: PublicKey) -> usize {
+        let sent_at = self.clock().now();
+        let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
+        deletions.push(Deletion { node, validator, sent_at, promise: None });
+        deletions.len() - 1
+    }
+
+    /// Writes down what was promised.
+    pub fn deleted(&self, deletion: usize, promise: Promise) {
+        let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(deletion) = deletions.get_mut(deletion) {
+            deletion.promise = Some(promise);
+        }
+    }
+
+    /// The time of an acknowledgement that was read just now; see the module.
+    pub async fn acknowledged(&self) -> Duration {
+        for _ in 0..TURNS {
+            // Not synchronisation with the cluster: the timer makes the reactor look at every socket.
+            tokio::time::sleep(TURN).await;
+        }
+        self.clock().now()
+    }
+
+    /// All imports so far.
+    #[must_use]
+    pub fn imports(&self) -> Vec<Import> {
+        self.imports.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// All deletions so far.
+    #[must_use]
+    pub fn deletions(&self) -> Vec<Deletion> {
+        self.deletions.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

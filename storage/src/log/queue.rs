@@ -13,7 +13,7 @@ use super::index::Index;
 use super::options::{Done, FRAME_TARGET_BYTES, QUEUE_BYTES, QUEUE_CALLS, WalOptions};
 use super::record::{LogPosition, Record};
 use super::stats::Counters;
-use super::{WalError, repair};
+use super::{WalError, recover};
 use crate::disk::{Disk, DiskFile};
 
 /// One call on its way to the writer.
@@ -188,7 +188,7 @@ impl Shared {
         };
         self.not_empty.notify_all();
         self.not_full.notify_all();
-        repair::mark_suspect(&*self.disk, &self.dir, &reason);
+        recover::mark_suspect(&*self.disk, &self.dir, &reason);
         for call in waiting {
             (call.done)(Err(WalError::Poisoned(reason.clone())));
         }

@@ -16,8 +16,11 @@ use super::options::WalOptions;
 use super::replay::{Checkpoint, Replay};
 use super::segment::{self, FRAMES_START, SegmentHead};
 use super::tail::{self, Tail};
-use super::{WalError, index::Index, repair};
+use super::{WalError, index::Index};
 use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
+
+/// Stands in the log directory after a failed write or fsync, until the next start has rewritten the live segments.
+pub(super) const SUSPECT_MARK: &str = "suspect";
 
 /// One segment of an open log.
 pub(crate) struct Segment {
@@ -55,7 +58,7 @@ pub(crate) struct Recovered {
 /// Reads the log in `dir`; creates it when it is empty and `options.create` says so.
 pub(crate) fn recover(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Recovered, WalError> {
     let numbers = prepare(disk, dir, options)?;
-    let suspect = repair::is_suspect(disk, dir)?;
+    let suspect = is_suspect(disk, dir)?;
     let mut scan = Scan { replay: Replay::new(options), next: None, segments: VecDeque::new() };
     let mut end = None;
     for (place, number) in numbers.iter().enumerate() {
@@ -229,3 +232,16 @@ fn load(disk: &dyn Disk, dir: &Path, number: u64) -> io::Result<(Arc<dyn DiskFil
 
 const FIRST_SEGMENT: u64 = 1;
 const _: () = assert!(FRAMES_START.is_multiple_of(SECTOR as u64));
+
+/// Leaves the mark (DESIGN 8, trap 4). Best effort: on a disk that just failed this may fail too, which is why the
+/// last segment is rewritten at every start, mark or no mark.
+pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
+    if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
+        tracing::error!(%error, reason, "could not leave the mark that the log's pages are not to be trusted");
+    }
+}
+
+/// Whether the mark stands.
+pub(crate) fn is_suspect(disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
+    disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))
+}

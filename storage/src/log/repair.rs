@@ -7,29 +7,13 @@ use std::io;
 use std::path::Path;
 
 use super::frame::SECTOR;
-use super::recover::{Recovered, Segment, Torn};
+use super::recover::{Recovered, SUSPECT_MARK, Segment, Torn};
 use super::{WalError, segment};
 use crate::disk::{self, Disk, OpenMode};
 
-/// Stands in the log directory after a failed write or fsync, until the next start has rewritten the live segments.
-const SUSPECT_MARK: &str = "suspect";
-/// Extension of a copy of cut bytes.
 const TORN_EXTENSION: &str = "torn";
 /// Copies kept; each is at most one frame.
 const TORN_COPIES: usize = 8;
-
-/// Leaves the mark (DESIGN 8, trap 4). Best effort: on a disk that just failed this may fail too, which is why the
-/// last segment is rewritten at every start, mark or no mark.
-pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
-    if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
-        tracing::error!(%error, reason, "could not leave the mark that the log's pages are not to be trusted");
-    }
-}
-
-/// Whether the mark stands.
-pub(crate) fn is_suspect(disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
-    disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))
-}
 
 /// Writes and syncs what must be on the disk before the log is served: the last segment always (a crash or a failed
 /// fsync may have left its frames in the page cache only), every live segment behind a suspect mark, and the names.

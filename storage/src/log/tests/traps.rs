@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::*;
 use crate::disk::Fault;
 use crate::log::frame::{self, FRAME_HEADER, SECTOR};
+use crate::log::recover;
 use crate::log::tail::Tail;
-use crate::log::{recover, repair};
 
 /// Kills the process after the vote and an entry reached the page cache and before any fsync of them.
 fn killed_before_fsync(seed: u64) -> SimDisk {
@@ -249,7 +249,7 @@ fn trap_4_holds_even_when_the_mark_cannot_be_left() {
         assert!(append(&wal, entries(1, 3..4)).is_err());
         is_poisoned(&wal, &told);
         drop(wal);
-        assert!(!repair::is_suspect(&disk, dir()).unwrap());
+        assert!(!recover::is_suspect(&disk, dir()).unwrap());
         disk.process_restart();
         let served = all(&open(&disk).unwrap());
         assert_eq!(served.len(), 4, "read back from the page cache");
