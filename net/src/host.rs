@@ -33,6 +33,13 @@ pub enum HostAllowlistError {
     NotAHost(String),
 }
 
+/// Allows nothing.
+impl Default for HostAllowlist {
+    fn default() -> Self {
+        Self(Allowed::Hosts(Vec::new()))
+    }
+}
+
 impl HostAllowlist {
     /// Reads the entries of a configuration. An empty list allows nothing.
     ///

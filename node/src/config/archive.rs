@@ -1,8 +1,4 @@
-//! `archive.*`: the outbox's share of the disk, how long an embedded archive is kept, and the database, if there is one.
-//!
-//! In: settings. Out: a section in which nothing contradicts itself. Deliberately absent: every secret (a file or a
-//! variable holds the password, and the URL must not), and any look at the database: whether it is there is no business
-//! of a node's start.
+//! `archive.*`: the outbox's share of the disk, how long records are kept, and the database, if there is one.
 
 use super::resolve::Resolver;
 use super::values;
@@ -86,165 +82,84 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const URL: &str = "archive.postgres.url";
 const KEEP: &str = "archive.postgres.keep-confirmed-hours";
 
-/// What means nothing without the URL.
-const OF_POSTGRES: &[&str] = &[
-    "ca",
-    "cert",
-    "key",
-    "password-file",
-    "password-env",
-    "channel-binding",
-    "insecure-no-tls",
-    "batch-rows",
-    "flush-interval",
-    "keep-confirmed-hours",
-    "deadline",
-];
-
 impl Resolver<'_> {
-    pub(super) fn archive(&mut self) -> Option<ArchiveConfig> {
-        let share = self.number("archive.outbox-share-percent", 1);
-        if share.is_some_and(|share| share > SHARE_PERCENT_MAX) {
-            self.complain("archive.outbox-share-percent", format!("must be at most {SHARE_PERCENT_MAX}"));
-        }
-        let days = self.optional("archive.retention-days", |text| {
-            values::number(text, 1).and_then(|days| u32::try_from(days).ok())
-        });
-        let retention_bytes = self.optional("archive.retention-bytes", values::bytes);
-        let keep_hours = self.number(KEEP, 0);
-        let postgres = self.postgres();
-        if self.is_set(URL) {
-            for key in ["archive.retention-days", "archive.retention-bytes"] {
-                if self.is_set(key) {
-                    let what =
-                        format!("set beside {URL}: rows leave the nodes when the database has them, after {KEEP}");
-                    self.complain(key, what);
-                }
-            }
-        }
-        Some(ArchiveConfig {
-            outbox_share_percent: u8::try_from(share?).ok()?,
-            retention: days.map(|days| DAY * days),
-            retention_bytes,
-            keep_confirmed: HOUR * u32::try_from(keep_hours?).unwrap_or(u32::MAX),
-            postgres: postgres?,
-        })
-    }
-
-    /// `None` after a complaint, `Some(None)` without a database.
-    fn postgres(&mut self) -> Option<Option<PostgresConfig>> {
-        let url = self.optional(URL, values::text);
-        let (server, password) = (self.postgres_server(), self.postgres_password());
-        let binds_channel = self.channel_binding(server.as_ref(), password.as_ref());
-        let batch_rows = self.number("archive.postgres.batch-rows", 1);
-        if batch_rows.is_some_and(|rows| rows > BATCH_ROWS_MAX) {
-            self.complain("archive.postgres.batch-rows", format!("must be at most {BATCH_ROWS_MAX}"));
-        }
-        let flush_interval = self.scalar("archive.postgres.flush-interval", values::duration);
-        let deadline = self.scalar("archive.postgres.deadline", values::duration);
-        if deadline.is_some_and(|deadline| !(DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline)) {
-            let what = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
-            self.complain("archive.postgres.deadline", what);
-        }
-        if !self.is_set(URL) {
-            self.complain_of_no_url();
-            return Some(None);
-        }
-        let url = url?;
-        if !cfg!(feature = "postgres") {
-            return self.not_compiled(URL, "postgres");
-        }
-        if server.is_none() {
-            let what = "missing; the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: \
-                        true does without, for a database on this machine)";
-            self.complain("archive.postgres.ca", what.to_owned());
-        }
-        let config = PostgresConfig {
-            url,
-            server: server?,
-            password: password?,
-            binds_channel: binds_channel?,
-            batch_rows: usize::try_from(batch_rows?).ok()?,
-            flush_interval: flush_interval?,
-            deadline: deadline?,
+    pub(super) fn archive(&mut self) -> ArchiveConfig {
+        let days = |text: &str| u32::try_from(values::number(text, 1)?).ok();
+        let archive = ArchiveConfig {
+            outbox_share_percent: self.number_up_to("archive.outbox-share-percent", SHARE_PERCENT_MAX),
+            retention: self.optional("archive.retention-days", days).map(|days| DAY * days),
+            retention_bytes: self.optional("archive.retention-bytes", values::bytes),
+            keep_confirmed: HOUR * u32::try_from(self.number::<u64>(KEEP)).unwrap_or(u32::MAX),
+            postgres: self.postgres(),
         };
-        self.check_url(&config);
-        Some(Some(config))
+        for key in ["archive.retention-days", "archive.retention-bytes"] {
+            let what = format!("set beside {URL}: rows leave the nodes when the database has them, after {KEEP}");
+            self.require(!(self.is_set(URL) && self.is_set(key)), key, what);
+        }
+        archive
     }
 
-    fn complain_of_no_url(&mut self) {
-        for word in OF_POSTGRES {
-            let key = format!("archive.postgres.{word}");
-            if self.differs(&key) {
-                self.complain(&key, format!("set without {URL}: it would mean nothing"));
-            }
+    fn postgres(&mut self) -> Option<PostgresConfig> {
+        if !self.is_set(URL) {
+            self.unused(|path| path.starts_with("archive.postgres."), URL, "it would mean nothing");
+            return None;
         }
-    }
-
-    /// `None` without CAs, unless the operator wants neither encryption nor proof.
-    fn postgres_server(&mut self) -> Option<PostgresServer> {
-        let (ca, cert, key) = ("archive.postgres.ca", "archive.postgres.cert", "archive.postgres.key");
-        let (ca_file, cert_file, key_file) = (self.path(ca), self.path(cert), self.path(key));
-        let in_the_clear = self.scalar("archive.postgres.insecure-no-tls", values::switch)?;
-        for (one, other) in [(cert, key), (key, cert)] {
-            if self.is_set(one) && !self.is_set(other) {
-                self.complain(other, format!("missing; {one} is set, and both belong together"));
-            }
-        }
-        if !in_the_clear {
-            return Some(PostgresServer::Verified { ca: ca_file?, identity: cert_file.zip(key_file) });
-        }
-        for key in [ca, cert, key] {
-            if self.is_set(key) {
-                let what = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is looked at";
-                self.complain(key, what.to_owned());
-            }
-        }
-        Some(PostgresServer::InTheClear)
-    }
-
-    fn postgres_password(&mut self) -> Option<PostgresPassword> {
-        let (file, variable) = ("archive.postgres.password-file", "archive.postgres.password-env");
-        match (self.path(file), self.optional(variable, values::variable)) {
-            (Some(_), Some(_)) => {
-                self.complain(variable, format!("cannot be set together with {file}: the password is in one place"));
-                None
-            }
-            (Some(path), None) => Some(PostgresPassword::File(path)),
-            (None, Some(name)) => Some(PostgresPassword::Variable(name)),
-            (None, None) if self.is_set(file) || self.is_set(variable) => None,
-            (None, None) => Some(PostgresPassword::None),
-        }
-    }
-
-    /// Without a word: required where there is a password to bind. A pooler in between cannot do it.
-    fn channel_binding(
-        &mut self,
-        server: Option<&PostgresServer>,
-        password: Option<&PostgresPassword>,
-    ) -> Option<bool> {
-        let key = "archive.postgres.channel-binding";
-        let possible = server != Some(&PostgresServer::InTheClear) && password != Some(&PostgresPassword::None);
-        if !self.is_set(key) {
-            return Some(possible);
-        }
-        let required = self.word(key)? == "require";
-        if required && !possible {
-            let what = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
-            self.complain(key, what.to_owned());
-        }
-        Some(required)
-    }
-
-    #[cfg(feature = "postgres")]
-    fn check_url(&mut self, config: &PostgresConfig) {
+        self.needs_feature(URL, "postgres", cfg!(feature = "postgres"));
+        let server = self.postgres_server();
+        let password = self.postgres_password();
+        let can_bind = server != PostgresServer::InTheClear && password != PostgresPassword::None;
+        let config = PostgresConfig {
+            server,
+            password,
+            binds_channel: self.word("archive.postgres.channel-binding").map_or(can_bind, |word| word == "require"),
+            batch_rows: self.number_up_to("archive.postgres.batch-rows", BATCH_ROWS_MAX),
+            flush_interval: self.duration("archive.postgres.flush-interval"),
+            deadline: self.duration("archive.postgres.deadline"),
+            url: self.text(URL)?,
+        };
+        let what = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
+        self.require(can_bind || !config.binds_channel, "archive.postgres.channel-binding", what);
+        let what = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
+        self.require((DEADLINE_MIN..=DEADLINE_MAX).contains(&config.deadline), "archive.postgres.deadline", what);
+        #[cfg(feature = "postgres")]
         if let Err(error) = config.database("").check_url() {
             self.complain(URL, error.to_string());
         }
+        Some(config)
     }
 
-    #[cfg(not(feature = "postgres"))]
-    fn check_url(&mut self, _: &PostgresConfig) {}
+    fn postgres_server(&mut self) -> PostgresServer {
+        const CA: &str = "archive.postgres.ca";
+        const CERT: &str = "archive.postgres.cert";
+        const KEY: &str = "archive.postgres.key";
+        if self.switch("archive.postgres.insecure-no-tls") {
+            for key in [CA, CERT, KEY] {
+                let what = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is looked at";
+                self.require(!self.is_set(key), key, what);
+            }
+            return PostgresServer::InTheClear;
+        }
+        for (one, other) in [(CERT, KEY), (KEY, CERT)] {
+            if self.is_set(one) {
+                self.needs(other, &format!("{one} is set, and both belong together"));
+            }
+        }
+        let why = "the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: true does \
+                   without, for a database on this machine)";
+        self.needs(CA, why);
+        PostgresServer::Verified {
+            ca: self.path(CA).unwrap_or_default(),
+            identity: self.path(CERT).zip(self.path(KEY)),
+        }
+    }
+
+    fn postgres_password(&mut self) -> PostgresPassword {
+        const FILE: &str = "archive.postgres.password-file";
+        const VARIABLE: &str = "archive.postgres.password-env";
+        self.excludes(VARIABLE, FILE, "the password is in one place");
+        let variable = self.optional(VARIABLE, values::variable).map(PostgresPassword::Variable);
+        self.path(FILE).map(PostgresPassword::File).or(variable).unwrap_or(PostgresPassword::None)
+    }
 }
 
 impl PostgresConfig {

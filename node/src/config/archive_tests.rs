@@ -1,5 +1,4 @@
 //! What every mistake in the section `archive` is answered, and what a right one becomes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::tests::{MINIMAL, loaded};
 use super::{Config, ConfigError, PostgresPassword, PostgresServer};

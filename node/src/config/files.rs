@@ -1,11 +1,13 @@
-//! Checks, before anything is opened, that the files a configuration names are there, and that nobody else can read
-//! those that are secret: the message then names the key.
+//! The files that a configuration names, and the check that each is there and, if it is a secret, private.
 
-use super::keys;
+use super::archive::{PostgresPassword, PostgresServer};
+use super::error::ConfigError;
+use super::findings::Findings;
+use super::keys::NETWORKS;
+use super::node::Config;
 use super::sealer::LocalSecret;
-use super::tls::{PASSWORD_FILE, PRIVATE_KEY_FILES};
+use super::settings::Settings;
 use super::vault::{VaultAccess, VaultAuth};
-use super::{Config, ConfigError, Findings, OwnDoor, PostgresPassword, PostgresServer, Settings};
 use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
 use crate::user::{self, User};
 use consigner_base::error::one_line;
@@ -15,31 +17,52 @@ use consigner_net::oauth::KeySet;
 use std::fs::File;
 use std::path::Path;
 
-/// What is asked of a file.
-#[derive(Clone, Copy)]
+/// What is required of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// It can be read.
-    Readable,
-    /// It can be read, and by nobody else.
-    Secret,
-    /// The same, or with a remark if the configuration allows it.
-    SourceSecret(LooseFiles),
-    /// The same, by the sealer's own rule: whoever its owner is, the others have no bit.
+    Public,
+    /// Nobody else may read it; if somebody can, it is refused or used with a warning.
+    Secret(LooseFiles),
+    /// The sealer's stricter rule: whoever owns it, group and others have no permission bits.
     SealerSecret,
-    /// It can be read; if others can, there is a remark: what renews certificates often writes keys with mode 0640.
-    PrivateKey,
-    /// It is a directory that can be listed.
     Directory,
 }
 
-type Named<'c> = (String, &'c Path, Kind);
+const SECRET: Kind = Kind::Secret(LooseFiles::Refuse);
+
+/// Only a warning: tools that renew certificates often write keys with mode 0640.
+const PRIVATE_KEY: Kind = Kind::Secret(LooseFiles::Warn);
+
+/// Files, each with the key that names it.
+#[derive(Default)]
+struct Files<'c>(Vec<(String, &'c Path, Kind)>);
+
+impl<'c> Files<'c> {
+    fn add<P: AsRef<Path> + 'c>(&mut self, key: &str, files: impl IntoIterator<Item = &'c P>, kind: Kind) {
+        self.0.extend(files.into_iter().map(|file| (key.to_owned(), file.as_ref(), kind)));
+    }
+
+    fn add_vault(&mut self, section: &str, access: &'c VaultAccess) {
+        let key = |word: &str| format!("{section}.{word}");
+        self.add(&key("ca"), &access.ca, Kind::Public);
+        match &access.auth {
+            VaultAuth::Token { file } => self.add(&key("token-file"), file, SECRET),
+            VaultAuth::AppRole { role_id_file, secret_id_file, .. } => {
+                self.add(&key("role-id-file"), [role_id_file], Kind::Public);
+                self.add(&key("secret-id-file"), [secret_id_file], SECRET);
+            }
+            // Kubernetes sets the mode of a projected token.
+            VaultAuth::Kubernetes { jwt_file, .. } => self.add(&key("jwt-file"), [jwt_file], Kind::Public),
+            VaultAuth::Certificate { cert, key: private, .. } => {
+                self.add(&key("cert"), [cert], Kind::Public);
+                self.add(&key("cert-key"), [private], SECRET);
+            }
+        }
+    }
+}
 
 impl Config {
-    /// Whether every file that the node will read exists and can be opened, and is private if it is a secret. Returns the
-    /// warnings of [`Self::look_at_files`].
-    ///
-    /// # Errors
-    /// One problem per file, by key.
+    /// [`Self::look_at_files`] for this process. Returns the warnings.
     pub fn check_files(&self, config_file: &Path) -> Result<Vec<String>, ConfigError> {
         let mut settings = Settings::default();
         config_file.clone_into(&mut settings.file);
@@ -48,19 +71,18 @@ impl Config {
         findings.finish()
     }
 
-    /// Refuses files that `user` cannot read or that others can. Warns of sources that are not there (keys that the
-    /// cluster holds sign without them), of files for the archive's database that are not there (a node starts without
-    /// it), and of files that are used although others can read them.
+    /// Refuses files that `user` cannot read, and secrets that others can. A missing key source or database file is only
+    /// a warning: the node starts and signs without them.
     pub fn look_at_files(&self, user: &User, findings: &mut Findings<'_>) {
-        let named = self.doors().into_iter().chain(self.sealers()).map(|named| (named, true));
-        let not_needed = self.sources().into_iter().chain(self.archive_files()).map(|named| (named, false));
-        for ((key, file, kind), needed) in named.chain(not_needed) {
-            let Some(Complaint { weight, what }) = complaint(file, kind, user) else { continue };
-            match weight {
-                Weight::Wrong if is_empty(file) => findings.refuse_for_now(&key, what),
-                Weight::Wrong => findings.refuse(&key, what),
-                Weight::Absent if needed => findings.refuse_for_now(&key, what),
-                Weight::Absent | Weight::Remark => findings.warn(&key, what),
+        for (files, is_needed) in [(self.needed_files(), true), (self.other_files(), false)] {
+            for (key, file, kind) in files.0 {
+                match check(file, kind, user) {
+                    Ok(None) => {}
+                    Err(Fault::Unsafe(what)) if !is_empty(file) => findings.refuse(&key, what),
+                    Err(Fault::Unsafe(what)) => findings.refuse_for_now(&key, what),
+                    Err(Fault::Unreadable(what)) if is_needed => findings.refuse_for_now(&key, what),
+                    Err(Fault::Unreadable(what)) | Ok(Some(what)) => findings.warn(&key, what),
+                }
             }
         }
     }
@@ -68,180 +90,115 @@ impl Config {
     /// Whether a file of this key or section is empty: whatever delivers it may not have written it yet.
     #[must_use]
     pub fn has_empty_file(&self, section: &str) -> bool {
-        let mut named = self.doors().into_iter().chain(self.sealers());
-        named.any(|(key, file, _)| key.starts_with(section) && is_empty(file))
+        self.needed_files().0.iter().any(|(key, file, _)| key.starts_with(section) && is_empty(file))
     }
 
-    fn doors(&self) -> Vec<Named<'_>> {
-        let network = Path::new(&self.network.name_or_file);
-        let built_in = keys::NETWORKS.contains(&self.network.name_or_file.as_str());
-        let mut named = tls("api", self.api.tls.files());
-        named.extend(tls("peer", self.peer.tls.files()));
-        for (section, door) in self.own_doors() {
-            // What it has from the API port was looked at there.
-            let own = door.tls.files().into_iter().filter(|file| !self.api.tls.files().contains(file));
-            named.extend(tls(section, own.collect()));
-        }
-        match self.oauth.as_ref().map(|oauth| &oauth.keys) {
-            Some(KeySet::File(file)) => named.push(readable("oauth.jwks-file", file)),
-            Some(KeySet::Url { ca, .. }) => named.extend(ca.as_ref().map(|file| readable("oauth.ca", file))),
-            None => {}
-        }
-        let import = &self.keys.import;
-        let raw_keys = |file| ("keys.import.raw-keys-file".to_owned(), file, Kind::SourceSecret(import.loose));
-        named.extend(import.raw_keys_file.as_deref().map(raw_keys));
-        if !built_in {
-            named.push(readable("network", network));
-        }
-        let Some(keymanager) = &self.keymanager else { return named };
-        named.extend(keymanager.token_file.as_deref().map(|file| secret("keymanager.token-file", file)));
-        named
+    /// Every file that holds a secret, with the key that names it.
+    #[must_use]
+    pub fn secret_files(&self) -> Vec<(String, &Path)> {
+        let all = self.needed_files().0.into_iter().chain(self.other_files().0);
+        let secret = all.filter(|(_, _, kind)| matches!(kind, Kind::Secret(_) | Kind::SealerSecret));
+        secret.map(|(key, file, _)| (key, file)).collect()
     }
 
-    /// The listeners beside the API port, by section.
-    pub(crate) fn own_doors(&self) -> Vec<(&'static str, &OwnDoor)> {
-        let keymanager = self.keymanager.as_ref().and_then(|keymanager| keymanager.door.as_ref());
-        let doors =
-            [("keymanager", keymanager), ("admin", self.admin.as_ref()), ("token-door", self.token_door.as_ref())];
-        doors.into_iter().filter_map(|(section, door)| Some((section, door?))).collect()
-    }
-
-    fn sealers(&self) -> Vec<Named<'_>> {
-        let mut named = Vec::new();
-        if let Some(local) = &self.keys.sealer.local {
-            named.push(match &local.secret {
-                LocalSecret::KeyFile(file) => sealer("keys.sealer.local.key-file", file),
-                LocalSecret::PassphraseFile(file) => sealer("keys.sealer.local.passphrase-file", file),
-            });
-            let previous = local.previous_key_files.iter();
-            named.extend(previous.map(|file| sealer("keys.sealer.local.previous-key-files", file)));
-            let previous = local.previous_passphrase_files.iter();
-            named.extend(previous.map(|file| sealer("keys.sealer.local.previous-passphrase-files", file)));
-        }
-        if let Some(transit) = &self.keys.sealer.vault_transit {
-            named.extend(vault("keys.sealer.vault-transit", &transit.access));
-        }
-        named
-    }
-
-    fn archive_files(&self) -> Vec<Named<'_>> {
-        let Some(postgres) = &self.archive.postgres else { return Vec::new() };
-        let mut named = Vec::new();
-        if let PostgresServer::Verified { ca, identity } = &postgres.server {
-            named.push(readable("archive.postgres.ca", ca));
-            if let Some((cert, key)) = identity {
-                named.push(readable("archive.postgres.cert", cert));
-                named.push(("archive.postgres.key".to_owned(), key, Kind::PrivateKey));
+    /// The files without which the node does not start.
+    fn needed_files(&self) -> Files<'_> {
+        let mut files = Files::default();
+        let api = self.api.listener.tls_files();
+        for listener in self.listeners() {
+            let inherits = !matches!(listener.section, "api" | "peer");
+            for (word, file) in listener.tls_files().into_iter().filter(|file| !(inherits && api.contains(file))) {
+                let kind = match word {
+                    "pkcs12-password-file" => SECRET,
+                    "key" | "pkcs12" => PRIVATE_KEY,
+                    _ => Kind::Public,
+                };
+                files.0.push((format!("{}.tls.{word}", listener.section), file, kind));
             }
         }
-        if let PostgresPassword::File(file) = &postgres.password {
-            named.push(secret("archive.postgres.password-file", file));
+        match self.oauth.as_ref().map(|oauth| &oauth.keys) {
+            Some(KeySet::File(file)) => files.add("oauth.jwks-file", [file], Kind::Public),
+            Some(KeySet::Url { ca, .. }) => files.add("oauth.ca", ca, Kind::Public),
+            None => {}
         }
-        named
+        files.add("keys.import.raw-keys-file", &self.keys.import.raw_keys_file, Kind::Secret(self.keys.import.loose));
+        if !NETWORKS.contains(&self.network.name_or_file.as_str()) {
+            files.add("network", [&self.network.name_or_file], Kind::Public);
+        }
+        if let Some(keymanager) = &self.keymanager {
+            files.add("keymanager.token-file", &keymanager.token_file, SECRET);
+        }
+        if let Some(local) = &self.keys.sealer.local {
+            let (key, file) = match &local.secret {
+                LocalSecret::KeyFile(file) => ("keys.sealer.local.key-file", file),
+                LocalSecret::PassphraseFile(file) => ("keys.sealer.local.passphrase-file", file),
+            };
+            files.add(key, [file], Kind::SealerSecret);
+            files.add("keys.sealer.local.previous-key-files", &local.previous_key_files, Kind::SealerSecret);
+            files.add(
+                "keys.sealer.local.previous-passphrase-files",
+                &local.previous_passphrase_files,
+                Kind::SealerSecret,
+            );
+        }
+        if let Some(transit) = &self.keys.sealer.vault_transit {
+            files.add_vault("keys.sealer.vault-transit", &transit.access);
+        }
+        files
     }
 
-    fn sources(&self) -> Vec<Named<'_>> {
+    /// The files of the key sources and of the archive's database.
+    fn other_files(&self) -> Files<'_> {
+        let mut files = Files::default();
         let source = &self.keys.source;
-        let directory = |key: &str, path| (key.to_owned(), path, Kind::Directory);
-        let mut named = Vec::new();
-        named.extend(source.key_config.as_deref().map(|path| directory("keys.source.key-config-path", path)));
+        files.add("keys.source.key-config-path", &source.key_config, Kind::Directory);
         if let Some(keystores) = &source.keystores {
-            named.push(directory("keys.source.keystores-path", &keystores.path));
+            files.add("keys.source.keystores-path", [&keystores.path], Kind::Directory);
             match &keystores.passwords {
                 Passwords::Beside => {}
                 Passwords::Directory(path) => {
-                    named.push(directory("keys.source.keystores-passwords-path", path));
+                    files.add("keys.source.keystores-passwords-path", [path], Kind::Directory)
                 }
                 Passwords::File(file) => {
-                    let kind = Kind::SourceSecret(source.loose_files());
-                    named.push(("keys.source.keystores-password-file".to_owned(), file, kind));
+                    files.add("keys.source.keystores-password-file", [file], Kind::Secret(source.loose_files()));
                 }
             }
         }
         if let Some(azure) = &source.azure_vault
             && let Some(ClientSecret::File(file)) = &azure.vault.client_secret
         {
-            named.push(secret("keys.source.azure-vault.client-secret-file", file));
+            files.add("keys.source.azure-vault.client-secret-file", [file], SECRET);
         }
         if let Some(kv) = &source.vault_kv {
-            named.extend(vault("keys.source.vault-kv", &kv.access));
+            files.add_vault("keys.source.vault-kv", &kv.access);
         }
-        named
+        let Some(postgres) = &self.archive.postgres else { return files };
+        if let PostgresServer::Verified { ca, identity } = &postgres.server {
+            files.add("archive.postgres.ca", [ca], Kind::Public);
+            if let Some((cert, key)) = identity {
+                files.add("archive.postgres.cert", [cert], Kind::Public);
+                files.add("archive.postgres.key", [key], PRIVATE_KEY);
+            }
+        }
+        if let PostgresPassword::File(file) = &postgres.password {
+            files.add("archive.postgres.password-file", [file], SECRET);
+        }
+        files
     }
 }
 
-fn readable<'c>(key: &str, file: &'c Path) -> Named<'c> {
-    (key.to_owned(), file, Kind::Readable)
+/// Why a file cannot be used.
+enum Fault {
+    Unreadable(String),
+    Unsafe(String),
 }
 
-fn tls<'c>(section: &str, files: Vec<(&'static str, &'c Path)>) -> Vec<Named<'c>> {
-    let named = |(word, file)| {
-        let kind = match word {
-            PASSWORD_FILE => Kind::Secret,
-            key if PRIVATE_KEY_FILES.contains(&key) => Kind::PrivateKey,
-            _public => Kind::Readable,
-        };
-        (format!("{section}.tls.{word}"), file, kind)
-    };
-    files.into_iter().map(named).collect()
-}
-
-fn secret<'c>(key: &str, file: &'c Path) -> Named<'c> {
-    (key.to_owned(), file, Kind::Secret)
-}
-
-fn sealer<'c>(key: &str, file: &'c Path) -> Named<'c> {
-    (key.to_owned(), file, Kind::SealerSecret)
-}
-
-fn vault<'c>(section: &str, access: &'c VaultAccess) -> Vec<Named<'c>> {
-    let key = |name: &str| format!("{section}.{name}");
-    let mut named: Vec<Named<'c>> = access.ca.iter().map(|file| readable(&key("ca"), file)).collect();
-    match &access.auth {
-        VaultAuth::Token { file } => named.extend(file.iter().map(|file| secret(&key("token-file"), file))),
-        VaultAuth::AppRole { role_id_file, secret_id_file, .. } => {
-            named.push(readable(&key("role-id-file"), role_id_file));
-            named.push(secret(&key("secret-id-file"), secret_id_file));
-        }
-        // Kubernetes decides about the mode of a projected token.
-        VaultAuth::Kubernetes { jwt_file, .. } => named.push(readable(&key("jwt-file"), jwt_file)),
-        VaultAuth::Certificate { cert, key: private, .. } => {
-            named.push(readable(&key("cert"), cert));
-            named.push(secret(&key("cert-key"), private));
-        }
-    }
-    named
-}
-
-/// How much a complaint matters.
-enum Weight {
-    /// The file is not there, or cannot be opened.
-    Absent,
-    /// It must not be used.
-    Wrong,
-    /// It is used all the same.
-    Remark,
-}
-
-/// What is wrong with a file.
-struct Complaint {
-    weight: Weight,
-    what: String,
-}
-
-impl Complaint {
-    fn absent(what: String) -> Self {
-        Self { weight: Weight::Absent, what }
-    }
-}
-
-impl From<PrivateFileError> for Complaint {
+impl From<PrivateFileError> for Fault {
     fn from(error: PrivateFileError) -> Self {
-        let weight = match &error {
-            PrivateFileError::Read { .. } => Weight::Absent,
-            PrivateFileError::NotAFile(_) | PrivateFileError::Mode { .. } => Weight::Wrong,
-        };
-        Self { weight, what: one_line(&error) }
+        match error {
+            PrivateFileError::Read { .. } => Self::Unreadable(one_line(&error)),
+            PrivateFileError::NotAFile(_) | PrivateFileError::Mode { .. } => Self::Unsafe(one_line(&error)),
+        }
     }
 }
 
@@ -249,30 +206,18 @@ pub(super) fn is_empty(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0)
 }
 
-fn complaint(path: &Path, kind: Kind, user: &User) -> Option<Complaint> {
-    let needed = if matches!(kind, Kind::Directory) { user::LIST } else { user::READ };
-    if let Some(why) = user.obstacle(path, needed) {
-        return Some(Complaint::absent(format!("{} cannot be read {why}", path.display())));
+/// Returns a warning about a file that is used all the same.
+fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> {
+    let unreadable = |why: String| Fault::Unreadable(format!("{} cannot be {why}", path.display()));
+    if let Some(why) = user.obstacle(path, if kind == Kind::Directory { user::LIST } else { user::READ }) {
+        return Err(unreadable(format!("read {why}")));
     }
     match kind {
-        Kind::Readable => {
-            let error = File::open(path).err()?;
-            Some(Complaint::absent(format!("{} cannot be read: {error}", path.display())))
-        }
+        Kind::Public => File::open(path).map(|_| None).map_err(|error| unreadable(format!("read: {error}"))),
         Kind::Directory => {
-            let error = std::fs::read_dir(path).err()?;
-            Some(Complaint::absent(format!("{} cannot be listed: {error}", path.display())))
+            std::fs::read_dir(path).map(|_| None).map_err(|error| unreadable(format!("listed: {error}")))
         }
-        Kind::SealerSecret => open_owners_alone(path).err().map(Complaint::from),
-        Kind::Secret => private(path, user, LooseFiles::Refuse),
-        Kind::SourceSecret(loose) => private(path, user, loose),
-        Kind::PrivateKey => private(path, user, LooseFiles::Warn),
-    }
-}
-
-fn private(path: &Path, user: &User, loose: LooseFiles) -> Option<Complaint> {
-    match open_secret_for(&user.reader, path, loose) {
-        Ok((_file, warning)) => warning.map(|warning| Complaint { weight: Weight::Remark, what: warning.to_string() }),
-        Err(error) => Some(error.into()),
+        Kind::SealerSecret => Ok(open_owners_alone(path).map(|_| None)?),
+        Kind::Secret(loose) => Ok(open_secret_for(&user.reader, path, loose)?.1.map(|warning| warning.to_string())),
     }
 }

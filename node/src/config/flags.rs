@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Command};
 /// Adds all flags to a command.
 #[must_use]
 pub fn augment(mut command: Command) -> Command {
-    for key in KEYS {
+    for key in KEYS.iter() {
         let help = match key.default {
             Some(default) if !default.is_empty() => format!("{} [{}; default {default}]", key.help, key.variable()),
             _ => format!("{} [{}]", key.help, key.variable()),

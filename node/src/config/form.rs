@@ -1,5 +1,8 @@
 //! What the value of a configuration key may look like, and how that is told to people.
 
+/// The networks that are built in.
+pub const NETWORKS: &[&str] = consigner_rules::Network::NAMES;
+
 /// What a key may hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
@@ -76,7 +79,7 @@ impl Form {
             Self::Network => format!(
                 "one of {}, or a network configuration file such as ./config.yaml. For any other network (ephemery, swift, \
                  less-swift, a URL) save its config.yaml, or a beacon node's /eth/v1/config/spec, and name that file",
-                super::keys::NETWORKS.join(", ")
+                NETWORKS.join(", ")
             ),
             Self::ClusterId => "16 bytes of hexadecimal, e.g. from `openssl rand -hex 16`".into(),
             Self::Root => "32 bytes of hexadecimal, in quotes so that no program saves it as a number".into(),

@@ -1,13 +1,12 @@
 //! Tests of the sections about keys: sealers, sources, decryption, the key manager API.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-use super::keymanager::KeyManagerConfig;
-use super::perimeter::Rate;
+use super::KeyManagerConfig;
 use super::sealer::{LocalSecret, SealerKind};
 use super::tests::{MINIMAL, loaded};
 use super::vault::VaultAuth;
 use super::{Config, ConfigError, load};
 use crate::certs::CertificateDir;
+use consigner_api::RateLimit;
 use consigner_keys::source::Passwords;
 use consigner_net::tls::ClientAuth;
 use std::os::unix::fs::PermissionsExt as _;
@@ -144,19 +143,19 @@ fn tags_may_be_written_as_web3signer_has_them() {
 #[test]
 fn the_key_manager_has_a_door_of_its_own_or_none() {
     let on_api = loaded(&format!("{MINIMAL}keymanager: {{enabled: true}}\n"), &[], &[]).unwrap();
-    assert_eq!(on_api.keymanager, Some(KeyManagerConfig { door: None, token_file: None, rate: Some(RATE) }));
+    assert_eq!(on_api.keymanager, Some(KeyManagerConfig { listener: None, token_file: None, rate: Some(RATE) }));
     let own = "keymanager: {enabled: true, listen: 127.0.0.1:9003, token-file: t, tls: {client-certificate: optional}}";
     let own = loaded(&format!("{MINIMAL}{own}\n"), &[], &[]).unwrap().keymanager.unwrap();
-    let door = own.door.unwrap();
+    let door = own.listener.unwrap();
     assert!(door.tls.client_auth == ClientAuth::Optional);
-    let files: Vec<_> = door.tls.files().into_iter().map(|(word, file)| (word, named(file))).collect();
+    let files: Vec<_> = door.tls_files().into_iter().map(|(word, file)| (word, named(file))).collect();
     assert_eq!(files, [("cert", "a.pem"), ("key", "a-key.pem"), ("client-ca", "ca.pem")], "the API's unless set");
     let off = loaded(&format!("{MINIMAL}keymanager: {{listen: 127.0.0.1:9003}}\n"), &[], &[]).unwrap();
     assert_eq!(off.keymanager, None);
 }
 
 /// Calls of one caller of the key manager API, unless the configuration says otherwise.
-const RATE: Rate = Rate { per_second: 10, burst: 100 };
+const RATE: RateLimit = RateLimit { per_second: 10, burst: 100 };
 
 /// Sections, the key that is complained about, and a part of what is said.
 const MISTAKES: &[(&str, &str, &str)] = &[

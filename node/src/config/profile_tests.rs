@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 
 const WHOLE: &str = "endpoint: [a:1, https://b:2/]\nca: ca.pem\ncert: ~/cert.pem\nkey: /etc/key.pem\n";

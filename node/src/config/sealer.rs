@@ -117,95 +117,69 @@ impl SealerKind {
 }
 
 impl Resolver<'_> {
-    pub(super) fn sealer(&mut self) -> Option<SealerConfig> {
+    pub(super) fn sealer(&mut self) -> SealerConfig {
         let in_use = self.word("keys.sealer.use").and_then(SealerKind::from_word);
-        let local = self.local_sealer(in_use);
-        let aws_kms = self.aws_kms(in_use);
-        let vault_transit = self.vault_transit(in_use);
-        Some(SealerConfig { in_use: in_use?, local: local?, aws_kms: aws_kms?, vault_transit: vault_transit? })
-    }
-
-    /// `None` after a complaint, `Some(None)` when the section is not set up. The same below.
-    fn local_sealer(&mut self, in_use: Option<SealerKind>) -> Option<Option<LocalConfig>> {
-        let key_file = self.path("keys.sealer.local.key-file");
-        let passphrase_file = self.path("keys.sealer.local.passphrase-file");
-        let previous_key_files = self.paths("keys.sealer.local.previous-key-files");
-        let previous_passphrase_files = self.paths("keys.sealer.local.previous-passphrase-files");
-        let secret = match (key_file, passphrase_file) {
-            (Some(_), Some(_)) => {
-                let what = "cannot be set together with keys.sealer.local.key-file: a node has one local key";
-                self.complain("keys.sealer.local.passphrase-file", what.to_owned());
-                return None;
+        match in_use {
+            Some(SealerKind::Local) if !self.is_set("keys.sealer.local.passphrase-file") => {
+                let why = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
+                           (a new key file: openssl rand -hex 32)";
+                self.needs("keys.sealer.local.key-file", why);
             }
-            (Some(file), None) => LocalSecret::KeyFile(file),
-            (None, Some(file)) => LocalSecret::PassphraseFile(file),
-            (None, None) if in_use == Some(SealerKind::Local) => {
-                let what = "missing; keys.sealer.use is local, which needs a path here or a \
-                            keys.sealer.local.passphrase-file (a new key file: openssl rand -hex 32)";
-                self.complain("keys.sealer.local.key-file", what.to_owned());
-                return None;
+            Some(SealerKind::AwsKms) => {
+                let why = "keys.sealer.use is aws-kms, which needs a key id, ARN or alias here";
+                self.needs("keys.sealer.aws-kms.key-id", why);
             }
-            (None, None) => return Some(None),
-        };
-        let (previous_key_files, previous_passphrase_files) = (previous_key_files?, previous_passphrase_files?);
-        Some(Some(LocalConfig { secret, previous_key_files, previous_passphrase_files }))
-    }
-
-    fn aws_kms(&mut self, in_use: Option<SealerKind>) -> Option<Option<AwsKmsConfig>> {
-        let access = self.aws_access("keys.sealer.aws-kms");
-        let key_id = self.optional("keys.sealer.aws-kms.key-id", values::text);
-        match key_id {
-            Some(_) if !cfg!(feature = "aws") => self.not_compiled("keys.sealer.aws-kms.key-id", "aws"),
-            Some(key_id) => Some(Some(AwsKmsConfig { key_id, access })),
-            None if in_use == Some(SealerKind::AwsKms) => {
-                let what = "missing; keys.sealer.use is aws-kms, which needs a key id, ARN or alias here";
-                self.complain("keys.sealer.aws-kms.key-id", what.to_owned());
-                None
+            Some(SealerKind::VaultTransit) if !self.is_set("keys.sealer.vault-transit.key") => {
+                let why = "keys.sealer.use is vault-transit, which needs the server's URL here";
+                self.needs("keys.sealer.vault-transit.address", why);
             }
-            None => Some(None),
+            Some(SealerKind::Local | SealerKind::VaultTransit) | None => {}
         }
+        SealerConfig {
+            in_use: in_use.unwrap_or(SealerKind::Local),
+            local: self.local_sealer(),
+            aws_kms: self.aws_kms(),
+            vault_transit: self.vault_transit(),
+        }
+    }
+
+    fn local_sealer(&mut self) -> Option<LocalConfig> {
+        self.excludes("keys.sealer.local.passphrase-file", "keys.sealer.local.key-file", "a node has one local key");
+        let key_file = self.path("keys.sealer.local.key-file").map(LocalSecret::KeyFile);
+        let passphrase_file = self.path("keys.sealer.local.passphrase-file").map(LocalSecret::PassphraseFile);
+        Some(LocalConfig {
+            secret: key_file.or(passphrase_file)?,
+            previous_key_files: self.paths("keys.sealer.local.previous-key-files").unwrap_or_default(),
+            previous_passphrase_files: self.paths("keys.sealer.local.previous-passphrase-files").unwrap_or_default(),
+        })
+    }
+
+    fn aws_kms(&mut self) -> Option<AwsKmsConfig> {
+        let access = self.aws_access("keys.sealer.aws-kms");
+        let key_id = self.text("keys.sealer.aws-kms.key-id")?;
+        self.needs_feature("keys.sealer.aws-kms.key-id", "aws", cfg!(feature = "aws"));
+        Some(AwsKmsConfig { key_id, access })
     }
 
     /// Region, endpoint and profile of a section.
     pub(super) fn aws_access(&mut self, section: &str) -> AwsAccess {
         AwsAccess {
-            region: self.optional(&format!("{section}.region"), values::text),
+            region: self.text(&format!("{section}.region")),
             endpoint: self.optional(&format!("{section}.endpoint"), values::service_url),
-            profile: self.optional(&format!("{section}.profile"), values::text),
+            profile: self.text(&format!("{section}.profile")),
         }
     }
 
-    fn vault_transit(&mut self, in_use: Option<SealerKind>) -> Option<Option<VaultTransitConfig>> {
+    fn vault_transit(&mut self) -> Option<VaultTransitConfig> {
         const ADDRESS: &str = "keys.sealer.vault-transit.address";
         const KEY: &str = "keys.sealer.vault-transit.key";
-        let mount = self.scalar("keys.sealer.vault-transit.mount", values::text);
-        let key = self.optional(KEY, values::text);
-        let access = self.vault_access("keys.sealer.vault-transit");
-        match (access?, key) {
-            (None, None) if in_use == Some(SealerKind::VaultTransit) => {
-                let what = "missing; keys.sealer.use is vault-transit, which needs the server's URL here";
-                self.complain(ADDRESS, what.to_owned());
-                None
-            }
-            (None, None) => Some(None),
-            (None, Some(_)) => {
-                self.complain(ADDRESS, "missing; keys.sealer.vault-transit.key is set".to_owned());
-                None
-            }
-            (Some(_), None) => {
-                let what = "missing; the name of the transit key (vault write -f transit/keys/NAME)";
-                self.complain(KEY, what.to_owned());
-                None
-            }
-            (Some(_), Some(_)) if !cfg!(feature = "vault") => self.not_compiled(ADDRESS, "vault"),
-            (Some(access), Some(key)) => Some(Some(VaultTransitConfig { access, mount: mount?, key })),
+        if self.is_set(ADDRESS) {
+            self.needs(KEY, "the name of the transit key (vault write -f transit/keys/NAME)");
+        } else if self.is_set(KEY) {
+            self.needs(ADDRESS, "keys.sealer.vault-transit.key is set");
         }
-    }
-
-    /// Complains that the section needs a program with this Cargo feature.
-    pub(super) fn not_compiled<T>(&mut self, path: &str, feature: &str) -> Option<T> {
-        let what = format!("this program was built without `{feature}`; build it with --features {feature}");
-        self.complain(path, what);
-        None
+        let mount = self.value("keys.sealer.vault-transit.mount", values::text);
+        let key = self.text(KEY);
+        Some(VaultTransitConfig { access: self.vault_access("keys.sealer.vault-transit")?, mount, key: key? })
     }
 }

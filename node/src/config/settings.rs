@@ -1,12 +1,9 @@
-//! Gathers what file, environment and flags say about each key, the later one winning.
-//!
-//! In: a [`Tree`], variables, flags. Out: [`Settings`]: text per key with its origin, and every [`Problem`] of keys
-//! that do not exist. Deliberately absent: what the texts mean ([`super::values`]).
+//! The text and origin of each key, from the file, the environment and the flags; the later one wins.
 
 use super::error::{Origin, Problem};
 use super::keys::{self, Form, KEYS, Key, VARIABLE_PREFIX};
-use super::source::Logins;
 use super::tree::{Tree, Value};
+use consigner_keys::remote::SecretText;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +32,15 @@ pub struct Settings {
     pub warnings: Vec<String>,
     /// Secrets of Web3Signer's options; no key holds one.
     pub logins: Logins,
+}
+
+/// Logins to sources that Web3Signer's options hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Logins {
+    /// Id and secret of an access key for AWS Secrets Manager.
+    pub aws: Option<(SecretText, SecretText)>,
+    /// A client secret for Azure Key Vault.
+    pub azure: Option<SecretText>,
 }
 
 /// A flag of the command line: the key it sets, the flag as written, its value.
@@ -87,7 +93,13 @@ impl Settings {
     /// The text of a key that is no list, unchecked; an empty one counts as none.
     #[must_use]
     pub fn text(&self, path: &str) -> Option<String> {
-        self.get(keys::find(path)?)?.texts.into_iter().next().filter(|text| !text.is_empty())
+        self.texts(path).into_iter().next().filter(|text| !text.is_empty())
+    }
+
+    /// The items of a list, unchecked.
+    #[must_use]
+    pub fn texts(&self, path: &str) -> Vec<String> {
+        keys::find(path).and_then(|key| self.get(key)).map(|setting| setting.texts).unwrap_or_default()
     }
 
     /// A path; a relative one starts at the directory of the file.

@@ -39,15 +39,6 @@ impl SourceConfig {
     }
 }
 
-/// Logins to sources that Web3Signer's options hold.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Logins {
-    /// Id and secret of an access key for AWS Secrets Manager.
-    pub aws: Option<(SecretText, SecretText)>,
-    /// A client secret for Azure Key Vault.
-    pub azure: Option<SecretText>,
-}
-
 /// See `keys.source.keystores-*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeystoresConfig {
@@ -135,141 +126,97 @@ pub fn azure_tag(text: &str) -> Option<(String, String)> {
 }
 
 impl Resolver<'_> {
-    pub(super) fn source(&mut self) -> Option<SourceConfig> {
-        let key_config = self.path("keys.source.key-config-path");
-        let keystores = self.keystores();
-        let aws_secrets = self.aws_secrets();
-        let azure_vault = self.azure_vault();
-        let gcp_secrets = self.gcp_secrets();
-        let vault_kv = self.vault_kv();
-        let poll_interval = self.scalar("keys.source.poll-interval", values::duration);
-        let allow_loose_permissions = self.scalar("keys.source.allow-loose-permissions", values::switch);
-        Some(SourceConfig {
-            key_config,
-            keystores: keystores?,
-            aws_secrets: aws_secrets?,
-            azure_vault: azure_vault?,
-            gcp_secrets: gcp_secrets?,
-            vault_kv: vault_kv?,
-            poll_interval: poll_interval?,
-            allow_loose_permissions: allow_loose_permissions?,
-        })
+    pub(super) fn source(&mut self) -> SourceConfig {
+        SourceConfig {
+            key_config: self.path("keys.source.key-config-path"),
+            keystores: self.keystores(),
+            aws_secrets: self.aws_secrets(),
+            azure_vault: self.azure_vault(),
+            gcp_secrets: self.gcp_secrets(),
+            vault_kv: self.vault_kv(),
+            poll_interval: self.duration("keys.source.poll-interval"),
+            allow_loose_permissions: self.switch("keys.source.allow-loose-permissions"),
+        }
     }
 
-    fn keystores(&mut self) -> Option<Option<KeystoresConfig>> {
-        let path = self.path("keys.source.keystores-path");
-        let directory = self.path("keys.source.keystores-passwords-path");
-        let file = self.path("keys.source.keystores-password-file");
-        let Some(path) = path else {
-            for (key, set) in [("passwords-path", directory.is_some()), ("password-file", file.is_some())] {
-                if set {
-                    let what = "set without keys.source.keystores-path".to_owned();
-                    self.complain(&format!("keys.source.keystores-{key}"), what);
-                }
-            }
-            return Some(None);
+    fn keystores(&mut self) -> Option<KeystoresConfig> {
+        const PATH: &str = "keys.source.keystores-path";
+        const DIRECTORY: &str = "keys.source.keystores-passwords-path";
+        const FILE: &str = "keys.source.keystores-password-file";
+        let directory = self.path(DIRECTORY).map(Passwords::Directory);
+        let file = self.path(FILE).map(Passwords::File);
+        if !self.is_set(PATH) {
+            self.unused(|path| [DIRECTORY, FILE].contains(&path), PATH, "there are no keystores to open");
+        }
+        self.excludes(FILE, DIRECTORY, "the passwords are in one place");
+        Some(KeystoresConfig { path: self.path(PATH)?, passwords: directory.or(file).unwrap_or(Passwords::Beside) })
+    }
+
+    fn aws_secrets(&mut self) -> Option<AwsSecretsConfig> {
+        let source = AwsSecretsConfig {
+            access: self.aws_access("keys.source.aws-secrets"),
+            access_key: self.settings.logins.aws.clone(),
+            prefixes: self.list("keys.source.aws-secrets.prefixes-filter", values::texts).unwrap_or_default(),
+            tags: self.list("keys.source.aws-secrets.tags", values::pairs).unwrap_or_default(),
         };
-        let passwords = match (directory, file) {
-            (Some(_), Some(_)) => {
-                let what = "cannot be set together with keys.source.keystores-passwords-path";
-                self.complain("keys.source.keystores-password-file", what.to_owned());
-                return None;
-            }
-            (Some(directory), None) => Passwords::Directory(directory),
-            (None, Some(file)) => Passwords::File(file),
-            (None, None) => Passwords::Beside,
+        self.enabled("keys.source.aws-secrets.enabled", "aws", cfg!(feature = "aws")).then_some(source)
+    }
+
+    fn azure_vault(&mut self) -> Option<AzureVaultSource> {
+        let key = |word: &str| format!("keys.source.azure-vault.{word}");
+        let secret_file = self.path(&key("client-secret-file")).map(ClientSecret::File);
+        let vault = AzureVault {
+            authority: None,
+            ca: None,
+            name: self.text(&key("name")).unwrap_or_default(),
+            endpoint: self.optional(&key("endpoint"), values::service_url),
+            auth_mode: self.optional(&key("auth-mode"), AzureAuthMode::named).unwrap_or(AzureAuthMode::ClientSecret),
+            tenant_id: self.text(&key("tenant-id")),
+            client_id: self.text(&key("client-id")),
+            client_secret: secret_file.or_else(|| self.settings.logins.azure.clone().map(ClientSecret::Text)),
+            timeout: self.duration(&key("timeout")),
         };
-        Some(Some(KeystoresConfig { path, passwords }))
+        let tags = self.list(&key("tags"), |tags| tags.iter().map(|tag| azure_tag(tag)).collect()).unwrap_or_default();
+        if !self.enabled(&key("enabled"), "azure", cfg!(feature = "azure")) {
+            return None;
+        }
+        self.needs(&key("name"), "needed because this source is enabled");
+        Some(AzureVaultSource { vault, tags })
     }
 
-    fn aws_secrets(&mut self) -> Option<Option<AwsSecretsConfig>> {
-        let enabled = self.scalar("keys.source.aws-secrets.enabled", values::switch);
-        let access = self.aws_access("keys.source.aws-secrets");
-        let access_key = self.logins().aws.clone();
-        let prefixes = self.read("keys.source.aws-secrets.prefixes-filter", values::texts);
-        let tags = self.read("keys.source.aws-secrets.tags", values::pairs);
-        match enabled? {
-            true if !cfg!(feature = "aws") => self.not_compiled("keys.source.aws-secrets.enabled", "aws"),
-            true => Some(Some(AwsSecretsConfig { access, access_key, prefixes: prefixes?, tags: tags? })),
-            false => Some(None),
+    fn gcp_secrets(&mut self) -> Option<GcpSecretsSource> {
+        let project = GcpProject {
+            id: self.text("keys.source.gcp-secrets.project-id").unwrap_or_default(),
+            endpoint: self.optional("keys.source.gcp-secrets.endpoint", values::service_url),
+        };
+        let filter = self.text("keys.source.gcp-secrets.filter");
+        if !self.enabled("keys.source.gcp-secrets.enabled", "gcp", cfg!(feature = "gcp")) {
+            return None;
         }
+        self.needs("keys.source.gcp-secrets.project-id", "needed because this source is enabled");
+        Some(GcpSecretsSource { project, filter })
     }
 
-    fn azure_vault(&mut self) -> Option<Option<AzureVaultSource>> {
-        let enabled = self.scalar("keys.source.azure-vault.enabled", values::switch);
-        let name = self.optional("keys.source.azure-vault.name", values::text);
-        let auth_mode = self.scalar("keys.source.azure-vault.auth-mode", AzureAuthMode::named);
-        let tenant_id = self.optional("keys.source.azure-vault.tenant-id", values::text);
-        let client_id = self.optional("keys.source.azure-vault.client-id", values::text);
-        let client_secret = self.path("keys.source.azure-vault.client-secret-file").map(ClientSecret::File);
-        let client_secret = client_secret.or_else(|| self.logins().azure.clone().map(ClientSecret::Text));
-        let tags = self.read("keys.source.azure-vault.tags", |tags| tags.iter().map(|tag| azure_tag(tag)).collect());
-        let timeout = self.scalar("keys.source.azure-vault.timeout", values::duration);
-        let endpoint = self.optional("keys.source.azure-vault.endpoint", values::service_url);
-        match enabled? {
-            true if !cfg!(feature = "azure") => self.not_compiled("keys.source.azure-vault.enabled", "azure"),
-            true => {
-                let name = self.needed("keys.source.azure-vault.name", name)?;
-                let vault = AzureVault {
-                    authority: None,
-                    ca: None,
-                    name,
-                    endpoint,
-                    auth_mode: auth_mode?,
-                    tenant_id,
-                    client_id,
-                    client_secret,
-                    timeout: timeout?,
-                };
-                Some(Some(AzureVaultSource { vault, tags: tags? }))
-            }
-            false => Some(None),
+    /// Whether a source is switched on; it then needs its Cargo feature.
+    fn enabled(&mut self, path: &str, feature: &str, is_built: bool) -> bool {
+        let enabled = self.switch(path);
+        if enabled {
+            self.needs_feature(path, feature, is_built);
         }
+        enabled
     }
 
-    fn gcp_secrets(&mut self) -> Option<Option<GcpSecretsSource>> {
-        let enabled = self.scalar("keys.source.gcp-secrets.enabled", values::switch);
-        let id = self.optional("keys.source.gcp-secrets.project-id", values::text);
-        let filter = self.optional("keys.source.gcp-secrets.filter", values::text);
-        let endpoint = self.optional("keys.source.gcp-secrets.endpoint", values::service_url);
-        match enabled? {
-            true if !cfg!(feature = "gcp") => self.not_compiled("keys.source.gcp-secrets.enabled", "gcp"),
-            true => {
-                let id = self.needed("keys.source.gcp-secrets.project-id", id)?;
-                Some(Some(GcpSecretsSource { project: GcpProject { id, endpoint }, filter }))
-            }
-            false => Some(None),
-        }
+    fn vault_kv(&mut self) -> Option<VaultKvConfig> {
+        let mount = self.value("keys.source.vault-kv.mount", values::text);
+        let path = self.value("keys.source.vault-kv.path", |path| Some(path.trim_matches('/').to_owned()));
+        Some(VaultKvConfig { access: self.vault_access("keys.source.vault-kv")?, mount, path })
     }
 
-    /// The value of a key without which its source cannot be read.
-    fn needed(&mut self, path: &str, value: Option<String>) -> Option<String> {
-        if !self.is_set(path) {
-            self.complain(path, "missing; needed because this source is enabled".to_owned());
-        }
-        value
-    }
-
-    fn vault_kv(&mut self) -> Option<Option<VaultKvConfig>> {
-        let mount = self.scalar("keys.source.vault-kv.mount", values::text);
-        let path = self.scalar("keys.source.vault-kv.path", |path| Some(path.trim_matches('/').to_owned()));
-        match self.vault_access("keys.source.vault-kv")? {
-            Some(_) if !cfg!(feature = "vault") => self.not_compiled("keys.source.vault-kv.address", "vault"),
-            Some(access) => Some(Some(VaultKvConfig { access, mount: mount?, path: path? })),
-            None => Some(None),
-        }
-    }
-
-    pub(super) fn decrypt(&mut self) -> Option<DecryptConfig> {
-        let threads = self.number("keys.decrypt.threads", 1);
-        let memory_max = self.scalar("keys.decrypt.memory-max", values::bytes);
-        if memory_max.is_some_and(|bytes| bytes < DECRYPT_MEMORY_LEAST) {
-            let what = format!("must be at least {} MiB, what one scrypt keystore takes", DECRYPT_MEMORY_LEAST >> 20);
-            self.complain("keys.decrypt.memory-max", what);
-        }
-        Some(DecryptConfig {
-            threads: usize::try_from(threads?).ok().and_then(NonZeroUsize::new)?,
-            memory_max: memory_max?,
-        })
+    pub(super) fn decrypt(&mut self) -> DecryptConfig {
+        let threads = NonZeroUsize::new(self.number("keys.decrypt.threads")).unwrap_or(NonZeroUsize::MIN);
+        let memory_max = self.value("keys.decrypt.memory-max", values::bytes);
+        let what = format!("must be at least {} MiB, what one scrypt keystore takes", DECRYPT_MEMORY_LEAST >> 20);
+        self.require(memory_max >= DECRYPT_MEMORY_LEAST, "keys.decrypt.memory-max", what);
+        DecryptConfig { threads, memory_max }
     }
 }

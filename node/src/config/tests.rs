@@ -1,11 +1,11 @@
 //! Tests of the configuration: the example file, precedence, and what every mistake is answered.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::error::Origin;
 use super::keys::{KEYS, Key, find, nearest};
 use super::settings::Target;
 use super::tree::{Tree, Value};
-use super::{Config, ConfigError, FlagValue, FollowerRequests, LogFormat, load};
+use super::{Config, ConfigError, FlagValue, LogFormat, load};
+use consigner_api::FollowerRequests;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,44 +37,6 @@ pub(super) fn loaded(text: &str, environment: &[(&str, &str)], flags: &[FlagValu
     load(&file, environment, flags).map(|loaded| loaded.config)
 }
 
-fn leaves(path: &str, tree: &Tree, found: &mut Vec<String>) {
-    let Value::Map(entries) = &tree.value else { return found.push(path.to_owned()) };
-    for (name, value) in entries {
-        leaves(&if path.is_empty() { name.clone() } else { format!("{path}.{name}") }, value, found);
-    }
-}
-
-#[test]
-fn the_example_file_documents_every_key_and_no_other() {
-    // These are commented out: a copy for another network must not keep them.
-    let text = std::fs::read_to_string(EXAMPLE).unwrap().replace("\n#genesis-", "\ngenesis-");
-    let mut found = Vec::new();
-    leaves("", &Tree::parse(&text).unwrap(), &mut found);
-    let known: Vec<&str> = KEYS.iter().map(|key| key.path).collect();
-    assert_eq!(found, known, "the example and the table must have the same keys in the same order");
-}
-
-/// The row of a key in the table of `docs/CONFIGURATION.md`.
-fn row(key: &Key) -> String {
-    let default = match (key.default, key.required) {
-        (_, true) => "needed".to_owned(),
-        (None, false) => "none".to_owned(),
-        (Some(""), false) => "empty".to_owned(),
-        (Some(text), false) => format!("`{text}`"),
-    };
-    format!("| `{}` | {default} | {} |", key.path, key.help.replace('|', "\\|"))
-}
-
-#[test]
-fn the_page_has_a_row_for_every_key_and_no_other() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/CONFIGURATION.md");
-    let text = std::fs::read_to_string(page).unwrap();
-    let (_, table) = text.split_once("| key | default | what for |\n|---|---|---|\n").expect("the table");
-    let rows: Vec<&str> = table.lines().take_while(|line| line.starts_with('|')).collect();
-    let expected: Vec<String> = KEYS.iter().map(row).collect();
-    assert!(rows == expected, "docs/CONFIGURATION.md must have these rows:\n{}", expected.join("\n"));
-}
-
 #[test]
 fn a_file_that_windows_saved_means_the_same() {
     let example = std::fs::read_to_string(EXAMPLE).unwrap();
@@ -100,21 +62,28 @@ fn the_example_file_is_a_configuration() {
     assert_eq!(config.log.format, LogFormat::Json);
     assert_eq!(config.raft, consigner_raft::Timing::default(), "the example shows the defaults");
     let beside = Path::new(EXAMPLE).parent().unwrap();
-    assert_eq!(config.api.tls.files()[0], ("cert", beside.join("tls/api.pem").as_path()), "relative to the file");
+    assert_eq!(
+        config.api.listener.tls_files()[0],
+        ("cert", beside.join("tls/api.pem").as_path()),
+        "relative to the file"
+    );
     assert_eq!(config.node.data_dir, Path::new("/var/lib/consigner"));
 }
 
 #[test]
 fn defaults_fill_what_is_not_set() {
     let config = loaded(MINIMAL, &[], &[]).unwrap();
-    assert_eq!(config.api.listen, "127.0.0.1:9000".parse().unwrap());
+    assert_eq!(config.api.listener.listen, "127.0.0.1:9000".parse().unwrap());
     assert_eq!(config.api.admins, Vec::<String>::new());
     assert_eq!(config.api.advertise_url, None);
     assert_eq!(config.peer.advertise, "127.0.0.1:9001");
     assert_eq!(config.network.name_or_file, "mainnet");
     assert_eq!(config.metrics.unwrap().listen, "127.0.0.1:9002".parse().unwrap());
     assert_eq!(config.keys.import.interop_count, 0);
-    assert!(config.api.host_allowlist.allows("localhost:1") && !config.api.host_allowlist.allows("example.org"));
+    assert!(
+        config.api.listener.host_allowlist.allows("localhost:1")
+            && !config.api.listener.host_allowlist.allows("example.org")
+    );
 }
 
 #[test]
@@ -150,9 +119,9 @@ fn web3signer_flags_set_parts_of_an_address() {
     let flag = |target, text: &str| FlagValue { target, flag: "--x".into(), text: text.into() };
     let config =
         loaded(MINIMAL, &[], &[flag(Target::ListenHost(listen), "0.0.0.0"), flag(Target::ListenPort(listen), "9999")]);
-    assert_eq!(config.unwrap().api.listen, "0.0.0.0:9999".parse().unwrap());
+    assert_eq!(config.unwrap().api.listener.listen, "0.0.0.0:9999".parse().unwrap());
     let config = loaded(MINIMAL, &[], &[flag(Target::ListenHost(listen), "::1")]).unwrap();
-    assert_eq!(config.api.listen, "[::1]:9000".parse().unwrap());
+    assert_eq!(config.api.listener.listen, "[::1]:9000".parse().unwrap());
     let idle = flag(Target::Seconds(find("api.idle-timeout").unwrap()), "30");
     assert_eq!(loaded(MINIMAL, &[], &[idle]).unwrap().api.idle_timeout, Duration::from_secs(30));
 }

@@ -1,6 +1,5 @@
 //! From the text of one value to its type. The error says what was found; the caller adds what is allowed.
 
-use super::keys::Form;
 use consigner_net::HostAllowlist;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -162,10 +161,4 @@ fn common_name(text: &str) -> Option<String> {
     let fits =
         (1..=NAME_LENGTH_MAX).contains(&text.chars().count()) && text.trim() == text && text.chars().all(visible);
     fits.then(|| text.to_owned())
-}
-
-/// The sentence about a value that does not fit.
-pub fn mismatch(texts: &[String], form: Form) -> String {
-    // Only what the operator wrote as configuration is echoed; no key of the table holds a secret.
-    format!("\"{}\" does not fit; allowed is {}", texts.join(","), form.allowed())
 }

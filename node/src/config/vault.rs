@@ -77,51 +77,36 @@ impl VaultAccess {
 }
 
 impl Resolver<'_> {
-    /// The server of a section; `Some(None)` when it has no address, `None` after a complaint.
-    pub(super) fn vault_access(&mut self, section: &str) -> Option<Option<VaultAccess>> {
-        let address_key = format!("{section}.address");
-        let address = self.optional(&address_key, values::service_url);
-        let namespace = self.optional(&format!("{section}.namespace"), values::text);
-        let ca = self.path(&format!("{section}.ca"));
-        if address.is_none() {
-            return if self.is_set(&address_key) { None } else { Some(None) };
-        }
-        let auth = self.vault_auth(section);
-        Some(Some(VaultAccess { address: address?, namespace, ca, auth: auth? }))
+    /// The server of a section, if it has an address.
+    pub(super) fn vault_access(&mut self, section: &str) -> Option<VaultAccess> {
+        let key = |word: &str| format!("{section}.{word}");
+        let namespace = self.text(&key("namespace"));
+        let ca = self.path(&key("ca"));
+        let address = self.optional(&key("address"), values::service_url)?;
+        self.needs_feature(&key("address"), "vault", cfg!(feature = "vault"));
+        Some(VaultAccess { address, namespace, ca, auth: self.vault_auth(section) })
     }
 
-    fn vault_auth(&mut self, section: &str) -> Option<VaultAuth> {
-        let key = |name: &str| format!("{section}.{name}");
-        let method = self.word(&key("auth"))?;
-        let mount = self.optional(&key("auth-mount"), values::text).unwrap_or_else(|| method.to_owned());
-        let role = self.optional(&key("role"), values::text);
+    fn vault_auth(&mut self, section: &str) -> VaultAuth {
+        let key = |word: &str| format!("{section}.{word}");
+        let method = self.word(&key("auth")).unwrap_or_default();
+        let mount = self.text(&key("auth-mount")).unwrap_or_else(|| method.to_owned());
+        let role = self.text(&key("role"));
+        let mut file = |word: &str| {
+            self.needs(&key(word), &format!("auth is {method}, which needs a path here"));
+            self.path(&key(word)).unwrap_or_default()
+        };
         match method {
             "approle" => {
-                let role_id_file = self.needed_path(&key("role-id-file"), "auth is approle");
-                let secret_id_file = self.needed_path(&key("secret-id-file"), "auth is approle");
-                Some(VaultAuth::AppRole { mount, role_id_file: role_id_file?, secret_id_file: secret_id_file? })
+                VaultAuth::AppRole { mount, role_id_file: file("role-id-file"), secret_id_file: file("secret-id-file") }
             }
+            "cert" => VaultAuth::Certificate { mount, role, cert: file("cert"), key: file("cert-key") },
             "kubernetes" => {
-                if role.is_none() {
-                    self.complain(&key("role"), "missing; auth is kubernetes, which needs a role".to_owned());
-                }
-                let jwt_file = self.path(&key("jwt-file"));
-                Some(VaultAuth::Kubernetes { mount, role: role?, jwt_file: jwt_file? })
+                self.needs(&key("role"), "auth is kubernetes, which needs a role");
+                let jwt_file = self.path(&key("jwt-file")).unwrap_or_default();
+                VaultAuth::Kubernetes { mount, role: role.unwrap_or_default(), jwt_file }
             }
-            "cert" => {
-                let cert = self.needed_path(&key("cert"), "auth is cert");
-                let private = self.needed_path(&key("cert-key"), "auth is cert");
-                Some(VaultAuth::Certificate { mount, role, cert: cert?, key: private? })
-            }
-            _ => Some(VaultAuth::Token { file: self.path(&key("token-file")) }),
+            _ => VaultAuth::Token { file: self.path(&key("token-file")) },
         }
-    }
-
-    fn needed_path(&mut self, key: &str, because: &str) -> Option<PathBuf> {
-        let path = self.path(key);
-        if path.is_none() && !self.is_set(key) {
-            self.complain(key, format!("missing; {because}, which needs a path here"));
-        }
-        path
     }
 }

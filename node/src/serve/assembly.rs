@@ -8,11 +8,9 @@ use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
 use super::token::TokenFile;
 use super::{OnFatal, ServeError, join_token, key_feed, network};
-use crate::config::{self, ApiConfig, ArchiveConfig, Config, DiskConfig, FollowerRequests, LimitsConfig, Rate};
+use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig};
 use consigner_api::audit::Auditor;
-use consigner_api::{
-    App, ArchiveAccess, BackOff, ClientPolicy, DoorRates, KeyFloor, KeyManagerPolicy, Limits, RateLimit,
-};
+use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
 use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions};
 use consigner_net::oauth::TokenVerifier;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
@@ -151,7 +149,7 @@ pub(super) fn app(
     chain: Arc<Network>,
     identity: ClusterIdentity,
 ) -> App {
-    let ApiConfig { host_allowlist, follower_requests, clients, admins, .. } = config.api.clone();
+    let ApiConfig { listener, follower_requests, clients, admins, .. } = config.api.clone();
     App {
         cluster,
         keyring: parts.keyring.clone(),
@@ -164,59 +162,31 @@ pub(super) fn app(
         key_floor,
         identity,
         network: chain,
-        hosts: host_allowlist,
-        balancers: config.api.balancers.clone(),
+        hosts: listener.host_allowlist,
+        balancers: listener.balancers,
         recent_callers: consigner_api::RecentCallers::default(),
-        follower_requests: match follower_requests {
-            FollowerRequests::Auto => consigner_api::FollowerRequests::Auto,
-            FollowerRequests::Redirect => consigner_api::FollowerRequests::Redirect,
-            FollowerRequests::Forward => consigner_api::FollowerRequests::Forward,
-        },
+        follower_requests,
         admins,
         clients: if clients == ["*"] { ClientPolicy::AnyAccepted } else { ClientPolicy::Named(clients) },
         admin_ca_required: admin_ca_required(config),
         admin_on_api: config.admin.is_none(),
         oauth: parts.oauth.clone(),
-        limits: limits(config),
+        limits: config.limits.clone(),
     }
 }
 
 /// Whether administrators have a CA of their own somewhere. A door without it then has no administrators.
 fn admin_ca_required(config: &Config) -> bool {
-    let keymanager = config.keymanager.as_ref().and_then(|keymanager| keymanager.door.as_ref());
-    let own = [keymanager, config.admin.as_ref()].into_iter().flatten().map(|door| &door.tls);
-    own.chain([&config.api.tls]).any(|tls| tls.admin_ca.is_some())
+    config.client_listeners().iter().any(|listener| listener.section != "token-door" && listener.tls.admin_ca.is_some())
 }
 
 /// The key manager API on the API port: where it is enabled and has no listener of its own.
 fn keymanager(config: &Config, token: Option<&TokenFile>) -> Option<KeyManagerPolicy> {
-    let keymanager = config.keymanager.as_ref().filter(|keymanager| keymanager.door.is_none())?;
+    let keymanager = config.keymanager.as_ref().filter(|keymanager| keymanager.listener.is_none())?;
     Some(KeyManagerPolicy { token: token.map(TokenFile::hash), rate: keymanager_rate(keymanager.rate) })
 }
 
 /// `None` is as often as one likes.
-pub(super) fn keymanager_rate(rate: Option<Rate>) -> RateLimit {
-    rate.map_or(RateLimit { per_second: u32::MAX, burst: u32::MAX }, limit)
-}
-
-const fn limit(rate: Rate) -> RateLimit {
-    let Rate { per_second, burst } = rate;
-    RateLimit { per_second, burst }
-}
-
-fn limits(config: &Config) -> Limits {
-    let LimitsConfig { identity, api, keymanager, admin, token_door, failed_credentials } = config.limits;
-    let [identity, api, keymanager, admin, token_door] =
-        [identity, api, keymanager, admin, token_door].map(|rate| rate.map(limit));
-    Limits {
-        sign_requests_max: config.api.sign_requests_max,
-        per_identity: identity,
-        per_door: DoorRates { api, keymanager, admin, token_door },
-        failed_credentials: failed_credentials.map(|config::BackOff { free, pause, pause_max }| BackOff {
-            free,
-            first: pause,
-            longest: pause_max,
-        }),
-        ..Limits::default()
-    }
+pub(super) fn keymanager_rate(rate: Option<RateLimit>) -> RateLimit {
+    rate.unwrap_or(RateLimit { per_second: u32::MAX, burst: u32::MAX })
 }

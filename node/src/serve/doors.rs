@@ -9,7 +9,7 @@ use super::readiness::Readiness;
 use super::telemetry;
 use super::token::TokenFile;
 use super::{OnFatal, ServeError, assembly, refusals};
-use crate::config::{Config, OwnDoor};
+use crate::config::{Config, Listener};
 use consigner_api::audit::Auditor;
 use consigner_api::{AdminDoor, AdminProof, App, KeyManagerDoor, KeyManagerProof, TokenDoor};
 use consigner_net::door::{AddressRules, Balancers, Door, DoorConfig, DoorCounters, DoorLimits};
@@ -91,7 +91,7 @@ pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Do
     let mut opening = Opening { audit: &app.audit, tls, counters: Vec::new() };
     let api = opening.api(config, perimeter).await?;
     let peer = opening.peer(config, perimeter).await?;
-    let own = config.keymanager.as_ref().and_then(|keymanager| keymanager.door.as_ref());
+    let own = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
     let keymanager = opening.own("keymanager", own, &perimeter.keymanager.rules, OPERATOR_CONNECTIONS_MAX).await?;
     let admin = opening.own("admin", config.admin.as_ref(), &perimeter.admin.rules, OPERATOR_CONNECTIONS_MAX).await?;
     let (own, connections) = (config.token_door.as_ref(), config.api.connections_max);
@@ -145,23 +145,25 @@ impl Opening<'_> {
             idle_timeout: config.api.idle_timeout,
             ..DoorLimits::default()
         };
-        let addr = config.api.listen;
+        let addr = config.api.listener.listen;
         let rules = perimeter.api.rules.clone();
-        Ok(self.bind("api", addr, Some(self.tls_of("api")?), limits, rules, config.api.balancers.clone()).await?)
+        Ok(self
+            .bind("api", addr, Some(self.tls_of("api")?), limits, rules, config.api.listener.balancers.clone())
+            .await?)
     }
 
     async fn peer(&mut self, config: &Config, perimeter: &Perimeter) -> Result<Door, ServeError> {
-        let (addr, rules) = (config.peer.listen, perimeter.peer.clone());
+        let (addr, rules) = (config.peer.listener.listen, perimeter.peer.clone());
         Ok(self.bind("peer", addr, Some(self.tls_of("peer")?), DoorLimits::peer(), rules, None).await?)
     }
 
     async fn own<'c>(
         &mut self,
         name: &'static str,
-        own: Option<&'c OwnDoor>,
+        own: Option<&'c Listener>,
         rules: &Arc<AddressRules>,
         connections_max: usize,
-    ) -> Result<Option<(Door, &'c OwnDoor)>, ServeError> {
+    ) -> Result<Option<(Door, &'c Listener)>, ServeError> {
         let Some(own) = own else { return Ok(None) };
         let limits = DoorLimits { connections_max, ..DoorLimits::default() };
         let door =
@@ -193,12 +195,12 @@ impl Opening<'_> {
     }
 }
 
-fn is_optional(own: &OwnDoor) -> bool {
+fn is_optional(own: &Listener) -> bool {
     own.tls.client_auth == ClientAuth::Optional
 }
 
 /// What the key manager API's own listener asks of its callers.
-fn keymanager_door(config: &Config, own: &OwnDoor, token: Option<&TokenFile>) -> KeyManagerDoor {
+fn keymanager_door(config: &Config, own: &Listener, token: Option<&TokenFile>) -> KeyManagerDoor {
     let rate = assembly::keymanager_rate(config.keymanager.as_ref().and_then(|keymanager| keymanager.rate));
     let token = token.map(TokenFile::hash);
     let proof = match (is_optional(own), token) {

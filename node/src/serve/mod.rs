@@ -163,8 +163,8 @@ impl Node {
             node = config.node.id,
             name = config.node.name,
             cluster = %config.cluster_id,
-            api = %config.api.listen,
-            peers = %config.peer.listen,
+            api = %config.api.listener.listen,
+            peers = %config.peer.listener.listen,
             version = env!("CARGO_PKG_VERSION"),
             "node started"
         );

@@ -4,7 +4,7 @@
 //! before the cluster does, because it tells of the policy while it starts. Deliberately absent: what a policy says about
 //! single requests (`api`), and the doors themselves.
 
-use crate::config::{Config, OwnDoor};
+use crate::config::{Config, Listener};
 use consigner_api::{AddressGroup, policy_addresses};
 use consigner_net::{AddressRules, IpAllowlist};
 use consigner_rules::State;
@@ -30,20 +30,20 @@ pub(super) struct Guarded {
 impl Perimeter {
     pub(super) fn new(config: &Config) -> Arc<Self> {
         use AddressGroup::{Admin, KeyManager, Metrics, Sign};
-        let keymanager = config.keymanager.as_ref().map(|keymanager| keymanager.door.as_ref());
+        let keymanager = config.keymanager.as_ref().map(|keymanager| keymanager.listener.as_ref());
         let mut served = vec![Sign];
         // Whoever may reach one of the groups that a port serves is let in there; requests are told apart later.
         served.extend(matches!(keymanager, Some(None)).then_some(KeyManager));
         served.extend(config.admin.is_none().then_some(Admin));
-        let own = |door: Option<&OwnDoor>| door.map(|door| door.ip_allowlist.clone()).unwrap_or_default();
+        let own = |door: Option<&Listener>| door.map(|door| door.ip_allowlist.clone()).unwrap_or_default();
         let metrics = config.metrics.as_ref().map(|metrics| metrics.ip_allowlist.clone()).unwrap_or_default();
         Arc::new(Self {
-            api: Guarded::new(config.api.ip_allowlist.clone(), served),
+            api: Guarded::new(config.api.listener.ip_allowlist.clone(), served),
             keymanager: Guarded::new(own(keymanager.flatten()), vec![KeyManager]),
             admin: Guarded::new(own(config.admin.as_ref()), vec![Admin]),
             token_door: Guarded::new(own(config.token_door.as_ref()), vec![Sign]),
             metrics: Guarded::new(metrics, vec![Metrics]),
-            peer: AddressRules::new(config.peer.ip_allowlist.clone()),
+            peer: AddressRules::new(config.peer.listener.ip_allowlist.clone()),
         })
     }
 

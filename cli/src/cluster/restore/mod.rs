@@ -147,7 +147,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
         Err(FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. }) => None,
     };
     if floor.is_some() {
-        let tls = ReloadableClientTls::load_outgoing(config.peer.tls.outgoing(), ALPN_PEER)?;
+        let tls = ReloadableClientTls::load_outgoing(config.peer.outgoing.clone(), ALPN_PEER)?;
         ask_old_members(&combined.restored.old_members, config.cluster_id, &tls.config()).await?;
     }
     if let Some(question) = keys::question(&combined, now_ms()) {

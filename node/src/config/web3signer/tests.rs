@@ -61,10 +61,10 @@ fn flags_variables_and_the_file_say_the_same() {
                   metrics-enabled: true\neth2.network: HOODI\neth2.enable-key-manager-api: true\neth1.chain-id: 1\n";
     let site = Site::new("", theirs);
     let config = site.config("--config-file THEIRS", &[]);
-    assert_eq!(config.api.listen, "0.0.0.0:9500".parse().unwrap());
+    assert_eq!(config.api.listener.listen, "0.0.0.0:9500".parse().unwrap());
     assert_eq!(config.metrics.as_ref().unwrap().listen, "127.0.0.1:9001".parse().unwrap());
     assert_eq!((config.network.name_or_file.as_str(), config.log.level.as_str()), ("hoodi", "trace"));
-    assert!(config.keymanager.is_some() && config.api.host_allowlist.allows("b"));
+    assert!(config.keymanager.is_some() && config.api.listener.host_allowlist.allows("b"));
     for line in [
         "--http-listen-host=0.0.0.0 --http-listen-port=9500 --http-host-allowlist=a,b --logging=all \
          --metrics-enabled=TRUE eth2 --network=hoodi --key-manager-api-enabled=true",

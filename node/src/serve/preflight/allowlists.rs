@@ -1,18 +1,17 @@
 //! Warns of address and host lists that would shut out the callers they are meant for.
 
-use crate::config::{Config, Findings};
+use crate::config::{Config, Findings, Listener};
 use consigner_net::HostAllowlist;
 
 pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
-    let api = &config.api;
-    let own = config.own_doors().into_iter().map(|(section, door)| (section, &door.balancers, &door.ip_allowlist));
-    for (section, balancers, list) in [("api", &api.balancers, &api.ip_allowlist)].into_iter().chain(own) {
+    for Listener { section, balancers, ip_allowlist: list, .. } in config.client_listeners() {
         let doubt = balancers.as_ref().and_then(|known| known.doubt(list, "the list", &format!("{section}.balancers")));
         if let Some(doubt) = doubt {
             findings.warn(&format!("{section}.ip-allowlist"), doubt);
         }
     }
-    let advertised = api.advertise_url.as_deref().and_then(|url| url.strip_prefix("https://"));
+    let api = &config.api.listener;
+    let advertised = config.api.advertise_url.as_deref().and_then(|url| url.strip_prefix("https://"));
     let is_default =
         HostAllowlist::parse(&["localhost", "127.0.0.1"]).is_ok_and(|default| default == api.host_allowlist);
     if let Some(host) = advertised.filter(|host| !api.host_allowlist.allows(host)) {

@@ -1,7 +1,7 @@
 //! Loads the TLS files of every listener, and warns of certificates that clients or other nodes will refuse.
 
 use super::logged;
-use crate::config::{Config, Findings, TlsConfig};
+use crate::config::{Config, Findings, Listener};
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ALPN_PEER, OwnCertificate, ServerIdentity, What};
 use consigner_net::{ReloadableClientTls, ReloadableTls, TlsError};
@@ -19,16 +19,16 @@ pub(in crate::serve) struct Certificates {
 impl Certificates {
     /// `None` after a refusal.
     pub(super) fn load(config: &Config, findings: &mut Findings<'_>) -> Option<Self> {
-        let api = listener("api", &config.api.tls, findings);
+        let api = listener(&config.api.listener, findings);
         if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
             let then = "clients that are redirected here cannot connect";
             check_host("api.advertise-url", url, &api.certificate(), then, findings);
         }
         let mut doors = vec![("api", api.clone())];
-        for (section, own) in config.own_doors() {
-            // With the API's files it has the API's problems, which are said once.
-            let is_said = api.is_none() && own.tls.files() == config.api.tls.files();
-            doors.push((section, if is_said { None } else { listener(section, &own.tls, findings) }));
+        for own in config.client_listeners().into_iter().skip(1) {
+            // With the API's files it has the API's problems, which are reported once.
+            let is_reported = api.is_none() && own.tls_files() == config.api.listener.tls_files();
+            doors.push((own.section, if is_reported { None } else { listener(own, findings) }));
         }
         let (peer, outgoing) = peers(config, findings)?;
         doors.push(("peer", Some(peer)));
@@ -38,9 +38,10 @@ impl Certificates {
     }
 }
 
-fn listener(section: &str, tls: &TlsConfig, findings: &mut Findings<'_>) -> Option<Arc<ReloadableTls>> {
-    let files = tls.files();
-    let door = loaded(section, &files, findings, || ReloadableTls::load_door(tls.door(), ALPN_API))?;
+fn listener(listener: &Listener, findings: &mut Findings<'_>) -> Option<Arc<ReloadableTls>> {
+    let section = listener.section;
+    let files = listener.tls_files();
+    let door = loaded(section, &files, findings, || ReloadableTls::load_door(listener.tls.clone(), ALPN_API))?;
     let certificate = door.certificate();
     for flaw in usage_flaws(&certificate, false) {
         findings.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
@@ -55,10 +56,10 @@ fn listener(section: &str, tls: &TlsConfig, findings: &mut Findings<'_>) -> Opti
 
 /// A cluster of one works with any certificate, so whatever the other nodes would refuse is a warning.
 fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
-    let tls = &config.peer.tls;
-    let (door, outgoing) = loaded("peer", &tls.files(), findings, || {
-        let door = ReloadableTls::load_door(tls.door(), ALPN_PEER)?;
-        Ok((door, ReloadableClientTls::load_outgoing(tls.outgoing(), ALPN_PEER)?))
+    let peer = &config.peer;
+    let (door, outgoing) = loaded("peer", &peer.listener.tls_files(), findings, || {
+        let door = ReloadableTls::load_door(peer.listener.tls.clone(), ALPN_PEER)?;
+        Ok((door, ReloadableClientTls::load_outgoing(peer.outgoing.clone(), ALPN_PEER)?))
     })?;
     let certificate = door.certificate();
     for flaw in usage_flaws(&certificate, true) {
@@ -68,7 +69,7 @@ fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<Reloadable
         let what = format!(
             "nodes that trust {} refuse the certificate of {} ({why}): it must come from a CA in that file, be followed \
              by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
-            tls.ca.display(),
+            peer.outgoing.files.ca.display(),
             certificate.name
         );
         findings.warn("peer.tls.cert", what);

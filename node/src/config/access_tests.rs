@@ -1,8 +1,8 @@
 //! Tests of `oauth`, `limits` and `audit`.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::tests::{MINIMAL, loaded};
-use super::{BackOff, Config, ConfigError, Rate};
+use super::{Config, ConfigError};
+use consigner_api::{BackOff, RateLimit};
 use consigner_net::oauth::KeySet;
 use std::time::Duration;
 
@@ -13,10 +13,13 @@ fn with(lines: &str) -> Result<Config, ConfigError> {
 #[test]
 fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
     let config = with("").unwrap();
-    assert_eq!((config.limits.identity, config.limits.api, config.limits.token_door), (None, None, None));
-    let narrow = Some(Rate { per_second: 50, burst: 500 });
-    assert_eq!((config.limits.keymanager, config.limits.admin), (narrow, narrow));
-    let back_off = BackOff { free: 5, pause: Duration::from_secs(1), pause_max: Duration::from_secs(60) };
+    assert_eq!(
+        (config.limits.per_identity, config.limits.per_door.api, config.limits.per_door.token_door),
+        (None, None, None)
+    );
+    let narrow = Some(RateLimit { per_second: 50, burst: 500 });
+    assert_eq!((config.limits.per_door.keymanager, config.limits.per_door.admin), (narrow, narrow));
+    let back_off = BackOff { free: 5, first: Duration::from_secs(1), longest: Duration::from_secs(60) };
     assert_eq!(config.limits.failed_credentials, Some(back_off));
     let audit = config.audit.unwrap();
     assert_eq!(audit.dir, config.node.data_dir.join("audit"));
@@ -31,8 +34,11 @@ fn limits_and_the_record_can_be_switched_off() {
          identity: {per-second: 5, burst: 7}}\naudit: {enabled: false}\nkeymanager: {enabled: true, rate: {per-second: 0}}",
     );
     let config = config.unwrap();
-    assert_eq!((config.limits.keymanager, config.limits.admin, config.limits.failed_credentials), (None, None, None));
-    assert_eq!(config.limits.identity, Some(Rate { per_second: 5, burst: 7 }));
+    assert_eq!(
+        (config.limits.per_door.keymanager, config.limits.per_door.admin, config.limits.failed_credentials),
+        (None, None, None)
+    );
+    assert_eq!(config.limits.per_identity, Some(RateLimit { per_second: 5, burst: 7 }));
     assert_eq!((config.audit, config.keymanager.unwrap().rate), (None, None));
 }
 

@@ -1,8 +1,7 @@
 //! Tests of the `tls` sections and of the listeners that have them.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::tests::{MINIMAL, loaded};
-use super::{Config, ConfigError, TlsConfig};
+use super::{Config, ConfigError, Listener};
 use consigner_net::tls::{ClientAuth, ClientTrust, ServerIdentity, StaleCrl, TlsVersion};
 use std::net::IpAddr;
 use std::path::Path;
@@ -13,9 +12,9 @@ fn with_api_tls(tls: &str, more: &str) -> Result<Config, ConfigError> {
     loaded(&format!("{text}{more}\n"), &[], &[])
 }
 
-fn names(tls: &TlsConfig) -> Vec<(&'static str, String)> {
+fn names(listener: &Listener) -> Vec<(&'static str, String)> {
     let name = |file: &Path| file.file_name().unwrap().to_str().unwrap().to_owned();
-    tls.files().into_iter().map(|(word, file)| (word, name(file))).collect()
+    listener.tls_files().into_iter().map(|(word, file)| (word, name(file))).collect()
 }
 
 fn expected(files: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
@@ -25,16 +24,19 @@ fn expected(files: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
 #[test]
 fn by_default_clients_speak_1_2_and_nodes_1_3_and_nothing_is_narrowed() {
     let config = loaded(MINIMAL, &[], &[]).unwrap();
-    let tls = &config.api.tls;
+    let tls = &config.api.listener.tls;
     assert_eq!(
         (tls.versions.min, tls.client_auth, tls.stale_crl),
         (TlsVersion::Tls12, ClientAuth::Required, StaleCrl::Warn)
     );
     assert_eq!((tls.admin_ca.as_ref(), tls.crls.len()), (None, 0));
-    assert_eq!(config.peer.tls.versions.min, TlsVersion::Tls13);
+    assert_eq!(config.peer.listener.tls.versions.min, TlsVersion::Tls13);
     let anybody: IpAddr = "192.0.2.1".parse().unwrap();
-    assert!(config.api.ip_allowlist.allows(anybody) && config.peer.ip_allowlist.allows(anybody));
-    assert_eq!((config.api.balancers, config.admin, config.token_door, config.oauth), (None, None, None, None));
+    assert!(config.api.listener.ip_allowlist.allows(anybody) && config.peer.listener.ip_allowlist.allows(anybody));
+    assert_eq!(
+        (config.api.listener.balancers, config.admin, config.token_door, config.oauth),
+        (None, None, None, None)
+    );
 }
 
 #[test]
@@ -42,7 +44,8 @@ fn a_pkcs12_identity_and_known_clients_take_the_place_of_pem_files() {
     let tls =
         "{pkcs12: store.p12, pkcs12-password-file: pw, known-clients: known, admin-ca: admins.pem, crl: [one, two],
       stale-crl: refuse, min-version: \"1.3\", cipher-suites: [TLS_AES_256_GCM_SHA384]}";
-    let tls = with_api_tls(tls, "").unwrap().api.tls;
+    let listener = with_api_tls(tls, "").unwrap().api.listener;
+    let tls = &listener.tls;
     assert!(matches!(tls.identity, ServerIdentity::Pkcs12 { .. }));
     assert!(matches!(tls.trust, ClientTrust::KnownClients(_)));
     let files = [
@@ -53,11 +56,9 @@ fn a_pkcs12_identity_and_known_clients_take_the_place_of_pem_files() {
         ("crl", "one"),
         ("crl", "two"),
     ];
-    assert_eq!(names(&tls), expected(&files));
+    assert_eq!(names(&listener), expected(&files));
     assert_eq!((tls.stale_crl, tls.versions.min), (StaleCrl::Refuse, TlsVersion::Tls13));
     assert_eq!(tls.suites.names(), ["TLS_AES_256_GCM_SHA384"]);
-    let door = tls.door();
-    assert_eq!((door.crls.len(), door.stale_crl, door.versions.min), (2, StaleCrl::Refuse, TlsVersion::Tls13));
 }
 
 #[test]
@@ -69,10 +70,10 @@ fn a_listener_says_what_it_has_of_its_own_and_the_api_says_the_rest() {
                 key: t-key.pem, client-ca: other.pem, crl: [], min-version: \"1.2\"}}";
     let config = with_api_tls(api, more).unwrap();
     let (admin, token) = (config.admin.unwrap(), config.token_door.unwrap());
-    assert_eq!(names(&admin.tls), names(&config.api.tls));
+    assert_eq!(names(&admin), names(&config.api.listener));
     assert_eq!((admin.tls.client_auth, admin.tls.versions.min), (ClientAuth::Required, TlsVersion::Tls13));
     let files = [("cert", "t.pem"), ("key", "t-key.pem"), ("client-ca", "other.pem"), ("admin-ca", "admins.pem")];
-    assert_eq!(names(&token.tls), expected(&files), "an empty list of lists is the listener's own");
+    assert_eq!(names(&token), expected(&files), "an empty list of lists is the listener's own");
     assert_eq!((token.tls.client_auth, token.tls.versions.min), (ClientAuth::Optional, TlsVersion::Tls12));
     assert!(token.balancers.unwrap().contains("10.0.0.5".parse().unwrap()));
     assert!(!token.ip_allowlist.allows("192.0.2.1".parse().unwrap()));
@@ -87,7 +88,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "{cert: a, key: k, client-ca: c, pkcs12: p, pkcs12-password-file: w}",
         "",
         "api.tls.pkcs12",
-        "a door shows one certificate",
+        "a listener has one certificate",
     ),
     ("{pkcs12: p, client-ca: c}", "", "api.tls.pkcs12-password-file", "needs a file with its password here"),
     ("{pkcs12-password-file: p, client-ca: c}", "", "api.tls.pkcs12", "missing"),

@@ -1,0 +1,320 @@
+//! The whole configuration of a node, and its sections `node`, `network`, `keys.import`, `log`, `raft` and `disk`.
+
+use super::access::{ApiConfig, AuditConfig, KeyManagerConfig};
+use super::archive::ArchiveConfig;
+use super::error::Problem;
+use super::keys::NETWORKS;
+use super::listener::{Listener, MetricsConfig, PeerConfig};
+use super::resolve::Resolver;
+use super::sealer::SealerConfig;
+use super::settings::Settings;
+use super::source::{DecryptConfig, SourceConfig};
+use super::values;
+use consigner_api::Limits;
+use consigner_keys::source::LooseFiles;
+use consigner_net::oauth::OAuth;
+use consigner_raft::{Election, Timing};
+use consigner_rules::primitives::{ClusterId, Root};
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// One or two lost or late heartbeats must not look like the leader's death.
+const HEARTBEATS_PER_LEASE: u32 = 5;
+
+/// The election timers are derived from it in whole milliseconds; below this they coincide, and Raft does not start.
+const HEARTBEAT_MIN: Duration = Duration::from_millis(4);
+
+/// A shorter lease expires between pings. Deletions and policy changes wait for the lease, so it must not be long.
+const LEASE: std::ops::RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(10);
+
+/// A file system that is full to the last block cannot even be cleaned up safely.
+const DISK_PERCENT_MAX: u64 = 99;
+
+/// Two segments of the log; with less, a node would do little but write snapshots.
+const SNAPSHOT_BYTES_MIN: u64 = 16 << 20;
+
+/// The configuration of a node.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Config {
+    /// The node itself.
+    pub node: NodeConfig,
+    /// The cluster that it belongs to.
+    pub cluster_id: ClusterId,
+    /// The chain.
+    pub network: NetworkConfig,
+    /// The API for clients and operators.
+    pub api: ApiConfig,
+    /// Connections between nodes.
+    pub peer: PeerConfig,
+    /// The listener for Prometheus, if it is enabled.
+    pub metrics: Option<MetricsConfig>,
+    /// Where keys come from and how they are sealed.
+    pub keys: KeysConfig,
+    /// The key manager API, if it is enabled.
+    pub keymanager: Option<KeyManagerConfig>,
+    /// A listener for administrators; without it the API port serves them.
+    pub admin: Option<Listener>,
+    /// A listener where clients without a certificate sign with a token.
+    pub token_door: Option<Listener>,
+    /// The issuer of access tokens, if any.
+    pub oauth: Option<OAuth>,
+    /// Rate and concurrency limits.
+    pub limits: Limits,
+    /// The audit log, if it is enabled.
+    pub audit: Option<AuditConfig>,
+    /// Where records go, and how long they stay.
+    pub archive: ArchiveConfig,
+    /// What is logged.
+    pub log: LogConfig,
+    /// Raft's timers.
+    pub raft: Timing,
+    /// Whether this node leads whenever it can.
+    pub preferred_leader: bool,
+    /// The highest rules version that this node agrees to, if it holds the cluster back.
+    pub rules_max: Option<NonZeroU32>,
+    /// Log entries between snapshots.
+    pub snapshot_every: u64,
+    /// From the command line only: see [`consigner_raft::ClusterOptions::accept_digest`].
+    pub accept_digest: Option<u64>,
+    /// How much of the disk may be filled.
+    pub disk: DiskConfig,
+}
+
+/// See `node.*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeConfig {
+    /// Node id, never reused.
+    pub id: u64,
+    /// Common name of the node's peer certificate.
+    pub name: String,
+    /// Log, state and snapshots.
+    pub data_dir: PathBuf,
+    /// Holds the process id while the node runs.
+    pub pid_file: Option<PathBuf>,
+    /// Holds the token that lets the node join a cluster; it need not be there.
+    pub join_token_file: Option<PathBuf>,
+}
+
+/// See `network`, `genesis-validators-root` and `genesis-time`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NetworkConfig {
+    /// A built-in name in lower case, or the path of a file.
+    pub name_or_file: String,
+    /// The chain's genesis validators root, if not the built-in one.
+    pub genesis_validators_root: Option<Root>,
+    /// Seconds since 1970, if not the built-in time.
+    pub genesis_time: Option<u64>,
+}
+
+/// See `keys.*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeysConfig {
+    /// What wraps the data keys.
+    pub sealer: SealerConfig,
+    /// Where keys are found.
+    pub source: SourceConfig,
+    /// How many keystores are decrypted at one time.
+    pub decrypt: DecryptConfig,
+    /// Keys that the cluster shall hold, for development.
+    pub import: ImportConfig,
+}
+
+/// See `keys.import.*`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImportConfig {
+    /// The first so many interop keys.
+    pub interop_count: u64,
+    /// Whether the configuration names that number, 0 included.
+    pub names_interop: bool,
+    /// Hexadecimal secrets, one per line.
+    pub raw_keys_file: Option<PathBuf>,
+    /// What becomes of that file if others can read it.
+    pub loose: LooseFiles,
+}
+
+/// See `log.*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogConfig {
+    /// Least severity, lower case.
+    pub level: String,
+    /// Form of the lines.
+    pub format: LogFormat,
+}
+
+/// Form of the log lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFormat {
+    /// For people.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+impl NetworkConfig {
+    /// Of a chain whose genesis time nobody needs to be told.
+    #[must_use]
+    pub const fn new(name_or_file: String, genesis_validators_root: Option<Root>) -> Self {
+        Self { name_or_file, genesis_validators_root, genesis_time: None }
+    }
+}
+
+/// See `disk.*` and `raft.snapshot-bytes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskConfig {
+    /// Disk usage at which the node warns.
+    pub warn_percent: u8,
+    /// Disk usage at which the node stops leading and taking proposals.
+    pub stop_percent: u8,
+    /// Most log between snapshots, and most log kept behind the newest.
+    pub snapshot_bytes: u64,
+}
+
+impl Config {
+    /// Reads the settings without touching the disk. If there are problems, defaults stand in for the wrong values and
+    /// the configuration may only be examined.
+    #[must_use]
+    pub fn with_problems(settings: &Settings) -> (Self, Vec<Problem>) {
+        let mut resolver = Resolver { settings, problems: settings.problems.clone() };
+        let config = resolver.config();
+        resolver.check_addresses(&config.addresses());
+        (config, resolver.problems)
+    }
+
+    /// The listeners with TLS that serve clients: the API port first, then the others that are open.
+    #[must_use]
+    pub fn client_listeners(&self) -> Vec<&Listener> {
+        let keymanager = self.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
+        let all = [Some(&self.api.listener), keymanager, self.admin.as_ref(), self.token_door.as_ref()];
+        all.into_iter().flatten().collect()
+    }
+
+    /// All listeners with TLS: the API port, the peers' and then the others.
+    #[must_use]
+    pub fn listeners(&self) -> Vec<&Listener> {
+        let mut listeners = self.client_listeners();
+        listeners.insert(1, &self.peer.listener);
+        listeners
+    }
+
+    /// Every address that the node listens on, by section.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        let mut open: Vec<_> = self.listeners().iter().map(|listener| (listener.section, listener.listen)).collect();
+        if let Some(metrics) = &self.metrics {
+            open.insert(2, ("metrics", metrics.listen));
+        }
+        open
+    }
+
+    /// Whether the cluster's keys are throw-away: it has interop keys, or sets their number to 0 and listens on loopback
+    /// only. Copies of an older example file set 0, too.
+    #[must_use]
+    pub const fn is_development(&self) -> bool {
+        let is_local = self.api.listener.listen.ip().is_loopback() && self.peer.listener.listen.ip().is_loopback();
+        self.keys.import.interop_count > 0 || (self.keys.import.names_interop && is_local)
+    }
+}
+
+impl Resolver<'_> {
+    fn config(&mut self) -> Config {
+        let node = NodeConfig {
+            id: self.number("node.id"),
+            name: self.value("node.name", values::name),
+            data_dir: self.path("node.data-dir").unwrap_or_default(),
+            pid_file: self.path("node.pid-file"),
+            join_token_file: self.path("cluster.join-token-file"),
+        };
+        let cluster_id = self.optional("cluster.id", |text| text.parse().ok()).unwrap_or(ClusterId([0; 16]));
+        let network = self.network();
+        let api = self.api();
+        Config {
+            peer: self.peer(),
+            metrics: self.metrics(),
+            keys: self.keys(),
+            log: LogConfig {
+                level: self.word("log.level").unwrap_or_default().to_owned(),
+                format: if self.word("log.format") == Some("json") { LogFormat::Json } else { LogFormat::Text },
+            },
+            raft: self.timing(),
+            oauth: self.oauth(),
+            limits: self.limits(),
+            audit: self.audit(&node.data_dir),
+            keymanager: self.keymanager(&api.listener),
+            admin: self.extra_listener("admin", &api.listener),
+            token_door: self.extra_listener("token-door", &api.listener),
+            preferred_leader: self.switch("raft.preferred-leader"),
+            rules_max: NonZeroU32::new(self.number("raft.rules-max")),
+            snapshot_every: self.number("raft.snapshot-every"),
+            disk: self.disk(),
+            archive: self.archive(),
+            accept_digest: None,
+            node,
+            cluster_id,
+            network,
+            api,
+        }
+    }
+
+    fn network(&mut self) -> NetworkConfig {
+        let base = self.settings.base();
+        let name_or_file = |text: &str| {
+            if NETWORKS.iter().any(|name| text.eq_ignore_ascii_case(name)) {
+                return Some(text.to_ascii_lowercase());
+            }
+            (text.contains(['/', '.']) && !text.contains("://")).then(|| base.join(text).display().to_string())
+        };
+        NetworkConfig {
+            name_or_file: self.value("network", name_or_file),
+            genesis_validators_root: self.optional("genesis-validators-root", |text| text.parse().ok()),
+            genesis_time: self.optional("genesis-time", values::date),
+        }
+    }
+
+    fn keys(&mut self) -> KeysConfig {
+        let sealer = self.sealer();
+        let source = self.source();
+        let import = ImportConfig {
+            interop_count: self.number("keys.import.interop-count"),
+            names_interop: self.is_set("keys.import.interop-count"),
+            raw_keys_file: self.path("keys.import.raw-keys-file"),
+            loose: source.loose_files(),
+        };
+        KeysConfig { sealer, source, decrypt: self.decrypt(), import }
+    }
+
+    fn timing(&mut self) -> Timing {
+        let timing = Timing {
+            heartbeat: self.duration("raft.heartbeat"),
+            election_min: self.duration("raft.election-min"),
+            election_max: self.duration("raft.election-max"),
+            lease: self.duration("raft.lease"),
+            leader_wait: self.duration("raft.leader-wait"),
+            forward_try: self.duration("raft.forward-try"),
+            election: if self.word("raft.election") == Some("builtin") { Election::Builtin } else { Election::Driver },
+        };
+        let Timing { heartbeat, election_min, election_max, lease, .. } = timing;
+        self.require(election_min > heartbeat * 2, "raft.election-min", "must be more than twice raft.heartbeat");
+        self.require(election_max > election_min, "raft.election-max", "must be greater than raft.election-min");
+        let what = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
+        self.require(LEASE.contains(&lease), "raft.lease", what);
+        let what = format!("must be at most a fifth of raft.lease, {:?}", lease / HEARTBEATS_PER_LEASE);
+        self.require(heartbeat * HEARTBEATS_PER_LEASE <= lease, "raft.heartbeat", what);
+        if timing.election == Election::Driver {
+            self.require(heartbeat >= HEARTBEAT_MIN, "raft.heartbeat", format!("must be at least {HEARTBEAT_MIN:?}"));
+        }
+        timing
+    }
+
+    fn disk(&mut self) -> DiskConfig {
+        let disk = DiskConfig {
+            warn_percent: self.number_up_to("disk.warn-percent", DISK_PERCENT_MAX),
+            stop_percent: self.number_up_to("disk.stop-percent", DISK_PERCENT_MAX),
+            snapshot_bytes: self.value("raft.snapshot-bytes", values::bytes),
+        };
+        self.require(disk.warn_percent < disk.stop_percent, "disk.warn-percent", "must be less than disk.stop-percent");
+        self.require(disk.snapshot_bytes >= SNAPSHOT_BYTES_MIN, "raft.snapshot-bytes", "must be at least 16MiB");
+        disk
+    }
+}
