@@ -2,11 +2,11 @@
 
 use crate::admission::now_ms;
 use crate::app::App;
+use crate::wire::{IdleReason, IdleReport, IdleValidator};
 use consigner_base::time;
 use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use metrics::{describe_gauge, gauge};
-use serde::{Deserialize, Serialize};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -24,50 +24,6 @@ const NAMED_MAX: usize = 100;
 
 /// A look at 100,000 validators holds up `apply` for a millisecond or two: scrapes within this time share one.
 const FRESH: Duration = Duration::from_secs(1);
-
-/// What a validator's slashing record says, if it shows no recent attestation by this cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum IdleReason {
-    /// Its last attestation was signed here, too long ago.
-    Stopped,
-    /// It has no attestation on record.
-    Never,
-    /// Its record was imported or raised, and it has not attested here since.
-    Imported,
-    /// Its record lies in the future: it cannot attest until then.
-    Ahead,
-}
-
-/// One validator without a recent attestation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdleValidator {
-    /// The validator.
-    pub pubkey: PublicKey,
-    /// Why it is listed.
-    pub reason: IdleReason,
-    /// The greatest target epoch of its record.
-    pub last_epoch: Option<Epoch>,
-    /// When that epoch begins, in UTC; `None` without a clock.
-    pub last_time: Option<String>,
-}
-
-/// The answer of `GET /admin/v1/keys/idle`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdleReport {
-    /// The present epoch: by the clock, or without one the newest for which this cluster signed an attestation.
-    pub epoch: Epoch,
-    /// Whether the chain's genesis time is known.
-    pub has_clock: bool,
-    /// Whole epochs without an attestation that count as idle.
-    pub idle_epochs: u64,
-    /// Keys that were looked at.
-    pub keys: usize,
-    /// The idle ones, by public key.
-    pub data: Vec<IdleValidator>,
-    /// Those whose record was imported or raised too recently to tell, and that have not attested here since.
-    pub waiting: Vec<IdleValidator>,
-}
 
 /// The epochs in which an attestation is expected.
 #[derive(Debug, Clone, Copy)]

@@ -18,6 +18,7 @@
 //! | `idle` | validators that have not attested lately |
 //! | `reload` | `/reload` |
 //! | `admin` | `/admin/v1`: status, initialisation, history, keys, policy and tokens, for operators |
+//! | `wire`, `client` | the admin API's paths and messages; the client that the commands call it with |
 //! | `archive` | what this crate knows of an archive in a database |
 //! | `audit` | the one place through which changes, decisions and refused attempts are recorded |
 //! | `secrets` | bodies that hold secrets, erased after use |
@@ -39,6 +40,7 @@ mod admission;
 mod app;
 mod archive;
 pub mod audit;
+pub mod client;
 mod data_key;
 mod error;
 mod eth2;
@@ -62,6 +64,7 @@ mod quiet;
 mod reload;
 mod router;
 mod secrets;
+pub mod wire;
 
 pub use admin::{ArchiveView, TOKEN_LIFE_MAX};
 pub use admission::{AddressGroup, CLUSTER_HEADER, INSTANCE_HEADER, RecentCallers, STALE_HEADER, policy_addresses};
@@ -71,7 +74,7 @@ pub use archive::{
     MarkView,
 };
 pub use data_key::{current_data_key, describe_custody};
-pub use idle::{IdleGauges, IdleReason, IdleReport, IdleValidator};
+pub use idle::IdleGauges;
 pub use key_floor::{Beginning, KeyFloor};
 pub use key_import::{Deletions, ImportResult, ImportStatus, Origin, Wish, import_secrets};
 pub use keymanager::{

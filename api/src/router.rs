@@ -4,6 +4,7 @@ use crate::admission::{Admission, Door};
 use crate::app::{App, NodeReadiness, Shared};
 use crate::error::ApiError;
 use crate::keymanager::{self, Entrance, KeyManagerDoor};
+use crate::wire::path;
 use crate::{admin, admission, eth2, health, reload};
 use axum::Router;
 use axum::extract::{Request, State};
@@ -157,13 +158,13 @@ fn health(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
 /// Everything of the operator.
 fn administration() -> Router<Arc<Shared>> {
     let look = Router::new()
-        .route("/admin/v1/cluster/status", get(admin::cluster_status))
-        .route("/admin/v1/keys", get(admin::keys_list))
-        .route("/admin/v1/keys/idle", get(admin::keys_idle))
-        .route("/admin/v1/policy", get(admin::policy_show))
-        .route("/admin/v1/policy/check", post(admin::policy_check))
-        .route("/admin/v1/audit/anchors", get(admin::audit_anchors))
-        .route("/admin/v1/archive", get(admin::archive_show))
+        .route(path::CLUSTER_STATUS, get(admin::cluster_status))
+        .route(path::KEYS, get(admin::keys_list))
+        .route(path::KEYS_IDLE, get(admin::keys_idle))
+        .route(path::POLICY, get(admin::policy_show))
+        .route(path::POLICY_CHECK, post(admin::policy_check))
+        .route(path::AUDIT_ANCHORS, get(admin::audit_anchors))
+        .route(path::ARCHIVE, get(admin::archive_show))
         .route("/reload", get(reload::get).post(reload::post))
         .route_layer(from_fn_with_state(LOOK_DEADLINE, admission::deadline));
     look.merge(operating()).merge(changing_members()).merge(handling_keys())
@@ -171,44 +172,44 @@ fn administration() -> Router<Arc<Shared>> {
 
 fn changing_members() -> Router<Arc<Shared>> {
     Router::new()
-        .route("/admin/v1/cluster/members", post(admin::members_add))
-        .route("/admin/v1/cluster/members/promote", post(admin::members_promote))
-        .route("/admin/v1/cluster/members/remove", post(admin::members_remove))
-        .route("/admin/v1/cluster/members/replace", post(admin::members_replace))
-        .route("/admin/v1/cluster/members/move", post(admin::members_move))
-        .route("/admin/v1/cluster/transfer-leader", post(admin::cluster_transfer_leader))
-        .route("/admin/v1/cluster/accept-restart", post(admin::cluster_accept_restart))
-        .route("/admin/v1/cluster/join-tokens", get(admin::join_tokens_list).post(admin::join_tokens_create))
-        .route("/admin/v1/cluster/join-tokens/revoke", post(admin::join_tokens_revoke))
+        .route(path::MEMBERS_ADD, post(admin::members_add))
+        .route(path::MEMBERS_PROMOTE, post(admin::members_promote))
+        .route(path::MEMBERS_REMOVE, post(admin::members_remove))
+        .route(path::MEMBERS_REPLACE, post(admin::members_replace))
+        .route(path::MEMBERS_MOVE, post(admin::members_move))
+        .route(path::TRANSFER_LEADER, post(admin::cluster_transfer_leader))
+        .route(path::ACCEPT_RESTART, post(admin::cluster_accept_restart))
+        .route(path::JOIN_TOKENS, get(admin::join_tokens_list).post(admin::join_tokens_create))
+        .route(path::JOIN_TOKENS_REVOKE, post(admin::join_tokens_revoke))
         .route_layer(from_fn_with_state(OPERATOR_DEADLINE, admission::deadline))
 }
 
 fn operating() -> Router<Arc<Shared>> {
     Router::new()
-        .route("/admin/v1/cluster/init", post(admin::cluster_init))
-        .route("/admin/v1/cluster/backup", get(admin::cluster_backup))
-        .route("/admin/v1/cluster/resume", post(admin::cluster_resume))
-        .route("/admin/v1/archive/backfill", post(admin::archive_backfill))
-        .route("/admin/v1/history/export", get(admin::history_export))
-        .route("/admin/v1/history/import", post(admin::history_import))
-        .route("/admin/v1/history/recorded", get(admin::history_recorded))
-        .route("/admin/v1/history/watermarks", get(admin::watermarks_show))
-        .route("/admin/v1/history/watermarks/raise", post(admin::watermarks_raise))
-        .route("/admin/v1/history/watermarks/high", post(admin::watermarks_high_set))
-        .route("/admin/v1/history/watermarks/high/clear", post(admin::watermarks_high_clear))
-        .route("/admin/v1/policy/apply", post(admin::policy_apply))
-        .route("/admin/v1/policy/tokens", get(admin::tokens_list).post(admin::tokens_create))
-        .route("/admin/v1/policy/tokens/revoke", post(admin::tokens_revoke))
+        .route(path::CLUSTER_INIT, post(admin::cluster_init))
+        .route(path::BACKUP, get(admin::cluster_backup))
+        .route(path::RESUME, post(admin::cluster_resume))
+        .route(path::ARCHIVE_BACKFILL, post(admin::archive_backfill))
+        .route(path::HISTORY_EXPORT, get(admin::history_export))
+        .route(path::HISTORY_IMPORT, post(admin::history_import))
+        .route(path::HISTORY_RECORDED, get(admin::history_recorded))
+        .route(path::WATERMARKS, get(admin::watermarks_show))
+        .route(path::WATERMARKS_RAISE, post(admin::watermarks_raise))
+        .route(path::HIGH_WATERMARK, post(admin::watermarks_high_set))
+        .route(path::HIGH_WATERMARK_CLEAR, post(admin::watermarks_high_clear))
+        .route(path::POLICY_APPLY, post(admin::policy_apply))
+        .route(path::TOKENS, get(admin::tokens_list).post(admin::tokens_create))
+        .route(path::TOKENS_REVOKE, post(admin::tokens_revoke))
         .route_layer(from_fn_with_state(OPERATOR_DEADLINE, admission::deadline))
 }
 
 fn handling_keys() -> Router<Arc<Shared>> {
     Router::new()
-        .route("/admin/v1/keys/import", post(admin::keys_import))
-        .route("/admin/v1/keys/delete", post(admin::keys_delete))
-        .route("/admin/v1/keys/rewrap", post(admin::keys_rewrap))
-        .route("/admin/v1/keys/data-keys", get(admin::data_keys_list).post(admin::data_keys_make))
-        .route("/admin/v1/keys/data-keys/remove", post(admin::data_keys_remove))
+        .route(path::KEYS_IMPORT, post(admin::keys_import))
+        .route(path::KEYS_DELETE, post(admin::keys_delete))
+        .route(path::KEYS_REWRAP, post(admin::keys_rewrap))
+        .route(path::DATA_KEYS, get(admin::data_keys_list).post(admin::data_keys_make))
+        .route(path::DATA_KEYS_REMOVE, post(admin::data_keys_remove))
         .route_layer(from_fn(key_deadline))
 }
 

@@ -1,9 +1,11 @@
 //! How a command reaches a cluster: by flags, environment or profile, or by the directory of `consigner dev`.
 
-use super::output;
+use crate::exit::{CommandResult, usage};
+use crate::output;
 use clap::Args;
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::Deployment;
 use consigner_net::ClientTls;
-use consigner_node::client::{CallError, ClusterClient, Deployment};
 use consigner_node::config::Problem;
 use consigner_node::config::profile::Profile;
 use std::path::PathBuf;
@@ -35,38 +37,12 @@ pub struct AccessArgs {
     pub json: bool,
 }
 
-/// Why a cluster cannot be reached at all.
-#[derive(Debug, thiserror::Error)]
-pub enum AccessError {
-    /// Neither way was given.
-    #[error(
-        "say which cluster: --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, CONSIGNER_CA, CONSIGNER_CERT and \
-         CONSIGNER_KEY), --profile, or --dir of `consigner dev`"
-    )]
-    NotGiven,
-    /// Both ways were given.
-    #[error("--dir and --profile each name a cluster: give one of them")]
-    Twice,
-    /// Some of the four values were given.
-    #[error("{}", missing(.0))]
-    Incomplete(Vec<&'static str>),
-    /// A flag, a variable or the profile makes no sense.
-    #[error("{0}")]
-    Unusable(Problem),
-    /// The directory tells of no cluster.
-    #[error(transparent)]
-    Deployment(#[from] consigner_node::client::deployment::DeploymentError),
-    /// The certificates cannot be used.
-    #[error(transparent)]
-    Call(#[from] CallError),
-}
+const NO_CLUSTER_NAMED: &str = "say which cluster: --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, \
+    CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY), --profile, or --dir of `consigner dev`";
 
 impl AccessArgs {
     /// A client with the operator's certificate.
-    ///
-    /// # Errors
-    /// See [`AccessError`].
-    pub fn admin(&self) -> Result<ClusterClient, AccessError> {
+    pub fn admin(&self) -> CommandResult<ClusterClient> {
         if let Some(deployment) = self.deployment()? {
             return Ok(deployment.admin()?);
         }
@@ -88,22 +64,24 @@ impl AccessArgs {
     }
 
     /// The development cluster of `--dir`.
-    pub(super) fn deployment(&self) -> Result<Option<Deployment>, AccessError> {
+    pub(super) fn deployment(&self) -> CommandResult<Option<Deployment>> {
         match &self.dir {
-            Some(_) if self.profile.is_some() => Err(AccessError::Twice),
+            Some(_) if self.profile.is_some() => {
+                Err(usage("--dir and --profile each name a cluster: give one of them"))
+            }
             Some(dir) => Ok(Some(Deployment::read(dir)?)),
             None => Ok(None),
         }
     }
 
     /// Endpoints and certificates; `use_default`: also from the profile that nobody named.
-    pub(super) fn remote(&self, use_default: bool) -> Result<(Vec<String>, ClientTls), AccessError> {
-        match self.completed(use_default).map_err(AccessError::Unusable)? {
+    pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
+        match self.completed(use_default).map_err(usage)? {
             Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key) } if !endpoints.is_empty() => {
                 Ok((endpoints, ClientTls { cert, key, ca }))
             }
-            profile if profile.endpoints.is_empty() => Err(AccessError::NotGiven),
-            profile => Err(AccessError::Incomplete(profile.missing())),
+            profile if profile.endpoints.is_empty() => Err(usage(NO_CLUSTER_NAMED)),
+            profile => Err(usage(missing(&profile.missing()))),
         }
     }
 
@@ -112,13 +90,10 @@ impl AccessArgs {
         Profile { endpoints, ca, cert, key }.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok())
     }
 
-    /// Prints a value as JSON, if asked for; whether it was.
+    /// Prints the value and returns true if `--json` was given.
     pub fn printed_json<T: serde::Serialize>(&self, value: &T) -> bool {
         if self.json {
-            match serde_json::to_string_pretty(value) {
-                Ok(text) => output::line(&text),
-                Err(error) => output::complain(&error.to_string()),
-            }
+            output::json(value);
         }
         self.json
     }
@@ -128,22 +103,4 @@ fn missing(keys: &[&str]) -> String {
     let ways =
         keys.iter().map(|key| format!("--{key} (or CONSIGNER_{}, or `{key}` in the profile)", key.to_uppercase()));
     format!("an endpoint needs certificates; missing: {}", ways.collect::<Vec<_>>().join(", "))
-}
-
-impl AccessError {
-    /// Usage or failure.
-    #[must_use]
-    pub const fn exit(&self) -> super::Exit {
-        match self {
-            Self::NotGiven | Self::Twice | Self::Incomplete(_) | Self::Unusable(_) => super::Exit::Usage,
-            Self::Deployment(_) | Self::Call(_) => super::Exit::Failed,
-        }
-    }
-
-    /// Says what is wrong and how the command ends.
-    #[must_use]
-    pub fn report(&self) -> super::Exit {
-        output::complain(&consigner_base::error::one_line(self));
-        self.exit()
-    }
 }

@@ -1,11 +1,12 @@
 //! `consigner connect`.
 
-use super::access::{AccessArgs, AccessError};
+use super::access::AccessArgs;
+use super::exit::{CommandError, CommandResult};
 use super::{Exit, fail, output};
 use clap::Args;
 use consigner_connect::{self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen};
+use consigner_devnet::deployment::Deployment;
 use consigner_net::{ClientTls, HostAllowlist};
-use consigner_node::client::Deployment;
 use consigner_node::config::{LogConfig, LogFormat, values};
 use consigner_node::serve::logging;
 use consigner_node::serve::token::read_token;
@@ -151,7 +152,7 @@ impl ConnectArgs {
         })
     }
 
-    fn cluster(&self) -> Result<(Vec<String>, ClientTls), AccessError> {
+    fn cluster(&self) -> CommandResult<(Vec<String>, ClientTls)> {
         let access = AccessArgs {
             endpoint: self.endpoint.clone(),
             ca: self.ca.clone(),
@@ -181,7 +182,7 @@ impl ConnectArgs {
                 );
                 return Err(Exit::Usage);
             };
-            let deployment = Deployment::read(dir).map_err(|error| AccessError::from(error).report())?;
+            let deployment = Deployment::read(dir).map_err(|error| CommandError::from(error).report())?;
             identity = Some((deployment.admin_cert, deployment.admin_key));
         }
         let ca = args.keymanager_ca.clone().unwrap_or_else(|| signing.ca.clone());

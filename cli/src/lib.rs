@@ -1,4 +1,4 @@
-//! The command line: what can be asked, and what the process answers to its caller (DESIGN 10 and 11).
+//! The command line: what can be asked, and what the process answers to its caller.
 
 pub mod access;
 pub mod archive;
@@ -10,6 +10,8 @@ mod confirm;
 pub mod connect;
 pub mod dev;
 pub mod doctor;
+mod durations;
+pub mod exit;
 mod from_web3signer;
 pub mod history;
 pub mod keys;
@@ -20,30 +22,14 @@ pub mod run;
 #[cfg(test)]
 mod tests;
 
+pub use exit::Exit;
+
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
+use exit::CommandResult;
 use futures::FutureExt as _;
 use std::ffi::OsString;
 use std::process::ExitCode;
-
-/// Exit codes of commands (DESIGN 10).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exit {
-    /// Everything was done.
-    Done = 0,
-    /// Nothing useful was done.
-    Failed = 1,
-    /// The command line or a file it names makes no sense.
-    Usage = 2,
-    /// Done in part; each item was reported.
-    Partly = 3,
-}
-
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        Self::from(exit as u8)
-    }
-}
 
 /// A remote signer for Ethereum validators that is a cluster.
 #[derive(Debug, Parser)]
@@ -133,21 +119,21 @@ impl Cli {
 pub fn main() -> ExitCode {
     let _last_lines = FinishLog;
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
-    let exit = match cli.command {
-        Command::Run(args) => run::main(&args),
-        Command::Dev(args) => blocking(dev::main(args)),
+    let result = match cli.command {
+        Command::Run(args) => Ok(run::main(&args)),
+        Command::Dev(args) => blocking(dev::main(args).map(Ok)),
         Command::Cluster(args) => blocking(cluster::main(args)),
-        Command::Keys(args) => blocking(keys::main(*args)),
-        Command::History(args) => blocking(history::main(args)),
-        Command::Archive(args) => blocking(archive::main(*args)),
-        Command::Audit(args) => blocking(audit::main(args)),
+        Command::Keys(args) => blocking(keys::main(*args).map(Ok)),
+        Command::History(args) => blocking(history::main(args).map(Ok)),
+        Command::Archive(args) => blocking(archive::main(*args).map(Ok)),
+        Command::Audit(args) => blocking(audit::main(args).map(Ok)),
         Command::Policy(args) => blocking(policy::main(*args)),
-        Command::Connect(args) => blocking(connect::main(args)),
-        Command::Bench(args) => blocking(bench::main(args)),
-        Command::Doctor(args) => blocking(doctor::command::main(args)),
-        Command::Config(args) => config::main(&args),
+        Command::Connect(args) => blocking(connect::main(args).map(Ok)),
+        Command::Bench(args) => blocking(bench::main(args).map(Ok)),
+        Command::Doctor(args) => blocking(doctor::command::main(args).map(Ok)),
+        Command::Config(args) => Ok(config::main(&args)),
     };
-    exit.into()
+    ExitCode::from(result.unwrap_or_else(|error| error.report()) as u8)
 }
 
 /// Finishes the log when it is dropped, so after a panic too.
@@ -160,12 +146,10 @@ impl Drop for FinishLog {
 }
 
 /// Runs a command that talks over the network.
-fn blocking(command: impl Future<Output = Exit>) -> Exit {
-    match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
-        Ok(runtime) => runtime.block_on(command.boxed_local()),
-        Err(error) => fail(&error),
-    }
+fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
+    runtime.block_on(command.boxed_local())
 }
 
 /// Says why and how the command ends.

@@ -6,3 +6,21 @@ pub use consigner_base::output::{line, table};
 pub fn complain(text: &str) {
     consigner_node::serve::logging::plain(&format!("consigner: {text}"));
 }
+
+/// Prints a value as indented JSON.
+pub fn json(value: &impl serde::Serialize) {
+    match serde_json::to_string_pretty(value) {
+        Ok(text) => line(&text),
+        Err(error) => complain(&error.to_string()),
+    }
+}
+
+/// Prints a table.
+pub fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
+    line(&table(head, &Vec::from_iter(rows)));
+}
+
+/// A table cell: the value, or a dash.
+pub fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

@@ -4,9 +4,8 @@
 mod common;
 
 use common::{Dev, START, STOP, deployment, eventually, free_base_port, mainnet, output};
-use consigner_node::client::ClusterClient;
-use consigner_node::client::keys;
-use consigner_node::client::signing::{Chain, Duty, Signed, public_keys, sign};
+use consigner_api::client::{ClusterClient, keys};
+use consigner_devnet::signing::{Chain, Duty, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use http::StatusCode;
 use rustix::process::Signal;

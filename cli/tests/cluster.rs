@@ -4,8 +4,8 @@
 mod common;
 
 use common::{Dev, END, START, STOP, consigner, deployment, eventually, free_base_port, mainnet, output, patiently};
-use consigner_api::{IdleReason, IdleReport};
-use consigner_node::client::signing::{Duty, Vote};
+use consigner_api::wire::{IdleReason, IdleReport};
+use consigner_devnet::signing::{Duty, Vote};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};

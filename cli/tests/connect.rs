@@ -5,15 +5,15 @@ mod common;
 
 use bytes::Bytes;
 use common::{Dev, END, START, STOP, attestation, consigner, deployment, eventually, free_base_port, mainnet, output};
+use consigner_devnet::deployment::Deployment;
 use consigner_devnet::dev::signal_pid;
 use consigner_devnet::faults;
+use consigner_devnet::signing::{Chain, Duty, public_keys};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::Kdf;
 use consigner_keys::{Keystore, Password};
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_node::client::Deployment;
-use consigner_node::client::signing::{Chain, Duty, public_keys};
 use consigner_rules::{PublicKey, Signature};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};

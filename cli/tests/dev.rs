@@ -7,7 +7,7 @@ use common::{
     Dev, START, STOP, alive, attestation, deployment, eventually, free_base_port, mainnet, output, patiently,
 };
 use consigner_devnet::faults;
-use consigner_node::client::signing::{Signed, public_keys};
+use consigner_devnet::signing::{Signed, public_keys};
 use rustix::process::Signal;
 use std::path::Path;
 use std::time::{Duration, Instant};

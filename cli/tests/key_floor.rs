@@ -4,8 +4,8 @@
 mod common;
 
 use common::{Dev, consigner, deployment, free_base_port, mainnet, output, patiently};
+use consigner_devnet::signing::{Chain, Duty, Signed, Vote};
 use consigner_keys::development::interop_secret;
-use consigner_node::client::signing::{Chain, Duty, Signed, Vote};
 use rustix::process::Signal;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

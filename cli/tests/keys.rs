@@ -10,11 +10,12 @@ mod common;
 mod secret_files;
 
 use common::{Dev, START, attestation, consigner, deployment, eventually, free_base_port, mainnet, output, patiently};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::Deployment;
+use consigner_devnet::signing::{Signed, public_keys, sign};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
-use consigner_node::client::signing::{Signed, public_keys, sign};
-use consigner_node::client::{ClusterClient, Deployment};
 use consigner_rules::PublicKey;
 use http::{Method, StatusCode};
 use std::os::unix::fs::PermissionsExt as _;
@@ -140,7 +141,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
 }
 
 /// A history in which the first vote of [`attestation`] is used up.
-fn history_of(public_key: &PublicKey, chain: &consigner_node::client::signing::Chain) -> String {
+fn history_of(public_key: &PublicKey, chain: &consigner_devnet::signing::Chain) -> String {
     let target = chain.newest_fork_epoch() + 10;
     let root = chain.network().genesis_validators_root().unwrap();
     format!(

@@ -4,9 +4,9 @@
 mod common;
 
 use common::{Dev, attestation, deployment, free_base_port, mainnet, output};
+use consigner_devnet::deployment::Deployment;
+use consigner_devnet::signing::{Signed, public_keys, sign};
 use consigner_keys::development::interop_secret;
-use consigner_node::client::Deployment;
-use consigner_node::client::signing::{Signed, public_keys, sign};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

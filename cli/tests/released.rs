@@ -10,10 +10,11 @@ mod common;
 
 use bytes::Bytes;
 use common::{Dev, START, STOP, deployment, output, patiently, until};
+use consigner_api::client::admin;
+use consigner_devnet::deployment::Deployment;
+use consigner_devnet::signing::{Duty, Signed, public_keys};
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
-use consigner_node::client::signing::{Duty, Signed, public_keys};
-use consigner_node::client::{Deployment, admin};
 use consigner_rules::PublicKey;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

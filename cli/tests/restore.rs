@@ -4,9 +4,10 @@
 mod common;
 
 use common::{attestation, deployment, eventually, free_base_port, mainnet, output};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::history;
+use consigner_devnet::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
-use consigner_node::client::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
-use consigner_node::client::{ClusterClient, history};
 use consigner_raft::NodeStatus;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
@@ -244,7 +245,7 @@ async fn all_vote(admin: &ClusterClient) {
     let until = std::time::Instant::now() + DEADLINE;
     let voters = |status: &NodeStatus| status.voters == [1, 2, 3];
     loop {
-        let status = consigner_node::client::admin::status(admin).await;
+        let status = consigner_api::client::admin::status(admin).await;
         let nodes = status.as_ref().map(|status| status.nodes.as_slice()).unwrap_or_default();
         if nodes.len() == 3 && nodes.iter().all(|node| node.status.as_ref().is_some_and(voters)) {
             return;

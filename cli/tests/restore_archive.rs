@@ -7,7 +7,7 @@ mod common;
 mod postgres;
 
 use common::{Dev, attestation, deployment, free_base_port, mainnet, output, patiently};
-use consigner_node::client::signing::{Signed, public_keys};
+use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::archive::{ArchiveMark, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;

@@ -165,7 +165,7 @@ impl Drop for Process {
     }
 }
 
-fn client_tls(deployment: &consigner_node::client::Deployment) -> consigner_net::ClientTls {
+fn client_tls(deployment: &consigner_devnet::deployment::Deployment) -> consigner_net::ClientTls {
     let cert = deployment.client_cert.clone();
     let key = deployment.client_key.clone();
     let ca = deployment.ca.clone();
@@ -173,13 +173,13 @@ fn client_tls(deployment: &consigner_node::client::Deployment) -> consigner_net:
 }
 
 /// The metrics of the first node.
-async fn scrape(deployment: &consigner_node::client::Deployment) -> String {
+async fn scrape(deployment: &consigner_devnet::deployment::Deployment) -> String {
     let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
     let answer = client.request(Method::GET, &deployment.nodes[0].metrics_url, &[], Bytes::new(), common::START).await;
     String::from_utf8(answer.unwrap().body.to_vec()).unwrap()
 }
 
-async fn metrics_answer(deployment: &consigner_node::client::Deployment) {
+async fn metrics_answer(deployment: &consigner_devnet::deployment::Deployment) {
     let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
     let url = deployment.nodes[0].metrics_url.clone();
     let get = async |headers: &[(http::HeaderName, http::HeaderValue)]| {

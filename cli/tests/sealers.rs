@@ -8,10 +8,10 @@
 mod common;
 
 use common::{Dev, START, STOP, attestation, deployment, eventually, free_base_port, mainnet, output};
+use consigner_api::client::ClusterClient;
 use consigner_devnet::dev::signal_pid;
 use consigner_devnet::faults;
-use consigner_node::client::ClusterClient;
-use consigner_node::client::signing::{Chain, Signed, public_keys, sign};
+use consigner_devnet::signing::{Chain, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use http::{Method, StatusCode};
 use rustix::process::Signal;

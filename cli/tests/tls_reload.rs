@@ -4,9 +4,9 @@
 mod common;
 
 use common::{Dev, START, deployment, free_base_port, until};
+use consigner_api::client::ClusterClient;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
-use consigner_node::client::ClusterClient;
 use http::StatusCode;
 use std::path::Path;
 use std::time::Duration;

@@ -13,8 +13,9 @@
     reason = "a tool for developers that ends with the reason"
 )]
 
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::Deployment;
 use consigner_devnet::dev::signal_pid;
-use consigner_node::client::{ClusterClient, Deployment};
 use http::StatusCode;
 use rustix::process::Signal;
 use std::io::{BufRead as _, BufReader};

@@ -1,8 +1,9 @@
 //! Killing the leader of a development cluster and measuring how long nothing is signed.
 
+use crate::deployment::Deployment;
 use crate::dev::signal_pid;
-use consigner_node::client::signing::{Duty, Signed, sign};
-use consigner_node::client::{CallError, ClusterClient, Deployment, admin};
+use crate::signing::{Duty, Signed, sign};
+use consigner_api::client::{CallError, ClusterClient, admin};
 use http::StatusCode;
 use rustix::process::Signal;
 use std::path::Path;
@@ -39,7 +40,7 @@ pub enum FaultError {
     Call(#[from] CallError),
     /// `cluster.json`.
     #[error(transparent)]
-    Deployment(#[from] consigner_node::client::deployment::DeploymentError),
+    Deployment(#[from] crate::deployment::DeploymentError),
     /// A wait took too long.
     #[error("{what} did not happen within {} s", PATIENCE.as_secs())]
     Late {

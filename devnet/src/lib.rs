@@ -1,7 +1,12 @@
 //! A development cluster on loopback, with the tour and the benchmark that run against it.
 
 pub mod bench;
+pub mod deployment;
 pub mod dev;
 pub mod faults;
+pub mod history;
 mod output;
+pub mod signing;
+#[cfg(test)]
+mod signing_tests;
 pub mod tour;

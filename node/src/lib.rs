@@ -4,7 +4,6 @@
 #[cfg(feature = "postgres")]
 pub mod archive;
 pub mod certs;
-pub mod client;
 pub mod config;
 pub mod files;
 pub mod report;

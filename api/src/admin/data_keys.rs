@@ -14,6 +14,9 @@ use crate::key_import::BATCH_DEADLINE;
 use crate::keymanager::{key_turn, read_names};
 use crate::offload::to_its_end;
 use crate::secrets::understand;
+use crate::wire::{
+    CreateDataKey, Data, DataKeyEntry, DataKeys, NewDataKey, RemoveDataKeys, RemovedDataKey, SealerEntry,
+};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
@@ -21,8 +24,6 @@ use consigner_keys::sealing::LOCAL_SEALER;
 use consigner_rules::command::Rejection;
 use consigner_rules::{Command, Outcome};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,35 +68,22 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
     admin.is_still(&shared)?;
     // One that was made here but is not in the state (any more) counts for nothing.
     let known = app.custody.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));
-    let data: Vec<Value> = known
-        .map(|data_key| {
-            json!({
-                "id": hex::encode(data_key.id),
-                "sealer": data_key.sealer,
-                "current": data_key.current,
-                "open": data_key.open,
-                "keys": keys.get(&data_key.id),
-                "waiting_keys": data_key.waiting_keys,
-                "error": data_key.error,
-            })
-        })
-        .collect();
-    let sealers = app.custody.sealers();
-    let configured: Vec<Value> = sealers
-        .iter()
-        .map(|sealer| {
-            let kind = sealer.kind();
-            json!({"kind": kind, "master": sealer.master(), "error": unknown.get(kind)})
-        })
-        .collect();
-    Ok(Json(json!({"in_use": sealers.in_use().kind(), "sealers": configured, "data": data})).into_response())
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Make {
-    #[serde(default)]
-    sealer: Option<String>,
+    let data = known.map(|data_key| DataKeyEntry {
+        id: hex::encode(data_key.id),
+        sealer: data_key.sealer,
+        current: data_key.current,
+        open: data_key.open,
+        keys: keys.get(&data_key.id).copied().unwrap_or_default(),
+        waiting_keys: data_key.waiting_keys as u64,
+        error: data_key.error,
+    });
+    let sealers = app.custody.sealers().iter().map(|sealer| SealerEntry {
+        kind: sealer.kind().to_owned(),
+        master: sealer.master().to_string(),
+        error: unknown.get(sealer.kind()).cloned(),
+    });
+    let in_use = app.custody.sealers().in_use().kind().to_owned();
+    Ok(Json(DataKeys { in_use, sealers: sealers.collect(), data: data.collect() }).into_response())
 }
 
 pub(crate) async fn make(
@@ -105,7 +93,8 @@ pub(crate) async fn make(
 ) -> Result<Response, ApiError> {
     let turn = key_turn(&shared).await?;
     let body = read_names(request).await?;
-    let asked = if body.is_empty() { Make::default() } else { understand(&body, "{\"sealer\": kind or absent}")? };
+    let asked =
+        if body.is_empty() { CreateDataKey::default() } else { understand(&body, "{\"sealer\": kind or absent}")? };
     let app = &shared.app;
     let configured: Vec<&str> = app.custody.sealers().iter().map(|sealer| sealer.kind()).collect();
     if let Some(kind) = asked.sealer.as_deref().filter(|kind| !configured.contains(kind)) {
@@ -120,7 +109,7 @@ pub(crate) async fn make(
         admin.still(&shared).await?;
         add(&shared.app, &admin.actor, asked.sealer.as_deref()).await
     });
-    Ok(Json(json!({"id": hex::encode(id.await?)})).into_response())
+    Ok(Json(NewDataKey { id: hex::encode(id.await?) }).into_response())
 }
 
 async fn add(app: &App, actor: &Actor, kind: Option<&str>) -> Result<[u8; 16], ApiError> {
@@ -136,27 +125,13 @@ async fn add(app: &App, actor: &Actor, kind: Option<&str>) -> Result<[u8; 16], A
     made.map_err(|why| ApiError::Unavailable(format!("no data key could be made: {why}")))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Remove {
-    ids: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct Removed {
-    id: String,
-    status: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<String>,
-}
-
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
     request: Request,
 ) -> Result<Response, ApiError> {
     let turn = key_turn(&shared).await?;
-    let Remove { ids } = understand(&read_names(request).await?, "{\"ids\": [\"..\", ..]}")?;
+    let RemoveDataKeys { ids } = understand(&read_names(request).await?, "{\"ids\": [\"..\", ..]}")?;
     let mut ids: Vec<[u8; 16]> = ids.iter().map(|text| id("ids", text)).collect::<Result<_, _>>()?;
     let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(*id));
@@ -168,11 +143,11 @@ pub(crate) async fn remove(
         admin.still(&shared).await?;
         remove_all(&shared.app, &admin.actor, &ids).await
     });
-    Ok(Json(json!({ "data": removed.await? })).into_response())
+    Ok(Json(Data { data: removed.await? }).into_response())
 }
 
 /// One line per data key, in order.
-async fn remove_all(app: &App, actor: &Actor, ids: &[[u8; 16]]) -> Result<Vec<Removed>, ApiError> {
+async fn remove_all(app: &App, actor: &Actor, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
     let App { cluster, audit, .. } = app;
     let event = |outcome, reason| audit::Event::new(actor, audit::Operation::DataKeyRemove, outcome, reason);
     let begun: Vec<String> = ids.iter().map(|id| format!("data key {}", hex::encode(id))).collect();
@@ -188,21 +163,21 @@ async fn remove_all(app: &App, actor: &Actor, ids: &[[u8; 16]]) -> Result<Vec<Re
         }
     };
     let removed = ids.iter().zip(held).zip(&outcomes).map(|((id, was_held), outcome)| removed(*id, was_held, outcome));
-    let removed: Vec<Removed> = removed.collect();
+    let removed: Vec<RemovedDataKey> = removed.collect();
     let told: Vec<(audit::Outcome, String)> = removed.iter().map(told).collect();
     audit.conclude_all(told.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
     Ok(removed)
 }
 
 /// For the audit.
-fn told(line: &Removed) -> (audit::Outcome, String) {
+fn told(line: &RemovedDataKey) -> (audit::Outcome, String) {
     let done = line.status == "removed";
     let outcome = if done { audit::Outcome::Done } else { audit::Outcome::Unchanged };
-    (outcome, format!("data key {}: {}", line.id, line.message.as_deref().unwrap_or(line.status)))
+    (outcome, format!("data key {}: {}", line.id, line.message.as_deref().unwrap_or(&line.status)))
 }
 
 /// As with deletions of keys: what counts is whether it was held before the call.
-fn removed(id: [u8; 16], was_held_before: bool, outcome: &Outcome) -> Removed {
+fn removed(id: [u8; 16], was_held_before: bool, outcome: &Outcome) -> RemovedDataKey {
     let (status, message) = match outcome {
         Outcome::DataKeyRemoved { was_held } if *was_held || was_held_before => ("removed", None),
         Outcome::DataKeyRemoved { .. } => ("not_found", None),
@@ -229,5 +204,5 @@ fn removed(id: [u8; 16], was_held_before: bool, outcome: &Outcome) -> Removed {
         | Outcome::KeyDeleted { .. }
         | Outcome::Resealed { .. } => ("error", Some("the cluster answered another question".to_owned())),
     };
-    Removed { id: hex::encode(id), status, message }
+    RemovedDataKey { id: hex::encode(id), status: status.to_owned(), message }
 }

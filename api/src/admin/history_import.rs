@@ -13,12 +13,12 @@ use crate::error::ApiError;
 use crate::history::{Merged, check_future, future_warning, merge};
 use crate::json::Json;
 use crate::offload::{compute, to_its_end};
+use crate::wire::{Data, ImportLine};
 use axum::extract::{RawQuery, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_rules::interchange::{Interchange, InterchangeError, ValidatorReport};
 use consigner_rules::{HistoryImport, PublicKey, Root};
-use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,32 +29,6 @@ const BODY: BodyRules = BodyRules { bytes_max: 256 << 20, time_max: Duration::fr
 
 /// What lets a history end far ahead of the clock.
 const ALLOW_FUTURE: (&str, &str) = ("allow-future", "true");
-
-/// What became of one validator of the file.
-#[derive(Debug, Serialize)]
-struct Line {
-    pubkey: PublicKey,
-    status: Status,
-    /// The greatest that the file has; absent: no record of that kind.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    slot: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    source_epoch: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    target_epoch: Option<String>,
-    message: String,
-    /// Its records prove that two signers ran with this key.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    two_signers: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Status {
-    Merged,
-    Unchanged,
-    Error,
-}
 
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
@@ -79,7 +53,7 @@ pub(crate) async fn post(
         let _turn = turn;
         merge_all(&shared, &admin, histories, &reports).await
     });
-    Ok(Json(serde_json::json!({ "data": lines.await? })).into_response())
+    Ok(Json(Data { data: lines.await? }).into_response())
 }
 
 /// One line per validator of the file.
@@ -88,7 +62,7 @@ async fn merge_all(
     admin: &Admin,
     histories: Vec<HistoryImport>,
     reports: &[ValidatorReport],
-) -> Result<Vec<Line>, ApiError> {
+) -> Result<Vec<ImportLine>, ApiError> {
     let (app, actor) = (&shared.app, &admin.actor);
     admin.still(shared).await?;
     let named: Vec<PublicKey> = histories.iter().map(|history| history.public_key).collect();
@@ -107,12 +81,12 @@ async fn merge_all(
             return Err(why.into());
         }
     };
-    let lines: Vec<Line> = reports
+    let lines: Vec<ImportLine> = reports
         .iter()
         .map(|report| line(app, report, maxima.get(&report.public_key), results.remove(&report.public_key)))
         .collect();
-    let count = |status| lines.iter().filter(|line| line.status == status).count();
-    let (merged, unchanged, failed) = (count(Status::Merged), count(Status::Unchanged), count(Status::Error));
+    let count = |status: &str| lines.iter().filter(|line| line.status == status).count();
+    let (merged, unchanged, failed) = (count("merged"), count("unchanged"), count("error"));
     let outcome = if failed > 0 { audit::Outcome::Failed } else { audit::Outcome::Done };
     let reason = &format!("merged {merged}, unchanged {unchanged}, failed {failed}");
     app.audit.conclude(&audit::Event { outcome, reason, ..event }).await?;
@@ -125,15 +99,15 @@ fn understand(text: &[u8], root: &Root) -> Result<(Vec<HistoryImport>, Vec<Valid
     Ok((file.reduce(), file.report()))
 }
 
-fn line(app: &App, report: &ValidatorReport, maxima: Option<&HistoryImport>, result: Option<Merged>) -> Line {
+fn line(app: &App, report: &ValidatorReport, maxima: Option<&HistoryImport>, result: Option<Merged>) -> ImportLine {
     let (status, mut message) = match result {
-        Some(Ok(true)) => (Status::Merged, counts(report)),
-        Some(Ok(false)) => (Status::Unchanged, format!("{}: nothing newer than what is known", counts(report))),
-        Some(Err(why)) => (Status::Error, why),
+        Some(Ok(true)) => ("merged", counts(report)),
+        Some(Ok(false)) => ("unchanged", format!("{}: nothing newer than what is known", counts(report))),
+        Some(Err(why)) => ("error", why),
         None if report.blocks + report.attestations == 0 => {
-            (Status::Unchanged, "no records: the file says nothing of what it signed".to_owned())
+            ("unchanged", "no records: the file says nothing of what it signed".to_owned())
         }
-        None => (Status::Error, "no outcome".to_owned()),
+        None => ("error", "no outcome".to_owned()),
     };
     for warning in &report.warnings {
         message.push_str("; warning: ");
@@ -147,9 +121,9 @@ fn line(app: &App, report: &ValidatorReport, maxima: Option<&HistoryImport>, res
         message.push_str("; two signers ran with this key: stop one of them");
     }
     let votes = maxima.and_then(|maxima| maxima.attestation);
-    Line {
-        pubkey: report.public_key,
-        status,
+    ImportLine {
+        pubkey: report.public_key.to_string(),
+        status: status.to_owned(),
         slot: maxima.and_then(|maxima| maxima.block).map(|block| block.slot.to_string()),
         source_epoch: votes.map(|votes| votes.max_source_epoch.to_string()),
         target_epoch: votes.map(|votes| votes.max_target_epoch.to_string()),

@@ -1,7 +1,7 @@
 //! What the calls about histories have in common: lists of keys in a query or a body, numbers as decimal text.
 
+use crate::wire::Number;
 use consigner_rules::PublicKey;
-use serde::Deserialize;
 use std::collections::BTreeSet;
 
 /// The pairs of a query, in order.
@@ -33,14 +33,6 @@ pub(super) fn only_keys(query: &str) -> Result<Option<BTreeSet<PublicKey>>, Stri
         add_keys(&mut keys, value)?;
     }
     Ok(keys)
-}
-
-/// A number of 64 bits: as decimal text, as everywhere in the Ethereum APIs, or as a JSON number.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(untagged)]
-pub(super) enum Number {
-    Whole(u64),
-    Text(String),
 }
 
 impl Number {

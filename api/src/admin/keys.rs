@@ -17,22 +17,13 @@ use crate::keymanager::import::{
 use crate::keymanager::{KEY_BODY, key_turn, pubkeys, read_names};
 use crate::offload::{compute, to_its_end};
 use crate::secrets::{self, SecretText, understand};
+use crate::wire::{Data, ImportKeys, KeyEntry, PlainKey};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
 use consigner_rules::{PublicKey, Root};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-#[derive(Serialize)]
-struct Held {
-    pubkey: PublicKey,
-    data_key: String,
-    sealer: Option<String>,
-    open: bool,
-}
 
 pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Response, ApiError> {
     let app = &shared.app;
@@ -50,14 +41,14 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
         let reached = admin.reach(&shared)?.among(keys.keys().copied().collect());
         let held = |pubkey: PublicKey| {
             let data_key = keys.get(&pubkey)?;
-            Some(Held {
+            Some(KeyEntry {
                 pubkey,
                 data_key: hex::encode(data_key),
                 sealer: sealers.get(data_key).cloned(),
                 open: shared.app.keyring.contains(&pubkey),
             })
         };
-        Ok(Json(json!({"data": reached.into_iter().filter_map(held).collect::<Vec<_>>()})).into_response())
+        Ok(Json(Data { data: reached.into_iter().filter_map(held).collect() }).into_response())
     })
     .await?
 }
@@ -65,25 +56,6 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
 /// What is asked for, as it is said in a refusal.
 const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" or absent, \"accept\": \
                      [\"0x..\"] or absent}";
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Body {
-    keys: Vec<Secret>,
-    #[serde(default)]
-    slashing_protection: Option<String>,
-    #[serde(default)]
-    accept: BTreeSet<PublicKey>,
-    /// Keys of which only is asked what would speak against them.
-    #[serde(default)]
-    check: Vec<PublicKey>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Secret {
-    secret: SecretText,
-}
 
 pub(crate) async fn import(
     State(shared): State<Arc<Shared>>,
@@ -101,13 +73,13 @@ pub(crate) async fn import(
         }
         let refused = along.objections(&shared, &admin.reach(&shared)?, &check);
         let refused = check.into_iter().zip(refused).filter_map(|(key, why)| Some(line(key, Err(why?))));
-        return Ok(Json(json!({ "data": refused.collect::<Vec<_>>() })).into_response());
+        return Ok(Json(Data { data: refused.collect() }).into_response());
     }
     let lines = to_its_end(async move {
         let _turn = turn;
         import_all(&shared, &admin, read, &along).await
     });
-    Ok(Json(json!({ "data": lines.await? })).into_response())
+    Ok(Json(Data { data: lines.await? }).into_response())
 }
 
 /// One line per secret, in order.
@@ -149,14 +121,14 @@ async fn import_all(shared: &Shared, admin: &Admin, read: Secrets, along: &Along
 pub(crate) type Secrets = Vec<Result<SecretKey, String>>;
 
 pub(crate) fn understood(body: &[u8], root: &Root) -> Result<(Secrets, Along, Vec<PublicKey>), ApiError> {
-    let Body { keys, slashing_protection, accept, check } = understand(body, SHAPE)?;
+    let ImportKeys { keys, slashing_protection, accept, check } = understand(body, SHAPE)?;
     if !keys.is_empty() && !check.is_empty() {
         return Err(ApiError::BadRequest(
             "check: nothing is imported in a call that asks, so \"keys\" must be empty".to_owned(),
         ));
     }
     let along = Along::read(slashing_protection.as_deref(), accept, root)?;
-    let read = |Secret { secret: SecretText(text) }| text.parse::<SecretKey>().map_err(|why| why.to_string());
+    let read = |PlainKey { secret: SecretText(text) }| text.parse::<SecretKey>().map_err(|why| why.to_string());
     Ok((keys.into_iter().map(read).collect(), along, check))
 }
 

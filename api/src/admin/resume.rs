@@ -11,14 +11,13 @@ use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::offload::to_its_end;
+use crate::wire::{Number, Resume, ResumeFloor, Resumed};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_raft::restore::{ResumeAt, Resumption, resume_floor};
 use consigner_rules::command::Floor;
 use consigner_rules::{Command, Epoch, Outcome};
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,22 +26,6 @@ const BODY: BodyRules = BodyRules { bytes_max: 1 << 10, time_max: Duration::from
 
 /// For one command, an election included.
 const DEADLINE: Duration = Duration::from_secs(20);
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Resume {
-    at: At,
-    /// The clock is right, although most validators have records ahead of it.
-    #[serde(default)]
-    allow_future: bool,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-enum At {
-    Epoch(Epoch),
-    Word(String),
-}
 
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
@@ -68,9 +51,8 @@ pub(crate) async fn post(
             app.cluster.may_resume_below_histories().await.map_err(|why| ApiError::Conflict(why.to_string()))?;
         }
         let raised = resume(&shared, &admin, epoch, floor).await?;
-        let Floor { slot, source, target } = floor;
-        let floor = json!({"slot": slot, "source_epoch": source, "target_epoch": target});
-        Ok(json!({"epoch": epoch, "floor": floor, "raised": raised, "wait": wait, "ahead": ahead}))
+        let floor = ResumeFloor { slot: floor.slot, source_epoch: floor.source, target_epoch: floor.target };
+        Ok(Resumed { epoch, floor, raised, wait: Some(wait), ahead })
     });
     Ok(Json(done.await?).into_response())
 }
@@ -79,8 +61,8 @@ fn understand(body: &[u8]) -> Result<(ResumeAt, bool), String> {
     let Resume { at, allow_future } =
         serde_json::from_slice(body).map_err(|why| format!("expected {{\"at\": epoch or \"now\"}}: {why}"))?;
     let at = match at {
-        At::Epoch(epoch) => ResumeAt::Epoch(epoch),
-        At::Word(word) => word.parse().map_err(|why| format!("at: {why}"))?,
+        Number::Whole(epoch) => ResumeAt::Epoch(epoch),
+        Number::Text(word) => word.parse().map_err(|why| format!("at: {why}"))?,
     };
     Ok((at, allow_future))
 }

@@ -16,13 +16,13 @@ use crate::key_import::{BATCH_DEADLINE, rejection};
 use crate::keymanager::{key_turn, read_names};
 use crate::offload::{compute, to_its_end};
 use crate::secrets::understand;
+use crate::wire::{Rewrap, Rewrapped};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_keys::{Custody, CustodyError};
 use consigner_rules::command::{DataKey, ResealedKey};
 use consigner_rules::{Command, SealedKey, State as Agreed};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,24 +34,6 @@ const MOVED_MAX: usize = 5000;
 
 /// Keys in one command: about 200 bytes each, so a command is less than half of what an entry may hold.
 const BATCH: usize = 500;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Rewrap {
-    data_key: String,
-    #[serde(default)]
-    max: Option<usize>,
-}
-
-/// What one call did.
-#[derive(Debug, Default, Serialize)]
-struct Report {
-    moved: usize,
-    skipped: usize,
-    remaining: usize,
-    /// Why keys were skipped, one line per reason.
-    why: BTreeSet<String>,
-}
 
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
@@ -80,9 +62,14 @@ pub(crate) async fn post(
     Ok(Json(report.await?).into_response())
 }
 
-async fn conclude(app: &App, actor: &Actor, to: [u8; 16], report: &Result<Report, ApiError>) -> Result<(), AuditError> {
+async fn conclude(
+    app: &App,
+    actor: &Actor,
+    to: [u8; 16],
+    report: &Result<Rewrapped, ApiError>,
+) -> Result<(), AuditError> {
     let (outcome, reason) = match report {
-        Ok(Report { moved, skipped, remaining, .. }) => {
+        Ok(Rewrapped { moved, skipped, remaining, .. }) => {
             let outcome = if *moved > 0 { audit::Outcome::Done } else { audit::Outcome::Unchanged };
             let counts = format!("moved {moved}, skipped {skipped}, remaining {remaining}");
             (outcome, format!("to data key {}: {counts}", hex::encode(to)))
@@ -92,10 +79,10 @@ async fn conclude(app: &App, actor: &Actor, to: [u8; 16], report: &Result<Report
     app.audit.conclude(&audit::Event::new(actor, audit::Operation::Rewrap, outcome, &reason)).await
 }
 
-async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Report, ApiError> {
+async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, ApiError> {
     app.cluster.barrier(BARRIER_DEADLINE).await?;
     open(app, to).await?;
-    let mut report = Report::default();
+    let mut report = Rewrapped::default();
     let (movable, blocked) = app.cluster.read(|state| candidates(state, &app.custody, &to));
     for (data_key, keys) in blocked {
         report.skipped += keys;

@@ -2,23 +2,18 @@
 
 use crate::error::ApiError;
 use crate::secrets::understand;
+use crate::wire::DeleteKeys;
 use consigner_rules::PublicKey;
-use serde::Deserialize;
 
 /// Characters of a wrong key that the answer repeats: a little more than a right one has.
 const QUOTED_MAX: usize = 110;
-
-#[derive(Deserialize)]
-struct Named {
-    pubkeys: Vec<String>,
-}
 
 /// Reads `{"pubkeys": ["0x..", ..]}`.
 ///
 /// # Errors
 /// 400 that names the first item that is not `0x` and 96 hexadecimal digits, as the specification's pattern asks.
 pub(crate) fn read(body: &[u8]) -> Result<Vec<PublicKey>, ApiError> {
-    let Named { pubkeys } = understand(body, "{\"pubkeys\": [\"0x..\", ..]}")?;
+    let DeleteKeys { pubkeys } = understand(body, "{\"pubkeys\": [\"0x..\", ..]}")?;
     let parsed = pubkeys.iter().enumerate().map(|(index, text)| {
         parse(text).map_err(|why| ApiError::BadRequest(format!("pubkeys[{index}] {}: {why}", quoted(text))))
     });

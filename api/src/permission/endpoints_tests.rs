@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 /// The text of the router, in which every route is one call of `.route("..", get(..).post(..))`.
 const ROUTER: &str = include_str!("../router.rs");
 
+const PATHS: &str = include_str!("../wire/path.rs");
+
 const METHODS: [&str; 7] = ["get", "post", "put", "delete", "patch", "options", "any"];
 
 /// Method and path of every route that the router has, from its text.
@@ -16,7 +18,11 @@ fn routes() -> BTreeSet<(String, &'static str)> {
     let mut found = BTreeSet::new();
     let ends = |text: &'static str| text.split(".route_layer(").next().unwrap();
     for route in ROUTER.split(".route(").skip(1).map(ends) {
-        let path = route.trim_start().strip_prefix('"').expect("a path").split('"').next().unwrap();
+        let path = match route.trim_start().strip_prefix("path::") {
+            Some(named) => PATHS.split_once(&format!("const {}:", named.split(',').next().unwrap())).expect("a path").1,
+            None => route,
+        };
+        let path = path.split('"').nth(1).expect("a path");
         let words =
             route.split('(').map(|before| before.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '_').next());
         let methods: Vec<&str> = words.flatten().filter(|word| METHODS.contains(word)).collect();

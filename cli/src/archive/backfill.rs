@@ -5,7 +5,7 @@ use crate::access::AccessArgs;
 use crate::{Exit, fail, output};
 use clap::Args;
 use consigner_api::Backfilled;
-use consigner_node::client::archive;
+use consigner_api::client::archive;
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -8,8 +8,9 @@
 
 use super::maxima::Maxima;
 use consigner_api::MarkView;
-use consigner_node::client::records::{self, Which};
-use consigner_node::client::{CallError, ClusterClient, archive};
+use consigner_api::client::records::{self, Which};
+use consigner_api::client::{CallError, ClusterClient, archive};
+use consigner_api::wire::File;
 use consigner_rules::Root;
 use consigner_rules::archive::ArchiveMark;
 use serde::Serialize;
@@ -125,7 +126,7 @@ impl Live {
 }
 
 /// What one node recorded behind `after`, and from which log index on it has everything.
-async fn behind(client: &ClusterClient, after: u64) -> Result<(u64, Vec<records::File>), LiveError> {
+async fn behind(client: &ClusterClient, after: u64) -> Result<(u64, Vec<File>), LiveError> {
     let number = |text: &str| text.parse::<u64>().map_err(|_| LiveError::Answer(format!("{text:?} is no number")));
     let (mut files, mut next, mut upto, mut since) = (Vec::new(), after.to_string(), None, 0);
     loop {

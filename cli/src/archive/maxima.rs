@@ -2,7 +2,7 @@
 //!
 //! Deliberately absent: where the lists come from ([`super::live`], [`super::segments`], a database).
 
-use consigner_node::client::records::{File, MarkLine};
+use consigner_api::wire::{File, MarkLine};
 use consigner_rules::command::{Floor, HistoryImport};
 use consigner_rules::{AgreedDuty, Change, PublicKey};
 use std::collections::BTreeMap;
@@ -168,7 +168,7 @@ mod tests {
         let lines = [MarkLine {
             pubkey: PublicKey([1; 48]).to_string(),
             held: true,
-            marks: consigner_node::client::records::Marks {
+            marks: consigner_api::wire::Marks {
                 slot: Some("64".to_owned()),
                 source_epoch: Some("1".to_owned()),
                 target_epoch: Some("2".to_owned()),

@@ -6,9 +6,9 @@ use crate::audit::escaped;
 use crate::progress::human;
 use crate::{Exit, output};
 use clap::Args;
+use consigner_api::client::archive::{self, Look};
 use consigner_api::{ArchiveTrouble, ArchiveView, ExporterState};
 use consigner_base::error::one_line;
-use consigner_node::client::archive::{self, Look};
 use consigner_raft::OutboxLevel;
 use serde_json::json;
 use std::time::Duration;
@@ -167,8 +167,8 @@ fn size(bytes: u64) -> String {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
+    use consigner_api::client::CallError;
     use consigner_api::{ExporterStatus, MarkView};
-    use consigner_node::client::CallError;
     use consigner_raft::OutboxStatus;
 
     fn view(state: ExporterState) -> ArchiveView {

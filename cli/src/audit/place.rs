@@ -3,7 +3,7 @@
 use crate::run::load;
 use crate::{Exit, output};
 use clap::Args;
-use consigner_node::client::Deployment;
+use consigner_devnet::deployment::Deployment;
 use std::path::{Path, PathBuf};
 
 /// Flags that name the lines of one node.

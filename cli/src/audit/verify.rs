@@ -7,7 +7,6 @@ use crate::progress::Progress;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::time;
-use consigner_node::client::audit;
 use consigner_storage::AuditError;
 use consigner_storage::audit::{Expect, VerifyError, VerifyFailure, VerifyReport, verify};
 use serde::Serialize;
@@ -105,7 +104,7 @@ async fn anchors(args: &VerifyArgs) -> Result<(Option<Vec<consigner_storage::aud
         return Ok((None, Vec::new()));
     }
     let client = args.access.admin().map_err(|error| error.report())?;
-    match audit::anchors(&client).await {
+    match super::anchors::anchors(&client).await {
         Ok(found) => Ok((Some(found.anchors), found.silent)),
         Err(error) => {
             let why = consigner_base::error::one_line(&error);

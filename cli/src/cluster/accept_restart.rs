@@ -1,11 +1,12 @@
 //! `consigner cluster accept-restart`.
 
-use super::super::access::{AccessArgs, AccessError};
-use super::super::{Exit, fail, output};
+use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::Args;
-use consigner_node::client::members;
-use consigner_node::client::membership;
-use consigner_node::client::{ClusterClient, Deployment};
+use consigner_api::client::{ClusterClient, members};
+use consigner_api::wire::{FollowedPeer, MemberId, RestartAccepted, path};
+use serde_json::json;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -25,33 +26,32 @@ A node that starts waits until enough others have said that its disk is not an o
 are gone for good and you know that this disk is the newest: an older one could sign what was signed already.
 Exit codes: 0 done, 1 failed or refused, 2 usage.";
 
-pub(super) async fn main(args: &AcceptRestartArgs) -> Exit {
-    let client = match own_client(args).await {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    match membership::accept_restart(&client, args.id).await {
-        Ok(answer) => {
-            if !args.access.printed_json(&answer) {
-                let missing = &answer["missing"];
-                output::line(&format!("node {} takes part; nodes that did not vouch for it: {missing}", args.id));
-                let follows = &answer["follows"];
-                if !follows.is_null() {
-                    let by = &follows["certificate"];
-                    let members = &follows["members"];
-                    output::line(&format!("it follows the node with the certificate {by}: the members are {members}"));
-                }
-            }
-            Exit::Done
+pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
+    let client = client_of_node(args).await?;
+    let accepted: RestartAccepted = client.post(path::ACCEPT_RESTART, &MemberId { id: args.id }).await?;
+    if !args.access.printed_json(&accepted) {
+        output::line(&format!(
+            "node {} takes part; nodes that did not vouch for it: {}",
+            args.id,
+            json!(accepted.missing)
+        ));
+        if let Some(FollowedPeer { certificate, members, .. }) = &accepted.follows {
+            output::line(&format!(
+                "it follows the node with the certificate {}: the members are {}",
+                json!(certificate),
+                json!(members)
+            ));
         }
-        Err(error) => fail(&error),
     }
+    Ok(Exit::Done)
 }
 
-/// Towards the node itself: no other can open its gate.
-async fn own_client(args: &AcceptRestartArgs) -> Result<ClusterClient, AccessError> {
+/// Only the waiting node itself can accept its restart.
+async fn client_of_node(args: &AcceptRestartArgs) -> CommandResult<ClusterClient> {
     let client = args.access.admin()?;
-    let Some(dir) = &args.access.dir else { return Ok(members::endpoint_of(&client, args.id).await.unwrap_or(client)) };
-    let deployment = Deployment::read(dir)?;
-    Ok(deployment.node(args.id).map_or_else(|| client.clone(), |node| client.only(&node.api_url)))
+    let node = match args.access.deployment()? {
+        Some(deployment) => deployment.node(args.id).map(|node| client.only(&node.api_url)),
+        None => members::endpoint_of(&client, args.id).await,
+    };
+    Ok(node.unwrap_or(client))
 }

@@ -3,13 +3,15 @@
 //! In: the content of a backup from any node. Out: one file that may lie anywhere, read back before it counts.
 //! Deliberately absent: overwriting an older backup, and telling the nodes the passphrase.
 
-use super::super::access::AccessArgs;
-use super::super::{Exit, fail, output};
+use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use consigner_api::client::{CallError, ClusterClient, OPERATE};
+use consigner_api::wire::path;
 use consigner_keys::backup::{BackupFileError, BackupPassphrase, decrypt, encrypt};
 use consigner_keys::secret_file::{Reading, SecretFile};
-use consigner_node::client::{CallError, ClusterClient, OPERATE};
 use consigner_node::files::{self, PrivateFileError};
 use consigner_raft::{BackupSummary, Maxima, ReadBackupError, read_backup};
 use consigner_rules::State;
@@ -59,8 +61,6 @@ const EXAMPLES: &str = "Examples:
 The file holds sealed keys, histories and policy; no key in the clear. To sign with its keys one needs the passphrase and
 what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster signs on meanwhile.
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
-
-const BACKUP: &str = "/admin/v1/cluster/backup";
 
 /// The longest passphrase fits, also in UTF-16.
 const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
@@ -117,28 +117,14 @@ pub(super) enum BackupFault {
     Panicked,
 }
 
-pub(super) async fn main(args: &BackupArgs) -> Exit {
+pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     if let Some(BackupCommand::Verify(args)) = &args.command {
-        return match verify(args) {
-            Ok(summary) => {
-                tell(&args.file, &summary, args.json);
-                Exit::Done
-            }
-            Err(error) => fail(&error),
-        };
+        tell(&args.file, &verify(args)?, args.json);
+        return Ok(Exit::Done);
     }
-    let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else { return Exit::Usage };
-    let client = match super::admin(&args.access) {
-        Ok(client) => client,
-        Err(exit) => return exit,
-    };
-    match make(&client, to, passphrase_file).await {
-        Ok(summary) => {
-            tell(to, &summary, args.access.json);
-            Exit::Done
-        }
-        Err(error) => fail(&error),
-    }
+    let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else { return Ok(Exit::Usage) };
+    tell(to, &make(&args.access.admin()?, to, passphrase_file).await?, args.access.json);
+    Ok(Exit::Done)
 }
 
 async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary, BackupFault> {
@@ -153,7 +139,7 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
     if to.exists() {
         return Err(BackupFault::Exists(to.to_owned()));
     }
-    let answer = client.call(Method::GET, BACKUP, &[], Bytes::new(), OPERATE).await?.ok()?;
+    let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), OPERATE).await?.ok()?;
     let content = answer.response.body;
     let (summary, _) =
         read_backup(&content).map_err(|source| BackupFault::Content { path: answer.url.into(), source })?;

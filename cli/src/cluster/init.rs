@@ -1,9 +1,11 @@
 //! `consigner cluster init`.
 
-use super::super::access::AccessArgs;
-use super::super::{Exit, fail, output};
+use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::Args;
-use consigner_node::client::admin::{self, InitMember};
+use consigner_api::client::admin;
+use consigner_api::wire::InitMember;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -25,7 +27,8 @@ fn member(text: &str) -> Result<InitMember, String> {
     let mut parts = text.split(',').map(str::trim);
     let mut part = |what: &str| parts.next().filter(|part| !part.is_empty()).ok_or(format!("{what} is missing"));
     let id = part("ID")?.parse().map_err(|_| "ID must be a whole number".to_owned())?;
-    let (name, peer_addr) = (part("NAME")?.to_owned(), part("PEER-HOST:PORT")?.to_owned());
+    let name = part("NAME")?.to_owned();
+    let peer_addr = part("PEER-HOST:PORT")?.to_owned();
     let api_url = parts.next().unwrap_or_default().to_owned();
     if parts.next().is_some() {
         return Err("more than four parts".to_owned());
@@ -33,20 +36,10 @@ fn member(text: &str) -> Result<InitMember, String> {
     Ok(InitMember { id, name, peer_addr, api_url })
 }
 
-pub(super) async fn main(args: &InitArgs) -> Exit {
-    let client = match super::admin(&args.access) {
-        Ok(client) => client,
-        Err(exit) => return exit,
-    };
-    match admin::initialise(&client, &args.members).await {
-        Ok(answer) => {
-            let body: serde_json::Value = answer.json().unwrap_or_default();
-            if !args.access.printed_json(&body) {
-                let id = body.get("cluster_id").and_then(|id| id.as_str()).unwrap_or("?");
-                output::line(&format!("cluster {id} of {} members is initialised", args.members.len()));
-            }
-            Exit::Done
-        }
-        Err(error) => fail(&error),
+pub(super) async fn main(args: &InitArgs) -> CommandResult {
+    let cluster = admin::initialise(&args.access.admin()?, &args.members).await?;
+    if !args.access.printed_json(&cluster) {
+        output::line(&format!("cluster {} of {} members is initialised", cluster.cluster_id, cluster.members.len()));
     }
+    Ok(Exit::Done)
 }

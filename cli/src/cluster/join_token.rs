@@ -1,15 +1,17 @@
 //! `consigner cluster join-token`.
 
-use super::super::access::AccessArgs;
-use super::super::{Exit, fail, output};
-use super::members::lifetime;
+use crate::access::AccessArgs;
+use crate::durations::lifetime;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
+use crate::progress::human;
 use clap::Args;
-use consigner_base::time;
-use consigner_node::client::ClusterClient;
-use consigner_node::client::membership::{self, JoinTokenEntry};
+use consigner_api::client::{CallError, ClusterClient};
+use consigner_api::wire::{CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path};
+use consigner_base::time::format_ms;
 use consigner_node::files;
 use serde_json::json;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Debug, Args)]
@@ -21,7 +23,7 @@ pub(super) struct JoinTokenArgs {
     #[arg(long, value_name = "ID", required_unless_present_any = ["list", "revoke"])]
     #[arg(conflicts_with_all = ["list", "revoke"])]
     id: Option<u64>,
-    /// How long it may (10m, 2d), or until when (2026-01-31T12:00:00Z)
+    /// The token's lifetime (10m, 2d), or when it expires (2026-01-31T12:00:00Z)
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
     expires: Duration,
     /// Write the token to this new file (mode 0600) instead of printing it
@@ -30,7 +32,7 @@ pub(super) struct JoinTokenArgs {
     /// Show the tokens that the cluster holds, without their texts
     #[arg(long, conflicts_with = "revoke")]
     list: bool,
-    /// Take a token back, by the id that --list shows
+    /// Revoke a token, by the id that --list shows
     #[arg(long, value_name = "TOKEN-ID")]
     revoke: Option<String>,
 }
@@ -44,85 +46,54 @@ const EXAMPLES: &str = "Examples:
 The token is printed once. Name its file in the new node's cluster.join-token-file, then `consigner cluster add`.
 Exit codes: 0 done, 1 failed, 2 usage, 3 nothing to revoke.";
 
-pub(super) async fn main(args: &JoinTokenArgs) -> Exit {
-    let client = match super::admin(&args.access) {
-        Ok(client) => client,
-        Err(exit) => return exit,
-    };
-    match (args.id, &args.revoke) {
-        (Some(id), _) => create(args, &client, id).await,
-        (None, Some(token)) => revoke(args, &client, token).await,
-        (None, None) => list(args, &client).await,
+pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
+    let client = args.access.admin()?;
+    if let Some(node) = args.id {
+        return create(args, &client, node).await;
     }
+    if let Some(id) = &args.revoke {
+        let status = revoke(&client, id).await?.status;
+        if !args.access.printed_json(&json!({"id": id, "status": status})) {
+            output::line(&format!("join token {id}: {status}"));
+        }
+        return Ok(if status == "revoked" { Exit::Done } else { Exit::Partly });
+    }
+    let tokens: Data<JoinTokenEntry> = client.get(path::JOIN_TOKENS).await?;
+    if !args.access.printed_json(&tokens) {
+        output::print_table(&["TOKEN", "NODE", "STATE", "ENDS"], tokens.data.iter().map(row));
+    }
+    Ok(Exit::Done)
 }
 
-async fn create(args: &JoinTokenArgs, client: &ClusterClient, id: u64) -> Exit {
-    let made = match membership::create_join_token(client, id, args.expires.as_secs()).await {
-        Ok(made) => made,
-        Err(error) => return fail(&error),
-    };
+async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> CommandResult {
+    let request = CreateJoinToken { node, expires_in_s: args.expires.as_secs() };
+    let created: NewJoinToken = client.post(path::JOIN_TOKENS, &request).await?;
+    let NewJoinToken { id, token, expires_ms, .. } = &created;
     let Some(file) = &args.to else {
-        if !args.access.printed_json(&made) {
-            output::line(&made.token);
+        if !args.access.printed_json(&created) {
+            output::line(&token.0);
         }
-        return Exit::Done;
+        return Ok(Exit::Done);
     };
-    if let Err(error) = written(file, &made.token) {
+    if let Err(error) = files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET) {
         output::complain(&format!("{}: {error}", file.display()));
-        return take_back(client, &made.id).await;
+        // Nobody has the token's text.
+        revoke(client, id).await?;
+        return Ok(Exit::Failed);
     }
-    let public = json!({"id": made.id, "node": made.node, "expires_ms": made.expires_ms, "file": file});
-    if !args.access.printed_json(&public) {
-        output::line(&format!(
-            "join token {} for node {id} is in {}; it ends {}",
-            made.id,
-            file.display(),
-            time::format_ms(made.expires_ms)
-        ));
+    if !args.access.printed_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file})) {
+        let ends = format_ms(*expires_ms);
+        output::line(&format!("join token {id} for node {node} is in {}; it ends {ends}", file.display()));
     }
-    Exit::Done
+    Ok(Exit::Done)
 }
 
-fn written(file: &Path, token: &str) -> std::io::Result<()> {
-    files::create(file, format!("{token}\n").as_bytes(), files::SECRET)
-}
-
-/// A token that nobody has is of no use to anybody.
-async fn take_back(client: &ClusterClient, token: &str) -> Exit {
-    if let Err(error) = membership::revoke_join_token(client, token).await {
-        let _failed = fail(&error);
-    }
-    Exit::Failed
-}
-
-async fn revoke(args: &JoinTokenArgs, client: &ClusterClient, token: &str) -> Exit {
-    match membership::revoke_join_token(client, token).await {
-        Ok(was_held) => {
-            let status = if was_held { "revoked" } else { "not_found" };
-            if !args.access.printed_json(&json!({"id": token, "status": status})) {
-                output::line(&format!("join token {token}: {status}"));
-            }
-            if was_held { Exit::Done } else { Exit::Partly }
-        }
-        Err(error) => fail(&error),
-    }
-}
-
-async fn list(args: &JoinTokenArgs, client: &ClusterClient) -> Exit {
-    let tokens = match membership::join_tokens(client).await {
-        Ok(tokens) => tokens,
-        Err(error) => return fail(&error),
-    };
-    if !args.access.printed_json(&json!({"data": tokens})) {
-        let rows: Vec<Vec<String>> = tokens.iter().map(row).collect();
-        output::line(&output::table(&["TOKEN", "NODE", "STATE", "ENDS"], &rows));
-    }
-    Exit::Done
+async fn revoke(client: &ClusterClient, id: &str) -> Result<TokenRevoked, CallError> {
+    client.post(path::JOIN_TOKENS_REVOKE, &RevokeToken { id: id.to_owned() }).await
 }
 
 fn row(token: &JoinTokenEntry) -> Vec<String> {
     let lives = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
-    let state =
-        if token.expired { "expired".to_owned() } else { format!("made for {}", super::super::progress::human(lives)) };
-    vec![token.id.clone(), token.node.to_string(), state, time::format_ms(token.expires_ms)]
+    let state = if token.expired { "expired".to_owned() } else { format!("made for {}", human(lives)) };
+    vec![token.id.clone(), token.node.to_string(), state, format_ms(token.expires_ms)]
 }

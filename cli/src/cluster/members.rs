@@ -1,21 +1,24 @@
 //! `consigner cluster add|replace|move|promote|remove|transfer-leader`.
 
-use super::super::access::AccessArgs;
-use super::super::{Exit, fail, output};
+use crate::access::AccessArgs;
+use crate::durations::seconds;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::Args;
-use consigner_base::time;
-use consigner_node::client::membership::{self, Membership, NewMember};
-use consigner_node::client::{CallError, ClusterClient};
+use consigner_api::wire::{
+    MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader, path,
+};
 use consigner_node::config::values;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use serde::Serialize;
+use std::time::Duration;
 
-/// The node to be taken in.
+/// Flags about the node that joins.
 #[derive(Debug, Args)]
 struct NewNode {
     /// Where clients reach it [default: as the node advertises itself]
     #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
     api_url: String,
-    /// How long it may take to catch up before it is taken out again
+    /// How long it may take to catch up before it is removed again
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
     catch_up: Duration,
 }
@@ -25,7 +28,7 @@ struct NewNode {
 pub(super) struct AddArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Id of the new node; one that no node ever had
+    /// Id of the new node; it must never have been used
     #[arg(long, value_name = "ID")]
     id: u64,
     /// Where the other nodes reach it
@@ -53,13 +56,13 @@ Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 pub(super) struct ReplaceArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Id of the node that goes; it may be dead
+    /// Id of the old node; it may be dead
     #[arg(long, value_name = "OLD")]
     id: u64,
-    /// Id of the node that comes; one that no node ever had
+    /// Id of the new node; it must never have been used
     #[arg(long, value_name = "NEW")]
     with: u64,
-    /// Where the other nodes reach it [default: the address of the node that goes]
+    /// Where the other nodes reach it [default: the old node's address]
     #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
     peer_addr: Option<String>,
     #[command(flatten)]
@@ -105,7 +108,7 @@ pub(super) struct MoveArgs {
     /// Id of the member
     #[arg(long, value_name = "ID")]
     id: u64,
-    /// Where it answers now
+    /// Its new peer address
     #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
     peer_addr: String,
 }
@@ -138,7 +141,7 @@ Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 pub(super) struct TransferArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Who shall lead [default: the most advanced voter]
+    /// The new leader [default: the most advanced voter]
     #[arg(long, value_name = "ID")]
     to: Option<u64>,
 }
@@ -153,107 +156,72 @@ fn host_port(text: &str) -> Result<String, String> {
     values::host_port(text).ok_or_else(|| "not HOST:PORT".to_owned())
 }
 
-/// `90s`, `10m`, `1h`, `2d`: times for people, in place of the timers of a configuration.
-pub(super) fn seconds(text: &str) -> Result<Duration, String> {
-    let wrong = || "not a time with a unit, such as 90s, 10m, 1h or 2d".to_owned();
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?);
-    let count: u64 = digits.parse().map_err(|_| wrong())?;
-    let unit: u64 = match unit.trim() {
-        "s" => 1,
-        "m" | "min" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        _ => return Err(wrong()),
-    };
-    count.checked_mul(unit).filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(wrong)
-}
-
-/// [`seconds`], or the time from now until a date.
-pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
-    let Some(end_ms) = time::parse(text) else {
-        return seconds(text).map_err(|why| format!("{why}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z"));
-    };
-    let left = (UNIX_EPOCH + Duration::from_millis(end_ms)).duration_since(SystemTime::now());
-    // Rounded up, so that it does not end before the date.
-    left.map(|left| Duration::from_secs(left.as_secs() + 1)).map_err(|_| "that date (UTC) has passed".to_owned())
-}
-
 impl NewNode {
-    fn member(&self, id: u64, peer_addr: &str, promote: bool) -> NewMember {
-        NewMember {
-            id,
-            peer_addr: peer_addr.to_owned(),
-            api_url: self.api_url.clone(),
-            promote,
-            catch_up_s: self.catch_up.as_secs(),
-        }
+    fn member(&self, id: u64, peer_addr: Option<String>, promote: bool) -> NewMember {
+        NewMember { id, peer_addr, api_url: self.api_url.clone(), promote, catch_up_s: self.catch_up.as_secs() }
     }
 }
 
-pub(super) async fn add(args: &AddArgs) -> Exit {
-    let new = args.new.member(args.id, &args.peer_addr, !args.no_promote);
-    let what = if args.no_promote { "is a learner" } else { "votes" };
-    let said = format!("node {} {what}", args.id);
-    run(&args.access, &said, async |client| membership::add(&client, &new).await).await
+pub(super) async fn add(args: &AddArgs) -> CommandResult {
+    let request = args.new.member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
+    let done = format!("node {} {}", args.id, if args.no_promote { "is a learner" } else { "votes" });
+    change(&args.access, path::MEMBERS_ADD, &request, &done).await
 }
 
-pub(super) async fn replace(args: &ReplaceArgs) -> Exit {
-    let new = args.new.member(args.with, args.peer_addr.as_deref().unwrap_or_default(), true);
-    let said = format!("node {} votes, node {} is out", args.with, args.id);
-    run(&args.access, &said, async |client| membership::replace(&client, args.id, &new).await).await
+pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
+    let request = ReplaceMember { id: args.id, with: args.new.member(args.with, args.peer_addr.clone(), true) };
+    let done = format!("node {} votes, node {} is out", args.with, args.id);
+    change(&args.access, path::MEMBERS_REPLACE, &request, &done).await
 }
 
-pub(super) async fn promote(args: &PromoteArgs) -> Exit {
-    let catch_up_s = args.catch_up.as_secs();
-    let said = match &args.id[..] {
-        [id] => format!("node {id} votes"),
-        ids => format!("nodes {} vote", list(ids)),
+pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
+    let (id, done) = match &args.id[..] {
+        [id] => (MemberIds::One(*id), format!("node {id} votes")),
+        ids => (MemberIds::Many(ids.iter().copied().collect()), format!("nodes {} vote", list(ids))),
     };
-    run(&args.access, &said, async |client| membership::promote(&client, &args.id, catch_up_s).await).await
+    let request = PromoteMembers { id, catch_up_s: args.catch_up.as_secs() };
+    change(&args.access, path::MEMBERS_PROMOTE, &request, &done).await
 }
 
-pub(super) async fn move_to(args: &MoveArgs) -> Exit {
-    let said = format!("node {} is reached at {}", args.id, args.peer_addr);
-    run(&args.access, &said, async |client| membership::moved(&client, args.id, &args.peer_addr).await).await
+pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
+    let request = MoveMember { id: args.id, peer_addr: args.peer_addr.clone() };
+    let done = format!("node {} is reached at {}", args.id, args.peer_addr);
+    change(&args.access, path::MEMBERS_MOVE, &request, &done).await
 }
 
-pub(super) async fn remove(args: &RemoveArgs) -> Exit {
-    let said = format!("node {} is out; its id is never used again", args.id);
-    run(&args.access, &said, async |client| membership::remove(&client, args.id).await).await
+pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
+    let done = format!("node {} is out; its id is never used again", args.id);
+    change(&args.access, path::MEMBERS_REMOVE, &MemberId { id: args.id }, &done).await
 }
 
-pub(super) async fn transfer_leader(args: &TransferArgs) -> Exit {
-    run(&args.access, "leadership moved", async |client| membership::transfer_leader(&client, args.to).await).await
+pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
+    change(&args.access, path::TRANSFER_LEADER, &TransferLeader { to: args.to }, "leadership moved").await
 }
 
-/// Makes a change and tells the membership afterwards.
-async fn run(
-    access: &AccessArgs,
-    said: &str,
-    change: impl AsyncFnOnce(ClusterClient) -> Result<Membership, CallError>,
-) -> Exit {
-    let client = match super::admin(access) {
-        Ok(client) => client,
-        Err(exit) => return exit,
-    };
-    let made = match change(client).await {
-        Ok(made) => made,
-        Err(error) => return fail(&error),
-    };
-    if !access.printed_json(&made) {
-        output::line(&format!("{said}: {}", told(&made)));
-        for warning in &made.warnings {
+/// Requests a change, then prints `done` and the new membership.
+async fn change(access: &AccessArgs, path: &str, request: &impl Serialize, done: &str) -> CommandResult {
+    let membership: MembershipChange = access.admin()?.post(path, request).await?;
+    if !access.printed_json(&membership) {
+        output::line(&format!("{done}: {}", describe(&membership)));
+        for warning in &membership.warnings {
             output::line(&format!("warning: {warning}"));
         }
     }
-    Exit::Done
+    Ok(Exit::Done)
 }
 
-fn told(made: &Membership) -> String {
-    let learners =
-        if made.learners.is_empty() { String::new() } else { format!("; learners {}", list(&made.learners)) };
-    let leader = if made.leader == 0 { "nobody leads yet".to_owned() } else { format!("node {} leads", made.leader) };
-    format!("voters {}{learners}; {leader}", list(&made.voters))
+fn describe(membership: &MembershipChange) -> String {
+    let learners = if membership.learners.is_empty() {
+        String::new()
+    } else {
+        format!("; learners {}", list(&membership.learners))
+    };
+    let leader = if membership.leader == 0 {
+        "nobody leads yet".to_owned()
+    } else {
+        format!("node {} leads", membership.leader)
+    };
+    format!("voters {}{learners}; {leader}", list(&membership.voters))
 }
 
 fn list(nodes: &[u64]) -> String {
@@ -262,35 +230,16 @@ fn list(nodes: &[u64]) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
 
     #[test]
-    fn times_for_people_have_a_unit() {
-        for (text, expected) in [("90s", 90), ("2m", 120), ("3 min", 180), ("1h", 3_600), ("2d", 172_800)] {
-            assert_eq!(seconds(text), Ok(Duration::from_secs(expected)), "{text}");
-        }
-        for text in ["", "5", "0s", "h", "1w", "-1s", "99999999999999999999d", "18446744073709551615d"] {
-            assert!(seconds(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_lifetime_may_end_at_a_date() {
-        let in_an_hour = consigner_base::time::format(SystemTime::now() + Duration::from_secs(3_600));
-        assert!((3_000..=3_600).contains(&lifetime(&in_an_hour).unwrap().as_secs()));
-        assert_eq!(lifetime("2m"), Ok(Duration::from_secs(120)));
-        assert!(lifetime("2020-01-31").unwrap_err().contains("has passed"));
-    }
-
-    #[test]
-    fn the_membership_is_told_in_one_line() {
-        let mut made = Membership { voters: vec![1, 2, 3], learners: vec![], leader: 2, warnings: vec![] };
-        assert_eq!(told(&made), "voters 1, 2, 3; node 2 leads");
-        made.learners.push(4);
-        assert_eq!(told(&made), "voters 1, 2, 3; learners 4; node 2 leads");
-        made.leader = 0;
-        assert!(told(&made).ends_with("; nobody leads yet"));
+    fn the_membership_is_described_in_one_line() {
+        let mut membership = MembershipChange { voters: vec![1, 2, 3], learners: vec![], leader: 2, warnings: vec![] };
+        assert_eq!(describe(&membership), "voters 1, 2, 3; node 2 leads");
+        membership.learners.push(4);
+        assert_eq!(describe(&membership), "voters 1, 2, 3; learners 4; node 2 leads");
+        membership.leader = 0;
+        assert!(describe(&membership).ends_with("; nobody leads yet"));
     }
 }

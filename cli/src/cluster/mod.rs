@@ -9,12 +9,8 @@ mod restore;
 mod resume;
 mod status;
 
-pub(super) use members::lifetime;
-
-use super::Exit;
-use super::access::AccessArgs;
+use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
-use consigner_node::client::ClusterClient;
 
 /// `consigner cluster`.
 #[derive(Debug, Args)]
@@ -36,36 +32,36 @@ const EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Make running nodes a cluster, once, through one of them
+    /// Form a cluster from running nodes; run once, against one of them
     Init(init::InitArgs),
     /// Show every member: role, term, indexes, digest, readiness
     Status(status::StatusArgs),
-    /// Take a node into the cluster: as a learner, and as a voter once it has caught up
+    /// Add a node as a learner, and make it a voter once it has caught up
     Add(members::AddArgs),
-    /// Let a node go; its id is never used again
+    /// Remove a node; its id is never used again
     Remove(members::RemoveArgs),
-    /// Take a node in, in place of another that may be dead
+    /// Replace a node, which may be dead, with a new one
     Replace(members::ReplaceArgs),
-    /// Say where a member is reached now, if its address or name has changed
+    /// Record a member's new address or name
     Move(members::MoveArgs),
-    /// Give learners a vote
+    /// Make learners voters
     Promote(members::PromoteArgs),
-    /// Let another node lead
+    /// Transfer leadership to another node
     TransferLeader(members::TransferArgs),
-    /// Give a node leave to join, once
+    /// Create, list or revoke single-use tokens with which nodes join
     JoinToken(join_token::JoinTokenArgs),
-    /// Let a node take part whose start nobody is left to vouch for
+    /// Let a restarted node rejoin when no peers are left to confirm that its disk is current
     AcceptRestart(accept_restart::AcceptRestartArgs),
-    /// Write everything that the cluster holds into one encrypted file; read it back
+    /// Write the cluster's state to one encrypted file, or verify such a file
     Backup(Box<backup::BackupArgs>),
-    /// Make a new cluster of one node out of backups and what is left of a lost one
+    /// Build a new one-node cluster from backups and the remains of a lost cluster
     Restore(restore::RestoreArgs),
     /// Let a restored cluster sign again, from an epoch on
     Resume(resume::ResumeArgs),
 }
 
 /// Runs the command.
-pub async fn main(args: ClusterArgs) -> Exit {
+pub async fn main(args: ClusterArgs) -> CommandResult {
     match args.command {
         ClusterCommand::Init(args) => init::main(&args).await,
         ClusterCommand::Status(args) => status::main(&args).await,
@@ -78,12 +74,7 @@ pub async fn main(args: ClusterArgs) -> Exit {
         ClusterCommand::JoinToken(args) => join_token::main(&args).await,
         ClusterCommand::AcceptRestart(args) => accept_restart::main(&args).await,
         ClusterCommand::Backup(args) => backup::main(&args).await,
-        ClusterCommand::Restore(args) => restore::main(&args).await,
+        ClusterCommand::Restore(args) => Ok(restore::main(&args).await),
         ClusterCommand::Resume(args) => resume::main(&args).await,
     }
-}
-
-/// The client of a command that changes the cluster, or how the command ends.
-fn admin(access: &AccessArgs) -> Result<ClusterClient, Exit> {
-    access.admin().map_err(|error| error.report())
 }

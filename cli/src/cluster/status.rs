@@ -1,15 +1,18 @@
 //! `consigner cluster status`: once, or again and again until ctrl-c.
 
-use super::super::access::AccessArgs;
-use super::super::{Exit, fail, output};
+use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit};
+use crate::output::{self, cell};
 use clap::Args;
+use consigner_api::client::admin::{self, Endpoint};
+use consigner_api::client::{CallError, ClusterClient};
+use consigner_api::wire::{ClusterStatus, MemberStatus};
+use consigner_base::error::one_line;
 use consigner_base::time;
-use consigner_node::client::admin::{self, ClusterStatus, Endpoint, MemberStatus};
-use consigner_node::client::{CallError, ClusterClient};
 use consigner_raft::{Description, NodeStatus, Sealing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -39,84 +42,83 @@ const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// Home, and everything from there to the end of the screen erased.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
-pub(super) async fn main(args: &StatusArgs) -> Exit {
-    let client = match super::admin(&args.access) {
-        Ok(client) => client,
-        Err(exit) => return exit,
-    };
+/// What the command shows.
+#[derive(serde::Serialize)]
+struct Overview {
+    #[serde(flatten)]
+    cluster: ClusterStatus,
+    /// Which cluster answers at each endpoint.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    endpoints: Vec<Endpoint>,
+}
+
+pub(super) async fn main(args: &StatusArgs) -> CommandResult {
+    let client = args.access.admin()?;
     if args.watch {
         return watch(args, &client).await;
     }
-    let status = match look(&client).await {
-        Ok(status) => status,
-        Err(error) => return fail(&error),
-    };
+    let status = fetch(&client).await?;
     if !args.access.printed_json(&status) {
-        output::line(&rendered(&status, now_unix()));
+        output::line(&rendered(&status, time::now_secs().cast_signed()));
     }
     let is_ready = |status: &NodeStatus| status.ready && status.description.not_ready.is_none();
-    let all_ready = status.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
-    if all_ready && admin::are_one(&status.endpoints) { Exit::Done } else { Exit::Partly }
+    let all_ready = status.cluster.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
+    Ok(if all_ready && admin::are_one(&status.endpoints) { Exit::Done } else { Exit::Partly })
 }
 
-async fn look(client: &ClusterClient) -> Result<ClusterStatus, CallError> {
-    Ok(ClusterStatus { endpoints: admin::endpoints(client).await, ..admin::status(client).await? })
+async fn fetch(client: &ClusterClient) -> Result<Overview, CallError> {
+    Ok(Overview { endpoints: admin::endpoints(client).await, cluster: admin::status(client).await? })
 }
 
 /// Until ctrl-c. A look that fails is shown, and the next one is taken.
-async fn watch(args: &StatusArgs, client: &ClusterClient) -> Exit {
+async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     let terminal = std::io::stdout().is_terminal();
     let looks = async {
         let mut tick = tokio::time::interval(WATCH_EVERY);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            let looked = look(client).await;
+            let looked = fetch(client).await;
             output::line(&frame(&looked, args.access.json, terminal));
         }
     };
     tokio::select! {
-        () = looks => Exit::Done,
-        caught = tokio::signal::ctrl_c() => match caught {
-            Ok(()) => Exit::Done,
-            Err(error) => fail(&error),
-        },
+        () = looks => {}
+        caught = tokio::signal::ctrl_c() => caught?,
     }
+    Ok(Exit::Done)
 }
 
-fn frame(looked: &Result<ClusterStatus, CallError>, json: bool, terminal: bool) -> String {
+fn frame(looked: &Result<Overview, CallError>, json: bool, terminal: bool) -> String {
     let text = match looked {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
-        Ok(status) => format!("{}\n", rendered(status, now_unix())),
-        Err(error) if json => serde_json::json!({"error": consigner_base::error::one_line(error)}).to_string(),
-        Err(error) => consigner_base::error::one_line(error),
+        Ok(status) => format!("{}\n", rendered(status, time::now_secs().cast_signed())),
+        Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
+        Err(error) => one_line(error),
     };
     if terminal && !json { format!("{CLEAR}{text}") } else { text }
 }
 
-fn now_unix() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
-}
-
 /// Three tables: what Raft says of each member, what its process says, and its timing.
-fn rendered(status: &ClusterStatus, now: i64) -> String {
+fn rendered(status: &Overview, now: i64) -> String {
     let raft =
         ["NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS", "DIGEST", "READY"];
     let process = ["NODE", "VERSION", "RULES", "BOOT", "SEALERS", "ARCHIVE", "CERTIFICATE", "DISK"];
     let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
-    let answered: Vec<&NodeStatus> = status.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
+    let answered: Vec<&NodeStatus> = status.cluster.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
     let newest = answered.iter().filter_map(|node| node.commit_index).max();
     let mut parts = vec![
-        output::table(&raft, &status.nodes.iter().map(|node| raft_row(node, newest)).collect::<Vec<_>>()),
+        output::table(&raft, &status.cluster.nodes.iter().map(|node| raft_row(node, newest)).collect::<Vec<_>>()),
         String::new(),
-        output::table(&process, &status.nodes.iter().map(|node| process_row(node, now)).collect::<Vec<_>>()),
+        output::table(&process, &status.cluster.nodes.iter().map(|node| process_row(node, now)).collect::<Vec<_>>()),
         String::new(),
         output::table(&timing, &answered.iter().map(|node| timing_row(node)).collect::<Vec<_>>()),
     ];
     parts.extend(answered.iter().flat_map(|node| reasons(node)));
     parts.extend(warnings(&answered));
-    parts.extend(status.nodes.iter().filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))));
+    parts.extend(
+        status.cluster.nodes.iter().filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))),
+    );
     parts.extend(clusters(&status.endpoints));
     parts.join("\n")
 }
@@ -137,7 +139,6 @@ fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
 }
 
 fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
-    let index = |index: Option<u64>| index.map_or_else(|| "-".to_owned(), |index| index.to_string());
     let Some(status) = &node.status else {
         return vec![node.id.to_string(), "no answer".to_owned()];
     };
@@ -147,11 +148,11 @@ fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
         status.member.name.clone(),
         format!("{:?}", status.role).to_lowercase(),
         status.term.to_string(),
-        index(status.last_log_index),
-        index(status.commit_index),
-        index(status.applied_index),
-        index(lag),
-        index(status.snapshot_index),
+        cell(status.last_log_index),
+        cell(status.commit_index),
+        cell(status.applied_index),
+        cell(lag),
+        cell(status.snapshot_index),
         status.keys.to_string(),
         status.digest.chars().take(14).collect(),
         if not_ready(status).is_some() { "no" } else { "yes" }.to_owned(),
@@ -185,8 +186,8 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
         status.boot_counter.to_string(),
         sealers(&status.description),
         status.outbox_rows.to_string(),
-        certificate.unwrap_or_else(|| "-".to_owned()),
-        disk.unwrap_or_else(|| "-".to_owned()),
+        cell(certificate),
+        cell(disk),
     ]
 }
 
@@ -199,7 +200,7 @@ fn timing_row(status: &NodeStatus) -> Vec<String> {
     };
     let id = Some(status.id.to_string());
     let cells = [id, lease_us.map(ms), disk_write_us.map(ms), by_node(round_trips_us), by_node(timeouts_us)];
-    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
+    cells.map(cell).into()
 }
 
 fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {

@@ -52,8 +52,10 @@ fn every_member_has_its_lines_and_warnings_follow() {
         ..Description::default()
     };
     let silent = MemberStatus { id: 3, status: None, error: Some("refused".to_owned()) };
-    let all =
-        ClusterStatus { node: 1, nodes: vec![status(1, 100, well), status(2, 90, ill), silent], endpoints: vec![] };
+    let all = Overview {
+        cluster: ClusterStatus { node: 1, nodes: vec![status(1, 100, well), status(2, 90, ill), silent] },
+        endpoints: vec![],
+    };
     let text = rendered(&all, 0);
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
@@ -73,7 +75,10 @@ fn every_member_has_its_lines_and_warnings_follow() {
 
 #[test]
 fn a_frame_clears_the_screen_of_a_terminal_only() {
-    let status = Ok(ClusterStatus { node: 1, nodes: vec![status(1, 1, Description::default())], endpoints: vec![] });
+    let status = Ok(Overview {
+        cluster: ClusterStatus { node: 1, nodes: vec![status(1, 1, Description::default())] },
+        endpoints: vec![],
+    });
     assert!(frame(&status, false, true).starts_with(CLEAR));
     assert!(!frame(&status, false, false).contains('\u{1b}'));
     let json = frame(&status, true, true);

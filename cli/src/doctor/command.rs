@@ -6,7 +6,7 @@ use crate::doctor::{self, Report};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
-use consigner_node::client::Deployment;
+use consigner_devnet::deployment::Deployment;
 use consigner_node::user::User;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;

@@ -9,10 +9,9 @@ use super::checks::{archive, certificates, keys};
 use super::finding::{Finding, Verdict};
 use super::points;
 use super::probe::{self, Answer, judge};
+use consigner_api::client::{CallError, ClusterClient, LOOK, admin};
+use consigner_api::wire::{ClusterStatus, DataKeys, SealerEntry};
 use consigner_base::error::one_line;
-use consigner_node::client::admin::{self, ClusterStatus};
-use consigner_node::client::keys::{DataKeys, SealerEntry};
-use consigner_node::client::{CallError, ClusterClient, LOOK};
 use http::header::DATE;
 use http::{Method, StatusCode};
 use std::collections::BTreeMap;
@@ -117,7 +116,7 @@ async fn policy(client: &ClusterClient) -> Result<u64, String> {
 }
 
 async fn tokens(client: &ClusterClient) -> Verdict {
-    let asked = async { client.get_json(TOKENS, LOOK).await?.json::<consigner_node::client::keys::Data<Token>>() };
+    let asked = async { client.get_json(TOKENS, LOOK).await?.json::<consigner_api::wire::Data<Token>>() };
     match asked.await {
         Ok(list) => access::tokens(&list.data, SystemTime::now()),
         Err(error) => Verdict::skip(refusal("tokens", &error)),
@@ -141,7 +140,7 @@ async fn data_keys(client: &ClusterClient) -> Verdict {
 async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2] {
     let (mut views, mut places) = (Vec::new(), BTreeMap::new());
     for (node, url) in api_urls(client, status) {
-        let view = consigner_node::client::archive::look(&client.only(&url)).await.ok();
+        let view = consigner_api::client::archive::look(&client.only(&url)).await.ok();
         if let Some(view) = &view {
             let database = view.exporter.as_ref().map(|exporter| exporter.database.clone());
             places.insert(node.clone(), database.unwrap_or_else(|| view.mode.clone()));

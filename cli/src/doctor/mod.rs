@@ -37,7 +37,8 @@ pub mod x509;
 pub use finding::{Finding, Report, Status, Verdict};
 
 use checks::cluster;
-use consigner_node::client::{ClusterClient, Deployment, NodeEntry};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_node::config::ConfigError;
 use consigner_node::user::User;
 use host::Host;
@@ -107,7 +108,7 @@ pub async fn directory(
     let live::Asked { policy, mut findings } = live::examine(client).await;
     // The files behind the doors show more of certificates than the doors.
     findings.retain(|finding| finding.id != points::LIFETIMES.id);
-    let anchors = consigner_node::client::audit::anchors(client).await.ok().map(|found| found.anchors);
+    let anchors = crate::audit::anchors::anchors(client).await.ok().map(|found| found.anchors);
     let mut plans = Vec::new();
     for node in &deployment.nodes {
         let plan = Plan::read(&config_of(node), &[], None)?;

@@ -1,8 +1,8 @@
 //! Which validators a command is about.
 
 use clap::Args;
+use consigner_api::client::records::Which;
 use consigner_base::text;
-use consigner_node::client::records::Which;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

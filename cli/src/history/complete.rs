@@ -6,8 +6,9 @@
 
 use super::export::ExportError;
 use super::sink::Sink;
-use consigner_node::client::records::{self, File, Page, Validator, Which};
-use consigner_node::client::{CallError, ClusterClient};
+use consigner_api::client::records::{self, Which};
+use consigner_api::client::{CallError, ClusterClient};
+use consigner_api::wire::{File, Page, Validator};
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
-use consigner_node::client::records::{Attestation, Block};
+use consigner_api::wire::{Attestation, Block};
 use consigner_rules::interchange::Interchange;
 use serde_json::{Value, json};
 

@@ -6,9 +6,10 @@ use super::web3signer;
 use crate::access::AccessArgs;
 use crate::{Exit, fail, output};
 use clap::Args;
+use consigner_api::client::ClusterClient;
+use consigner_api::client::admin;
+use consigner_api::wire::{Data, ImportLine};
 use consigner_base::error::one_line;
-use consigner_node::client::ClusterClient;
-use consigner_node::client::admin::{self, ImportLine, ImportReport};
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use std::path::PathBuf;
 
@@ -114,7 +115,7 @@ fn to_send(file: &Interchange) -> String {
 }
 
 /// The node cannot tell of these: it gets their records without a root.
-fn warn_of_unusable_roots(report: &mut ImportReport, file: &Interchange) {
+fn warn_of_unusable_roots(report: &mut Data<ImportLine>, file: &Interchange) {
     for line in &mut report.data {
         let records = line.pubkey.parse().ok().and_then(|key| file.validators().get(&key));
         if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {
@@ -124,7 +125,7 @@ fn warn_of_unusable_roots(report: &mut ImportReport, file: &Interchange) {
 }
 
 /// A table for people.
-pub(super) fn print(report: &ImportReport) {
+pub(super) fn print(report: &Data<ImportLine>) {
     let mark = |mark: &Option<String>| mark.clone().unwrap_or_else(|| "-".to_owned());
     let rows: Vec<Vec<String>> = report
         .data
@@ -141,7 +142,7 @@ pub(super) fn print(report: &ImportReport) {
 }
 
 /// Validators of which no record came along.
-fn unrecorded(report: &ImportReport) -> usize {
+fn unrecorded(report: &Data<ImportLine>) -> usize {
     let is_bare = |line: &&ImportLine| {
         line.status == "unchanged" && line.slot.is_none() && line.source_epoch.is_none() && line.target_epoch.is_none()
     };
@@ -150,7 +151,7 @@ fn unrecorded(report: &ImportReport) -> usize {
 
 /// 0, 1 or 3, by how many validators failed. What says nothing of anybody must not pass for a history, nor what proves two
 /// signers for a sound one.
-pub(super) fn judge(report: &ImportReport) -> Exit {
+pub(super) fn judge(report: &Data<ImportLine>) -> Exit {
     let failed = report.data.iter().filter(|line| line.status == "error").count();
     match failed {
         0 if unrecorded(report) == report.data.len() => Exit::Partly,
@@ -168,7 +169,7 @@ mod tests {
     #[test]
     fn exit_codes_tell_all_some_and_none() {
         let line = |status: &&str| ImportLine { status: (*status).to_owned(), ..ImportLine::default() };
-        let report = |statuses: &[&str]| ImportReport { data: statuses.iter().map(line).collect() };
+        let report = |statuses: &[&str]| Data { data: statuses.iter().map(line).collect() };
         assert_eq!(judge(&report(&[])), Exit::Partly, "no validator");
         assert_eq!(judge(&report(&["merged", "unchanged"])), Exit::Done);
         assert_eq!(judge(&report(&["unchanged", "unchanged"])), Exit::Partly, "no record of anybody");

@@ -1,7 +1,7 @@
 //! An interchange file that is written piece by piece, so that its size does not matter; whole under its name, or not
 //! there.
 
-use consigner_node::client::records::Validator;
+use consigner_api::wire::Validator;
 use serde_json::Value;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -81,7 +81,7 @@ impl Sink {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-    use consigner_node::client::records;
+    use consigner_api::wire;
 
     #[test]
     fn a_file_is_whole_or_not_there() {
@@ -97,7 +97,7 @@ mod tests {
             let mut sink = Sink::new(Some(&path), &metadata).unwrap();
             (0..count).for_each(|_| sink.add(&one("0x01")).unwrap());
             sink.finish().unwrap();
-            let file: records::File = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            let file: wire::File = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
             assert_eq!((file.metadata, file.data.len()), (metadata.clone(), count));
         }
     }

@@ -5,8 +5,9 @@ use crate::access::AccessArgs;
 use crate::confirm::confirmed;
 use crate::{Exit, fail, output};
 use clap::{Args, Subcommand};
-use consigner_node::client::records::{self, HighChanged, HighMark, Marks, Raised, Watermarks, Which};
-use consigner_node::client::{CallError, ClusterClient};
+use consigner_api::client::records::{self, Which};
+use consigner_api::client::{CallError, ClusterClient};
+use consigner_api::wire::{HighChanged, HighMark, Marks, Raised, Watermarks};
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir ./consigner-dev
@@ -260,7 +261,7 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_node::client::records::RaisedLine;
+    use consigner_api::wire::RaisedLine;
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {

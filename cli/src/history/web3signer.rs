@@ -8,11 +8,12 @@ use super::import::{judge, print};
 use crate::access::AccessArgs;
 use crate::{Exit, fail, output};
 use clap::Args;
+use consigner_api::client::admin;
+use consigner_api::client::records::{self, Which};
+use consigner_api::client::{CallError, ClusterClient};
+use consigner_api::wire::{Data, HighMark, ImportLine};
 use consigner_base::text;
 use consigner_node::archive::first_few;
-use consigner_node::client::admin::{self, ImportLine, ImportReport};
-use consigner_node::client::records::{self, HighMark, Which};
-use consigner_node::client::{CallError, ClusterClient};
 use consigner_node::files;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
@@ -189,14 +190,14 @@ pub(crate) fn validators(keys: &[PublicKey]) -> String {
 }
 
 /// The same call as for a file, so that rights, audit and the check of the chain are the same.
-async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<ImportReport, CallError> {
+async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportLine>, CallError> {
     let mut report = match &found.genesis_validators_root {
         Some(root) => {
             let histories = found.validators.iter().filter_map(|validator| validator.history.clone());
             let text = Interchange::minimal(*root, histories).to_json();
             admin::import(client, text.into(), false).await?
         }
-        None => ImportReport::default(),
+        None => Data::default(),
     };
     let line = |pubkey: String, status: &str, message: &str| ImportLine {
         pubkey,
@@ -245,7 +246,7 @@ async fn limit(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -
     Ok(wanted)
 }
 
-fn tell(access: &AccessArgs, report: &ImportReport, high: Option<&Limited>, warnings: &[String]) {
+fn tell(access: &AccessArgs, report: &Data<ImportLine>, high: Option<&Limited>, warnings: &[String]) {
     let of_high = match high {
         Some(Ok(limit)) => json!({"status": "set", "epoch": limit.epoch, "slot": limit.slot}),
         Some(Err(why)) => json!({"status": "error", "message": why}),

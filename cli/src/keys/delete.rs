@@ -4,7 +4,8 @@ use super::named::NamedKeys;
 use crate::access::AccessArgs;
 use crate::{Exit, fail, output};
 use clap::Args;
-use consigner_node::client::keys::{self, Deletion};
+use consigner_api::client::keys;
+use consigner_api::wire::Deletion;
 use consigner_node::files;
 use consigner_rules::PublicKey;
 use serde::Serialize;
@@ -107,7 +108,7 @@ fn judge(deletion: &Deletion) -> Exit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_node::client::keys::KeyStatus;
+    use consigner_api::wire::KeyStatus;
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {

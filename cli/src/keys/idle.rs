@@ -3,9 +3,9 @@
 use crate::access::AccessArgs;
 use crate::audit::moment;
 use crate::{Exit, fail, output};
-use consigner_api::{IdleReason, IdleReport, IdleValidator};
-use consigner_node::client::ClusterClient;
-use consigner_node::client::keys::{self, IdleFor};
+use consigner_api::client::ClusterClient;
+use consigner_api::client::keys::{self, IdleFor};
+use consigner_api::wire::{IdleReason, IdleReport, IdleValidator};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Reads the value of `--idle`.

@@ -10,9 +10,9 @@ use crate::progress::Progress;
 use crate::{Exit, fail, output};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use consigner_api::client::{CallError, ClusterClient, keys, members};
+use consigner_api::wire::{DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use consigner_base::error::one_line;
-use consigner_node::client::keys::{self, DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
-use consigner_node::client::{CallError, ClusterClient, members};
 use consigner_node::config::keys::SEALERS;
 use serde::Serialize;
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ The command may be stopped and repeated. Exit codes: 0 all keys lie under the ne
 3 some keys are left.";
 
 /// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may hold.
-const STEP: u64 = 500;
+const STEP: usize = 500;
 
 /// Data keys that one call of the API removes at most.
 const REMOVED_MAX: usize = 16;
@@ -340,12 +340,12 @@ async fn move_through(
     let id = report.data_key.clone();
     loop {
         let step = patiently(patience.min(PATIENCE), CallError::may_pass, || keys::rewrap(member, &id, STEP)).await?;
-        report.moved += step.moved;
-        report.remaining = Some(step.remaining);
-        let total = report.moved + step.remaining;
+        report.moved += step.moved as u64;
+        report.remaining = Some(step.remaining as u64);
+        let total = report.moved + step.remaining as u64;
         progress.get_or_insert_with(|| Progress::new("moved", "keys", total)).reached(report.moved);
         if step.remaining == 0 || step.moved == 0 {
-            return Ok(step.why);
+            return Ok(Vec::from_iter(step.why));
         }
     }
 }
@@ -355,7 +355,7 @@ fn print(report: &Report) {
     let left = remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
     output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}{left}"));
     output::line(&format!("master key: {master}"));
-    for RemovedDataKey { id, status } in removed {
+    for RemovedDataKey { id, status, .. } in removed {
         output::line(&format!("data key {id}: {status}"));
     }
 }

@@ -1,16 +1,17 @@
 //! `consigner policy apply`.
 
-use super::first_to_answer;
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
+use consigner_api::client::LOOK;
+use consigner_api::wire::{ApplyPolicy, PolicyApplied, path};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
-use consigner_node::client::policy::{self, Applied};
 use consigner_node::report::no_break_space_hint;
 use consigner_rules::Policy;
 use consigner_rules::policy::POLICY_TEXT_BYTES_MAX;
-use serde::Serialize;
+use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,50 +41,32 @@ const EXAMPLES: &str = "Examples:
 When the command returns, no node acts by the older policy any more. A policy by which you could not apply another one is
 refused. It may be repeated. Exit codes: 0 it holds, 1 refused or not certain, 2 usage or a document that is not one.";
 
-/// The report, for scripts.
-#[derive(Debug, Serialize)]
-struct Report<'a> {
-    version: u64,
-    dry_run: bool,
-    changes: &'a [String],
-    warnings: &'a [String],
-}
-
-/// Runs the command.
-pub(super) async fn main(args: &ApplyArgs) -> Exit {
-    let (text, _) = match read(&args.file) {
-        Ok(text) => text,
-        Err(complaint) => {
-            output::complain(&complaint);
-            return Exit::Usage;
-        }
-    };
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let (node, before) = match first_to_answer(&client, async |node| policy::dry_run(node, &text).await).await {
-        Ok(answer) => answer,
-        Err(error) => return fail(&error),
-    };
-    if args.dry_run {
-        report(args, &before);
-        return Exit::Done;
-    }
+pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
+    let (policy, _) = read(&args.file).map_err(usage)?;
+    let client = args.access.admin()?;
+    let dry_run = ApplyPolicy { policy, dry_run: true, replaces: None };
+    // Both requests go to one node: after a lost answer, another would take the change for somebody else's.
+    let (node, planned) =
+        client.first_to_answer(async |node| node.post_within(path::POLICY_APPLY, &dry_run, LOOK).await).await?;
     if !args.access.json {
-        tell(&before);
+        print_changes(&planned);
     }
-    match policy::apply(&node, &text, args.replaces.unwrap_or(before.version)).await {
-        Ok(applied) => {
-            // What was shown is what was changed: the version says so.
-            report(args, &applied);
-            Exit::Done
-        }
-        Err(error) => fail(&error),
+    let PolicyApplied { version, changes, warnings } = if args.dry_run {
+        planned
+    } else {
+        // The version guarantees that the changes shown are the changes made.
+        let replaces = Some(args.replaces.unwrap_or(planned.version));
+        node.post(path::POLICY_APPLY, &ApplyPolicy { dry_run: false, replaces, ..dry_run }).await?
+    };
+    let report = json!({"version": version, "dry_run": args.dry_run, "changes": changes, "warnings": warnings});
+    if !args.access.printed_json(&report) {
+        let note = if args.dry_run { "nothing was applied; " } else { "" };
+        output::line(&format!("{note}the policy is at version {version}"));
     }
+    Ok(Exit::Done)
 }
 
-/// The document, understood here first: line and column are those of the file.
+/// Reads and parses the document locally, so that an error names the file's line and column.
 pub fn read(file: &Path) -> Result<(String, Policy), String> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
     // UTF-16 takes twice the room.
@@ -99,21 +82,8 @@ pub fn read(file: &Path) -> Result<(String, Policy), String> {
     }
 }
 
-fn report(args: &ApplyArgs, applied: &Applied) {
-    let Applied { version, changes, warnings } = applied;
-    if args.access.printed_json(&Report { version: *version, dry_run: args.dry_run, changes, warnings }) {
-        return;
-    }
-    if args.dry_run {
-        tell(applied);
-        output::line(&format!("nothing was applied; the policy is at version {version}"));
-    } else {
-        output::line(&format!("the policy is at version {version}"));
-    }
-}
-
-/// Changes for whoever wants them, warnings so that nobody misses them.
-fn tell(applied: &Applied) {
+/// Warnings go to stderr, so that a redirect does not hide them.
+fn print_changes(applied: &PolicyApplied) {
     for change in &applied.changes {
         output::line(change);
     }

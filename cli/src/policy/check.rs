@@ -1,9 +1,11 @@
 //! `consigner policy check`.
 
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
-use consigner_node::client::policy::{self, Checked};
+use consigner_api::client::LOOK;
+use consigner_api::wire::{CheckPolicy, PolicyChecked, path};
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
 use std::path::PathBuf;
@@ -70,28 +72,15 @@ fn proof(text: &str) -> Result<String, String> {
     }
 }
 
-/// Runs the command.
-pub(super) async fn main(args: CheckArgs) -> Exit {
-    let (access, public_key) = match args.keys() {
-        Ok(split) => split,
-        Err(complaint) => {
-            output::complain(complaint);
-            return Exit::Usage;
-        }
-    };
-    let client = match access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
+pub(super) async fn main(args: CheckArgs) -> CommandResult {
+    let (access, public_key) = args.keys().map_err(usage)?;
     let key = public_key.map(|key| key.to_string());
-    let checked = match policy::check(&client, &args.proofs, key.as_deref(), args.operation.name()).await {
-        Ok(checked) => checked,
-        Err(error) => return fail(&error),
-    };
+    let request = CheckPolicy { r#as: args.proofs, key, operation: args.operation.name().to_owned() };
+    let checked = access.admin()?.post_within(path::POLICY_CHECK, &request, LOOK).await?;
     if !access.printed_json(&checked) {
         output::line(&sentence(&checked));
     }
-    if checked.allowed { Exit::Done } else { Exit::Failed }
+    Ok(if checked.allowed { Exit::Done } else { Exit::Failed })
 }
 
 impl CheckArgs {
@@ -118,21 +107,20 @@ impl CheckArgs {
     }
 }
 
-fn sentence(checked: &Checked) -> String {
+fn sentence(checked: &PolicyChecked) -> String {
     match checked {
-        Checked { allowed: true, client: Some(client), role: Some(role), reason, .. } => {
+        PolicyChecked { allowed: true, client: Some(client), role: Some(role), reason, .. } => {
             let but = reason.as_deref().map(|but| format!(", {but}")).unwrap_or_default();
             format!("allowed: client {client} has it by role {role}{but}")
         }
-        Checked { allowed: true, .. } => "allowed".to_owned(),
-        Checked { reason: Some(reason), .. } => format!("denied: {reason}"),
-        Checked { .. } => "denied".to_owned(),
+        PolicyChecked { allowed: true, .. } => "allowed".to_owned(),
+        PolicyChecked { reason: Some(reason), .. } => format!("denied: {reason}"),
+        PolicyChecked { .. } => "denied".to_owned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
     use clap::{Command, FromArgMatches as _};
@@ -158,10 +146,15 @@ mod tests {
 
     #[test]
     fn a_decision_is_one_sentence() {
-        let denied = Checked { allowed: false, client: None, role: None, reason: Some("no".to_owned()) };
+        let denied = PolicyChecked { allowed: false, reason: Some("no".to_owned()), ..PolicyChecked::default() };
         assert_eq!(sentence(&denied), "denied: no");
-        let allowed =
-            Checked { allowed: true, client: Some("vc".to_owned()), role: Some("r".to_owned()), reason: None };
+        let allowed = PolicyChecked {
+            allowed: true,
+            client: Some("vc".to_owned()),
+            role: Some("r".to_owned()),
+            rate: None,
+            reason: None,
+        };
         assert_eq!(sentence(&allowed), "allowed: client vc has it by role r");
         assert!(operation("attestation").unwrap_err().contains("ATTESTATION"));
     }

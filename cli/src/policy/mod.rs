@@ -7,9 +7,8 @@ mod token;
 
 pub(super) use apply::read;
 
-use super::Exit;
+use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
-use consigner_node::client::{CallError, ClusterClient};
 
 /// `consigner policy`.
 #[derive(Debug, Args)]
@@ -30,31 +29,22 @@ docs/POLICY.md has the document. Exit codes: 0 done or allowed, 1 failed or deni
 
 #[derive(Debug, Subcommand)]
 enum PolicyCommand {
-    /// Print the policy that the cluster acts by
+    /// Print the policy that the cluster enforces
     Show(show::ShowArgs),
-    /// Replace the policy of the cluster by a document
+    /// Replace the policy of the cluster with a document
     Apply(apply::ApplyArgs),
-    /// Say whether somebody may do something, and by which line of the policy
+    /// Check whether a caller may do something, and which rule allows it
     Check(check::CheckArgs),
-    /// Make, list and revoke bearer tokens
+    /// Create, list and revoke bearer tokens
     Token(token::TokenArgs),
 }
 
 /// Runs the command.
-pub async fn main(args: PolicyArgs) -> Exit {
+pub async fn main(args: PolicyArgs) -> CommandResult {
     match args.command {
         PolicyCommand::Show(args) => show::main(&args).await,
         PolicyCommand::Apply(args) => apply::main(&args).await,
         PolicyCommand::Check(args) => check::main(args).await,
         PolicyCommand::Token(args) => token::main(args).await,
     }
-}
-
-/// The first endpoint that answers this look, alone, and what it said. What follows a look goes to the same node: after
-/// a lost answer another one would take the change for somebody else's.
-async fn first_to_answer<T>(
-    client: &ClusterClient,
-    look: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
-) -> Result<(ClusterClient, T), CallError> {
-    client.first_to_answer(look).await
 }

@@ -1,9 +1,10 @@
 //! `consigner policy show`.
 
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::Args;
-use consigner_node::client::policy::{self, Shown};
+use consigner_api::wire::{CurrentPolicy, path};
 
 /// `consigner policy show`.
 #[derive(Debug, Args)]
@@ -19,24 +20,16 @@ const EXAMPLES: &str = "Examples:
 
 The document is that of the first node that answers, written out canonically: comments of the original are lost.";
 
-/// Runs the command.
-pub(super) async fn main(args: &ShowArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let shown = match policy::show(&client).await {
-        Ok(shown) => shown,
-        Err(error) => return fail(&error),
-    };
-    if !args.access.printed_json(&shown) {
-        print(&shown);
+pub(super) async fn main(args: &ShowArgs) -> CommandResult {
+    let current = args.access.admin()?.get(path::POLICY).await?;
+    if !args.access.printed_json(&current) {
+        print(&current);
     }
-    Exit::Done
+    Ok(Exit::Done)
 }
 
 /// The first line is a comment, so that the output is a document that can be applied again.
-fn print(Shown { version, since, policy }: &Shown) {
+fn print(CurrentPolicy { version, since, policy }: &CurrentPolicy) {
     match policy {
         Some(text) => {
             let since = since.filter(|since| since != version).map(|since| format!(", this document since {since}"));

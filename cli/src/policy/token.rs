@@ -1,18 +1,18 @@
 //! `consigner policy token`: bearer tokens for callers that can show no certificate, or on top of one.
 
-use super::first_to_answer;
 use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use crate::progress::human;
-use crate::{Exit, fail, output};
 use clap::{Args, Subcommand};
 use consigner_api::TOKEN_LIFE_MAX;
-use consigner_base::error::one_line;
-use consigner_base::time;
-use consigner_node::client::policy::{self, NewToken, Revoked, TokenEntry};
+use consigner_api::wire::{CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path};
+use consigner_base::error::{Context as _, one_line};
+use consigner_base::time::{format_ms, now_ms};
 use consigner_node::files;
 use serde_json::json;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// `consigner policy token`.
 #[derive(Debug, Args)]
@@ -29,7 +29,7 @@ const EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 enum TokenCommand {
-    /// Make a token; it is shown once and never again
+    /// Create a token; it is shown once and never again
     Create(CreateArgs),
     /// List the tokens of the cluster
     List(ListArgs),
@@ -43,13 +43,13 @@ enum TokenCommand {
 struct CreateArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// What people call it: letters, digits and . _ - @ /
+    /// The token's name: letters, digits and . _ - @ /
     #[arg(long, value_name = "NAME")]
     name: String,
     /// A role of the policy; several with commas or by repeating the flag
     #[arg(long = "role", value_name = "ROLE", required = true, value_delimiter = ',')]
     roles: Vec<String>,
-    /// When it ends: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
+    /// When it expires: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
     #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = expiry)]
     expires: Option<Duration>,
     /// New file for the token, readable by its owner alone, in place of standard output
@@ -92,12 +92,11 @@ When the command returns, no node takes them any more. It may be repeated. Exit 
 3 some are not known or failed.";
 
 fn expiry(text: &str) -> Result<Duration, String> {
-    let expiry = crate::cluster::lifetime(text)?;
+    let expiry = crate::durations::lifetime(text)?;
     if expiry > TOKEN_LIFE_MAX { Err("a token lives up to ten years".to_owned()) } else { Ok(expiry) }
 }
 
-/// Runs the command.
-pub(super) async fn main(args: TokenArgs) -> Exit {
+pub(super) async fn main(args: TokenArgs) -> CommandResult {
     match args.command {
         TokenCommand::Create(args) => create(&args).await,
         TokenCommand::List(args) => list(&args).await,
@@ -105,118 +104,83 @@ pub(super) async fn main(args: TokenArgs) -> Exit {
     }
 }
 
-async fn create(args: &CreateArgs) -> Exit {
+async fn create(args: &CreateArgs) -> CommandResult {
     if let Some(file) = args.out.as_deref().filter(|file| file.exists()) {
-        output::complain(&format!("{} exists; a token is never overwritten", file.display()));
-        return Exit::Usage;
+        return Err(usage(format!("{} exists; a token is never overwritten", file.display())));
     }
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
+    let client = args.access.admin()?;
+    // One node alone: after a lost answer, a second one would create a second token.
+    let (node, _) = client.first_to_answer(async |node| node.get::<CurrentPolicy>(path::POLICY).await).await?;
+    let request = CreateToken {
+        name: args.name.clone(),
+        roles: args.roles.iter().cloned().collect(),
+        expires_in_s: args.expires.map(|expires| expires.as_secs()),
     };
-    // One node alone: a second one would make a second token after a lost answer.
-    let node = match first_to_answer(&client, async |node| policy::show(node).await).await {
-        Ok((node, _)) => node,
-        Err(error) => return fail(&error),
-    };
-    let seconds = args.expires.map(|expires| expires.as_secs());
-    match policy::create_token(&node, &args.name, &args.roles, seconds).await {
-        Ok(made) => tell(args, &made),
-        Err(error) => fail(&error),
-    }
-}
-
-/// The token alone goes to standard output, so that it can go on into a file or a secret store.
-fn tell(args: &CreateArgs, made: &NewToken) -> Exit {
-    let NewToken { id, text, expires_ms } = made;
-    let text = text.as_str();
-    if let Some(file) = &args.out
-        && let Err(error) = files::create(file, format!("{text}\n").as_bytes(), files::SECRET)
-    {
-        let file = file.display();
-        output::complain(&format!("{file} cannot be written: {error}; revoke token {id} and make another"));
-        return Exit::Failed;
+    let NewToken { id, token, expires_ms } = node.post(path::TOKENS, &request).await?;
+    if let Some(file) = &args.out {
+        files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET)
+            .with_context(|| format!("revoke token {id} and make another: {} cannot be written", file.display()))?;
     }
     if args.access.json {
-        let token = args.out.is_none().then_some(text);
-        args.access.printed_json(&json!({"id": id, "token": token, "expires_ms": expires_ms, "file": args.out}));
-        return Exit::Done;
+        let token = args.out.is_none().then_some(token);
+        output::json(&json!({"id": id, "token": token, "expires_ms": expires_ms, "file": args.out}));
+    } else if let Some(file) = &args.out {
+        output::line(&format!("token {id} is in {}", file.display()));
+    } else {
+        // Only the token goes to stdout, so that it can be piped into a file or a secret store.
+        output::line(&token.0);
+        output::complain(&format!("token {id} was made; it is not shown again"));
     }
-    match &args.out {
-        Some(file) => output::line(&format!("token {id} is in {}", file.display())),
-        None => {
-            output::line(text);
-            output::complain(&format!("token {id} was made; it is not shown again"));
-        }
-    }
-    Exit::Done
+    Ok(Exit::Done)
 }
 
-async fn list(args: &ListArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let tokens = match policy::tokens(&client).await {
-        Ok(tokens) => tokens,
-        Err(error) => return fail(&error),
-    };
-    if !args.access.printed_json(&json!({"data": tokens})) {
-        let rows: Vec<Vec<String>> = tokens.iter().map(row).collect();
-        output::line(&output::table(&["ID", "NAME", "ROLES", "ENDS"], &rows));
-        output::line(&format!("{} tokens", tokens.len()));
+async fn list(args: &ListArgs) -> CommandResult {
+    let tokens: Data<TokenEntry> = args.access.admin()?.get(path::TOKENS).await?;
+    if !args.access.printed_json(&tokens) {
+        output::print_table(&["ID", "NAME", "ROLES", "ENDS"], tokens.data.iter().map(row));
+        output::line(&format!("{} tokens", tokens.data.len()));
     }
-    Exit::Done
+    Ok(Exit::Done)
 }
 
 fn row(token: &TokenEntry) -> Vec<String> {
     let ends = match (token.expires_ms, token.expired) {
         (None, _) => "never".to_owned(),
-        (Some(ends), true) => format!("has ended, {}", time::format_ms(ends)),
-        (Some(ends), false) => format!("in {}, {}", left(ends), time::format_ms(ends)),
+        (Some(ends), true) => format!("has ended, {}", format_ms(ends)),
+        (Some(ends), false) => format!("in {}, {}", left(ends), format_ms(ends)),
     };
     vec![token.id.clone(), token.name.clone(), token.roles.join(","), ends]
 }
 
 /// By this machine's clock; whether it has ended is said by the node's.
 fn left(ends_ms: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let left = Duration::from_millis(ends_ms).saturating_sub(now);
+    let left = Duration::from_millis(ends_ms.saturating_sub(now_ms()));
     let days = left.as_secs() / (24 * 60 * 60);
     if days > 0 { format!("{days} d") } else { human(left) }
 }
 
-async fn revoke(args: &RevokeArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let mut lines = Vec::new();
+async fn revoke(args: &RevokeArgs) -> CommandResult {
+    let client = args.access.admin()?;
+    let mut data = Vec::new();
+    let mut rows = Vec::new();
+    let mut failed = 0;
     for id in &args.ids {
-        lines.push(match policy::revoke_token(&client, id).await {
-            Ok(Revoked { id, status }) => (id, status, None),
+        let (id, status, message) = match client.post(path::TOKENS_REVOKE, &RevokeToken { id: id.clone() }).await {
+            Ok(TokenRevoked { id, status, .. }) => (id, status, None),
             Err(error) => (id.clone(), "error".to_owned(), Some(one_line(&error))),
-        });
-    }
-    let data: Vec<_> =
-        lines.iter().map(|(id, status, message)| json!({"id": id, "status": status, "message": message})).collect();
-    if !args.access.printed_json(&json!({"data": data})) {
-        let row = |(id, status, message): &(String, String, Option<String>)| {
-            vec![id.clone(), status.clone(), message.clone().unwrap_or_default()]
         };
-        let rows: Vec<Vec<String>> = lines.iter().map(row).collect();
-        output::line(&output::table(&["ID", "STATUS", "MESSAGE"], &rows));
+        failed += usize::from(status != "revoked");
+        data.push(json!({"id": id, "status": status, "message": message}));
+        rows.push(vec![id, status, message.unwrap_or_default()]);
     }
-    match lines.iter().filter(|(_, status, _)| status == "revoked").count() {
-        all if all == lines.len() => Exit::Done,
-        0 => Exit::Failed,
-        _ => Exit::Partly,
+    if !args.access.printed_json(&Data { data }) {
+        output::print_table(&["ID", "STATUS", "MESSAGE"], rows);
     }
+    Ok(Exit::from_failures(failed, args.ids.len()))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
 
@@ -230,11 +194,5 @@ mod tests {
         {
             assert!(expiry(text).is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn a_new_token_is_not_shown_by_debug() {
-        let made = NewToken { id: "id".to_owned(), text: "secret".to_owned().into(), expires_ms: None };
-        assert_eq!(format!("{made:?}"), "NewToken(id)");
     }
 }

@@ -14,7 +14,7 @@ mod postgres;
 mod site;
 
 use common::output;
-use consigner_node::client::membership;
+use consigner_api::wire::{MembershipChange, TransferLeader, path};
 use pgbouncer::PgBouncer;
 use postgres::{Postgres, ServerCertificate, WRITER};
 use serde_json::{Value, json};
@@ -119,7 +119,8 @@ async fn rights_and_tables(site: &mut Site<'_>, postgres: &Postgres) {
 async fn leaders(site: &mut Site<'_>) {
     for _ in 0..2 {
         let before = site.leader().await;
-        let moved = membership::transfer_leader(&site.admin(), None).await.unwrap();
+        let moved: MembershipChange =
+            site.admin().post(path::TRANSFER_LEADER, &TransferLeader { to: None }).await.unwrap();
         assert_ne!(moved.leader, before);
         site.sign(2).await;
         site.archived().await;

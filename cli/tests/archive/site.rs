@@ -4,9 +4,9 @@
 use crate::archive_db::archive_db;
 use crate::common::{Dev, START, STOP, attestation, deployment, free_base_port, mainnet, output};
 use crate::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
+use consigner_api::client::ClusterClient;
 use consigner_devnet::faults;
-use consigner_node::client::ClusterClient;
-use consigner_node::client::signing::{Chain, Signed, public_keys, sign};
+use consigner_devnet::signing::{Chain, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_storage::archive::{Archive, Roles, migrate, verify};
 use rustix::process::Signal;

@@ -17,7 +17,7 @@ mod postgres;
 mod segments;
 
 use common::{attestation, deployment, mainnet, output};
-use consigner_node::client::signing::{Signed, public_keys, sign};
+use consigner_devnet::signing::{Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use serde_json::Value;

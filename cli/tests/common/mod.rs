@@ -1,8 +1,9 @@
 //! What the end-to-end tests share: the real binary, free ports, waiting with a deadline.
 #![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-use consigner_node::client::signing::{Chain, Duty, Signed, Vote, sign};
-use consigner_node::client::{ClusterClient, Deployment};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::Deployment;
+use consigner_devnet::signing::{Chain, Duty, Signed, Vote, sign};
 use consigner_rules::{Network, PublicKey};
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;

@@ -12,7 +12,7 @@ mod postgres;
 mod web3signer;
 
 use common::{Dev, attestation, consigner, deployment, free_base_port, mainnet, patiently};
-use consigner_node::client::signing::{Signed, public_keys};
+use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::interchange::Interchange;
 use serde_json::{Value, json};
 use std::path::Path;

@@ -5,11 +5,11 @@ use crate::common::{START, attestation, consigner, deployment, mainnet, patientl
 use crate::dev;
 use crate::postgres::{PASSWORD, Postgres, ROLE};
 use crate::web3signer::{DATABASE, SCHEMA};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::signing::{Chain, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
-use consigner_node::client::ClusterClient;
-use consigner_node::client::signing::{Chain, Signed};
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};

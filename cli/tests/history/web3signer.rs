@@ -4,7 +4,7 @@
 use crate::common::{attestation, deployment, mainnet, patiently};
 use crate::postgres::{PASSWORD, Postgres, ROLE};
 use crate::{assert_schema, dev, history, json_of};
-use consigner_node::client::signing::{Signed, public_keys};
+use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::PublicKey;
 use std::collections::BTreeMap;
 use std::path::Path;

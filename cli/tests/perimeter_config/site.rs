@@ -2,9 +2,10 @@
 
 use crate::common::{self, Dev, STOP, deployment, free_base_port};
 use bytes::Bytes;
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
-use consigner_node::client::{ClusterClient, Deployment};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 use rcgen::{

@@ -2,8 +2,8 @@
 
 use crate::site::{CALL, Site, apply, post, ran, tool, until};
 use bytes::Bytes;
+use consigner_api::client::ClusterClient;
 use consigner_net::ClientTls;
-use consigner_node::client::ClusterClient;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::json;

@@ -2,9 +2,10 @@
 
 use crate::common::{self, END, START, consigner, eventually, until};
 use crate::{Process, cluster_of_one, scrape};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::deployment::Deployment;
 use consigner_devnet::dev::signal_pid;
-use consigner_node::client::signing::{Signed, public_keys};
-use consigner_node::client::{ClusterClient, Deployment};
+use consigner_devnet::signing::{Signed, public_keys};
 use consigner_node::config::{LogConfig, LogFormat};
 use consigner_node::serve::logging;
 use http::StatusCode;

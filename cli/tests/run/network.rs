@@ -2,7 +2,7 @@
 
 use crate::common::{Dev, START, STOP, attestation, consigner, deployment, eventually, free_base_port, output};
 use crate::common::{mainnet, patiently};
-use consigner_node::client::signing::{Signed, public_keys};
+use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::network::Fork;
 use std::path::PathBuf;
 use std::process::Child;

@@ -1,8 +1,8 @@
 //! Sends many requests at one time over kept-alive connections to all nodes, and measures each.
 
+use crate::signing::{Chain, Duty, Signed, sign};
+use consigner_api::client::ClusterClient;
 use consigner_base::error::one_line;
-use consigner_node::client::ClusterClient;
-use consigner_node::client::signing::{Chain, Duty, Signed, sign};
 use consigner_rules::Signature;
 use hdrhistogram::Histogram;
 use std::sync::Arc;

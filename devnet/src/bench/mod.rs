@@ -17,11 +17,12 @@ mod tests;
 
 pub use report::Report;
 
+use crate::deployment::Deployment;
 use crate::dev::Layout;
 use crate::faults::{self, FaultError};
-use consigner_node::client::history::highest;
-use consigner_node::client::signing::{Chain, Duty, Vote, public_keys};
-use consigner_node::client::{CallError, Deployment};
+use crate::history::highest;
+use crate::signing::{Chain, Duty, Vote, public_keys};
+use consigner_api::client::CallError;
 use consigner_node::config::NetworkConfig;
 use consigner_node::serve::network::{self, ChainError};
 use consigner_rules::{Epoch, PublicKey};
@@ -51,7 +52,7 @@ pub struct BenchOptions {
 pub enum BenchError {
     /// No running cluster in the directory.
     #[error(transparent)]
-    Deployment(#[from] consigner_node::client::deployment::DeploymentError),
+    Deployment(#[from] crate::deployment::DeploymentError),
     /// The directory is not one of `consigner dev`.
     #[error("{} was not made by `consigner dev`", .0.display())]
     NotDev(PathBuf),

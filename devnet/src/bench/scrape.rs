@@ -1,9 +1,9 @@
 //! Counters of the nodes' metrics, before and after.
 
+use crate::deployment::Deployment;
 use bytes::Bytes;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_node::client::Deployment;
 use http::{Method, StatusCode};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,9 +3,10 @@
 use super::cpu::Usage;
 use super::load::{Burst, Tally, burst};
 use super::{BenchError, BenchOptions};
+use crate::deployment::Deployment;
+use crate::signing::{Chain, Duty, Vote};
+use consigner_api::client::ClusterClient;
 use consigner_keys::development::Yardstick;
-use consigner_node::client::signing::{Chain, Duty, Vote};
-use consigner_node::client::{ClusterClient, Deployment};
 use consigner_rules::{Epoch, PublicKey, Root, Signature, Slot};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -5,8 +5,8 @@ use super::supervisor::Supervisor;
 use super::{DevError, say};
 use crate::output;
 use bytes::Bytes;
-use consigner_node::client::admin;
-use consigner_node::client::{CallError, ClusterClient};
+use consigner_api::client::{CallError, ClusterClient, admin};
+use consigner_api::wire::InitMember;
 use http::{Method, StatusCode};
 use std::time::{Duration, Instant};
 
@@ -76,8 +76,8 @@ async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<(), DevError> 
             tokio::time::sleep(POLL).await;
         }
     }
-    let members: Vec<admin::InitMember> = (1..=plan.nodes)
-        .map(|id| admin::InitMember {
+    let members: Vec<InitMember> = (1..=plan.nodes)
+        .map(|id| InitMember {
             id,
             name: node_name(id),
             peer_addr: plan.peer_addr(id),

@@ -6,9 +6,10 @@
 use super::layout::{Layout, Plan, node_name};
 use super::supervisor::Supervisor;
 use super::{CLUSTER_SIZES, DevError, Ended, io, node_config, say};
-use consigner_node::client::admin;
-use consigner_node::client::membership::{self, NewMember};
-use consigner_node::client::{CallError, ClusterClient};
+use consigner_api::client::{CallError, ClusterClient, admin};
+use consigner_api::wire::{
+    CreateJoinToken, MemberIds, MembershipChange, NewJoinToken, NewMember, PromoteMembers, path,
+};
 use consigner_node::files;
 use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,7 +67,11 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     loop {
         let tried = match standing(members, id).await {
             Ok(Standing::Voter) => return Ok(()),
-            Ok(Standing::Learner) => membership::promote(members, &[id], CATCH_UP_S).await,
+            Ok(Standing::Learner) => {
+                members
+                    .post(path::MEMBERS_PROMOTE, &PromoteMembers { id: MemberIds::One(id), catch_up_s: CATCH_UP_S })
+                    .await
+            }
             Ok(Standing::Stranger) => take_in(layout, plan, members, id).await?,
             Err(error) => Err(error),
         };
@@ -92,20 +97,21 @@ async fn take_in(
     plan: &Plan,
     members: &ClusterClient,
     id: u64,
-) -> Result<Result<membership::Membership, CallError>, DevError> {
-    let made = match membership::create_join_token(members, id, TOKEN_LIFETIME_S).await {
+) -> Result<Result<MembershipChange, CallError>, DevError> {
+    let request = CreateJoinToken { node: id, expires_in_s: TOKEN_LIFETIME_S };
+    let made: NewJoinToken = match members.post(path::JOIN_TOKENS, &request).await {
         Ok(made) => made,
         Err(error) => return Ok(Err(error)),
     };
-    files::replace(&layout.join_token(id), made.token.as_bytes(), files::SECRET).map_err(io("a join token"))?;
+    files::replace(&layout.join_token(id), made.token.0.as_bytes(), files::SECRET).map_err(io("a join token"))?;
     let new = NewMember {
         id,
-        peer_addr: plan.peer_addr(id),
+        peer_addr: Some(plan.peer_addr(id)),
         api_url: format!("https://{}", plan.api_addr(id)),
         promote: true,
         catch_up_s: CATCH_UP_S,
     };
-    Ok(membership::add(members, &new).await)
+    Ok(members.post(path::MEMBERS_ADD, &new).await)
 }
 
 enum Standing {

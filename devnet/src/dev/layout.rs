@@ -1,7 +1,7 @@
 //! Where a development cluster keeps what (DESIGN 11), and what it remembers from one start to the next.
 
+use crate::deployment::{Deployment, NodeEntry};
 use consigner_node::certs::CertificateDir;
-use consigner_node::client::{Deployment, NodeEntry};
 use consigner_node::files;
 use consigner_rules::primitives::{ClusterId, Root};
 use serde::{Deserialize, Serialize};

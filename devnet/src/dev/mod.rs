@@ -18,9 +18,9 @@ pub use layout::{Layout, Plan, node_name};
 pub use supervisor::Supervisor;
 
 use crate::output::say;
+use consigner_api::client::CallError;
 use consigner_keys::LocalSealer;
 use consigner_keys::source::LooseFiles;
-use consigner_node::client::CallError;
 use consigner_node::config::tree::{Tree, TreeError};
 use consigner_node::config::{self, NetworkConfig};
 use consigner_node::serve::import::{ImportError, raw_secrets};

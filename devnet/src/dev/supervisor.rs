@@ -3,7 +3,7 @@
 use super::child::{Running, last_words};
 use super::layout::Layout;
 use super::say;
-use consigner_node::client::Deployment;
+use crate::deployment::Deployment;
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};

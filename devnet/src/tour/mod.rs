@@ -5,11 +5,11 @@
 
 mod steps;
 
+use crate::deployment::Deployment;
 use crate::dev::Plan;
+use crate::history::highest;
 use crate::output;
-use consigner_node::client::Deployment;
-use consigner_node::client::history::highest;
-use consigner_node::client::signing::Chain;
+use crate::signing::Chain;
 use consigner_node::config::NetworkConfig;
 use consigner_node::serve::network;
 use consigner_rules::{Epoch, PublicKey};
@@ -80,7 +80,7 @@ async fn prepare(dir: &Path, plan: &Plan, follower_requests: &str) -> Result<Tou
     let admin = deployment.admin().map_err(|error| said(&error))?;
     let signer = deployment.signer(4).map_err(|error| said(&error))?;
     let highest = highest(&admin).await.map_err(|error| said(&error))?;
-    let keys = consigner_node::client::signing::public_keys(&signer).await.map_err(|error| said(&error))?;
+    let keys = crate::signing::public_keys(&signer).await.map_err(|error| said(&error))?;
     let key: PublicKey = *keys.first().ok_or("the cluster holds no keys; start it with --validators 1 or more")?;
     let signed: Epoch = highest.target.max(chain.network().epoch_at_slot(highest.slot));
     let first_epoch = (signed + 2).max(chain.newest_fork_epoch() + 2);

@@ -1,11 +1,12 @@
 //! The steps of the tour, in order.
 
 use super::{Report, tell};
+use crate::deployment::Deployment;
 use crate::faults::{self, Kill};
+use crate::signing::{Chain, Duty, Signed, Vote, sign, sign_as};
 use bytes::Bytes;
+use consigner_api::client::ClusterClient;
 use consigner_base::error::one_line;
-use consigner_node::client::signing::{Chain, Duty, Signed, Vote, sign, sign_as};
-use consigner_node::client::{ClusterClient, Deployment};
 use consigner_rules::{Epoch, PublicKey, Signature};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -12,25 +12,19 @@ use crate::audit::{self, Actor};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::to_its_end;
+use crate::wire::{FollowedPeer, MemberId, RestartAccepted};
 use axum::extract::{Request, State};
 use consigner_base::error::one_line;
 use consigner_raft::Claim;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Accept {
-    id: u64,
-}
 
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
     request: Request,
-) -> Result<Json<Value>, ApiError> {
-    let Accept { id } = understood(&read_body(request, BODY, None).await?, "{\"id\": number}")?;
+) -> Result<Json<RestartAccepted>, ApiError> {
+    let MemberId { id } = understood(&read_body(request, BODY, None).await?, "{\"id\": number}")?;
     let here = shared.app.cluster.node_id();
     if id != here {
         return Err(ApiError::BadRequest(format!("id: this is node {here}; ask node {id} itself")));
@@ -40,7 +34,7 @@ pub(crate) async fn post(
     to_its_end(async move { accept(&shared.app, &admin.actor, id).await }).await
 }
 
-async fn accept(app: &App, actor: &Actor, id: u64) -> Result<Json<Value>, ApiError> {
+async fn accept(app: &App, actor: &Actor, id: u64) -> Result<Json<RestartAccepted>, ApiError> {
     let named = format!("node {id}");
     let event = |outcome, reason| audit::Event::new(actor, audit::Operation::RestartAccept, outcome, reason);
     app.audit.begin(&event(audit::Outcome::Begun, &named)).await?;
@@ -48,12 +42,12 @@ async fn accept(app: &App, actor: &Actor, id: u64) -> Result<Json<Value>, ApiErr
         Ok((missing, claim)) => {
             let follows = claim.map(|Claim { by, certificate, members, .. }| {
                 let members: Vec<String> = members.into_values().map(|member| member.name).collect();
-                json!({"id": by, "certificate": certificate, "members": members})
+                FollowedPeer { certificate, id: by, members }
             });
-            let also = follows.as_ref().map(|follows| format!(" and follows {follows}")).unwrap_or_default();
+            let also = follows.as_ref().map(|follows| format!(" and follows {}", json!(follows))).unwrap_or_default();
             let reason = format!("{named} takes part without the word of {missing:?}{also}");
             app.audit.conclude(&event(audit::Outcome::Done, &reason)).await?;
-            Ok(Json(json!({"id": id, "accepted": true, "missing": missing, "follows": follows})))
+            Ok(Json(RestartAccepted { id, accepted: true, missing, follows }))
         }
         Err(why) => {
             let reason = format!("{named}: {}", one_line(&why));

@@ -10,13 +10,12 @@ use crate::audit::{self, Actor};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::to_its_end;
+use crate::wire::{ClusterInitialised, InitCluster, InitMember};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_raft::Member;
 use http::Uri;
-use serde::Deserialize;
-use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,22 +27,6 @@ const BODY: BodyRules = BodyRules { bytes_max: 64 << 10, time_max: Duration::fro
 /// disks (DESIGN 1).
 const SIZES: [usize; 4] = [1, 3, 5, 7];
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Init {
-    members: Vec<InitMember>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct InitMember {
-    id: u64,
-    name: String,
-    peer_addr: String,
-    #[serde(default)]
-    api_url: String,
-}
-
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
@@ -53,7 +36,7 @@ pub(crate) async fn post(
     let members = understand(&body, shared.app.cluster.node_id()).map_err(ApiError::BadRequest)?;
     let cluster_id = shared.app.identity.cluster_id;
     let ids = to_its_end(async move { initialise(&shared.app, &admin.actor, members).await }).await?;
-    Ok(Json(json!({"cluster_id": cluster_id, "members": ids})).into_response())
+    Ok(Json(ClusterInitialised { cluster_id: cluster_id.to_string(), members: ids }).into_response())
 }
 
 async fn initialise(app: &App, actor: &Actor, members: BTreeMap<u64, Member>) -> Result<Vec<u64>, ApiError> {
@@ -71,7 +54,7 @@ async fn initialise(app: &App, actor: &Actor, members: BTreeMap<u64, Member>) ->
 }
 
 pub(crate) fn understand(body: &[u8], this_node: u64) -> Result<BTreeMap<u64, Member>, String> {
-    let init: Init = serde_json::from_slice(body).map_err(|why| why.to_string())?;
+    let init: InitCluster = serde_json::from_slice(body).map_err(|why| why.to_string())?;
     let count = init.members.len();
     if !SIZES.contains(&count) {
         return Err(format!("members: a cluster has 1, 3, 5 or 7 of them, not {count}"));

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
+use serde_json::json;
 
 fn member(id: u64) -> serde_json::Value {
     json!({

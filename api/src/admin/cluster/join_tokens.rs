@@ -12,54 +12,33 @@ use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::offload::to_its_end;
+use crate::wire::{self, CreateJoinToken, Data, JoinTokenEntry, RevokeToken, TokenRevoked, TokenText};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_raft::NewJoinToken;
 use http::header::CACHE_CONTROL;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a token lives unless the caller says otherwise.
-const EXPIRES_IN_S: u64 = 3_600;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Create {
-    node: u64,
-    #[serde(default = "expires_in_s")]
-    expires_in_s: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Revoke {
-    id: String,
-}
-
-const fn expires_in_s() -> u64 {
-    EXPIRES_IN_S
-}
-
-pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn list(
+    State(shared): State<Arc<Shared>>,
+    admin: Admin,
+) -> Result<Json<Data<JoinTokenEntry>>, ApiError> {
     shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
     admin.is_still(&shared)?;
     let now = now_ms();
-    let tokens: Vec<Value> = shared.app.cluster.read(|state| {
-        let tokens = state.join_tokens().map(|token| {
-            json!({
-                "id": hex::encode(token.id),
-                "node": token.node,
-                "created_ms": token.created_ms,
-                "expires_ms": token.expires_ms,
-                "expired": token.expires_ms <= now,
-            })
+    let data = shared.app.cluster.read(|state| {
+        let tokens = state.join_tokens().map(|token| JoinTokenEntry {
+            id: hex::encode(token.id),
+            node: token.node,
+            created_ms: token.created_ms,
+            expires_ms: token.expires_ms,
+            expired: token.expires_ms <= now,
         });
         tokens.collect()
     });
-    Ok(Json(json!({"data": tokens})))
+    Ok(Json(Data { data }))
 }
 
 pub(crate) async fn create(
@@ -68,17 +47,17 @@ pub(crate) async fn create(
     request: Request,
 ) -> Result<Response, ApiError> {
     let shape = "{\"node\": number, \"expires_in_s\": number or absent}";
-    let asked: Create = understood(&read_body(request, BODY, None).await?, shape)?;
+    let asked: CreateJoinToken = understood(&read_body(request, BODY, None).await?, shape)?;
     admin.still(&shared).await?;
     let node = asked.node;
     let made = to_its_end(async move { make(&shared.app, &admin.actor, asked).await }).await?;
     let NewJoinToken { id, text, expires_ms } = made;
-    let body = json!({"id": hex::encode(id), "node": node, "token": text.as_str(), "expires_ms": expires_ms});
+    let body = wire::NewJoinToken { id: hex::encode(id), node, token: TokenText(text.to_string()), expires_ms };
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
-async fn make(app: &App, actor: &Actor, asked: Create) -> Result<NewJoinToken, ApiError> {
-    let Create { node, expires_in_s } = asked;
+async fn make(app: &App, actor: &Actor, asked: CreateJoinToken) -> Result<NewJoinToken, ApiError> {
+    let CreateJoinToken { node, expires_in_s } = asked;
     let named = format!("for node {node}, ends in {expires_in_s} s");
     let event = |outcome, reason| audit::Event::new(actor, audit::Operation::JoinTokenCreate, outcome, reason);
     app.audit.begin(&event(audit::Outcome::Begun, &named)).await?;
@@ -100,14 +79,14 @@ pub(crate) async fn revoke(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
     request: Request,
-) -> Result<Json<Value>, ApiError> {
-    let Revoke { id } = understood(&read_body(request, BODY, None).await?, "{\"id\": \"..\"}")?;
+) -> Result<Json<TokenRevoked>, ApiError> {
+    let RevokeToken { id } = understood(&read_body(request, BODY, None).await?, "{\"id\": \"..\"}")?;
     let id: [u8; 8] = consigner_rules::primitives::decode_fixed(&id)
         .map_err(|why| ApiError::BadRequest(format!("id: not the id of a join token, 16 hexadecimal digits: {why}")))?;
     admin.still(&shared).await?;
     let was_held = to_its_end(async move { take_back(&shared.app, &admin.actor, id).await }).await?;
     let status = if was_held { "revoked" } else { "not_found" };
-    Ok(Json(json!({"id": hex::encode(id), "status": status})))
+    Ok(Json(TokenRevoked { id: hex::encode(id), status: status.to_owned(), version: None }))
 }
 
 async fn take_back(app: &App, actor: &Actor, id: [u8; 8]) -> Result<bool, ApiError> {

@@ -15,107 +15,61 @@ use crate::audit::{self, Actor};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::to_its_end;
+use crate::wire::{MemberId, MemberIds, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader};
 use axum::extract::{Request, State};
 use consigner_base::error::one_line;
 use consigner_raft::{AddMember, Change, MembershipChange};
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node may take to catch up unless the caller says otherwise.
-const CATCH_UP_S: u64 = 120;
-
-/// And at most: the whole call must end within the deadline of operators' calls, 300 s.
+/// The longest that a node may take to catch up: the whole call must end within the deadline of operators' calls, 300 s.
 const CATCH_UP_S_MAX: u64 = 200;
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Add {
-    id: u64,
-    #[serde(default)]
-    peer_addr: Option<String>,
-    #[serde(default)]
-    api_url: String,
-    #[serde(default = "yes")]
-    promote: bool,
-    #[serde(default = "catch_up_s")]
-    catch_up_s: u64,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-enum Ids {
-    One(u64),
-    /// In one step.
-    Many(BTreeSet<u64>),
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Promote {
-    id: Ids,
-    #[serde(default = "catch_up_s")]
-    catch_up_s: u64,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Remove {
-    id: u64,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Replace {
-    id: u64,
-    with: Add,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Move {
-    id: u64,
-    peer_addr: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Transfer {
-    #[serde(default)]
-    to: Option<u64>,
-}
-
-const fn yes() -> bool {
-    true
-}
-
-const fn catch_up_s() -> u64 {
-    CATCH_UP_S
-}
-
-pub(crate) async fn add(shared: State<Arc<Shared>>, admin: Admin, body: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn add(
+    shared: State<Arc<Shared>>,
+    admin: Admin,
+    body: Request,
+) -> Result<Json<MembershipChange>, ApiError> {
     changed(shared, admin, body, read_add).await
 }
 
-pub(crate) async fn promote(shared: State<Arc<Shared>>, admin: Admin, body: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn promote(
+    shared: State<Arc<Shared>>,
+    admin: Admin,
+    body: Request,
+) -> Result<Json<MembershipChange>, ApiError> {
     changed(shared, admin, body, read_promote).await
 }
 
-pub(crate) async fn remove(shared: State<Arc<Shared>>, admin: Admin, body: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn remove(
+    shared: State<Arc<Shared>>,
+    admin: Admin,
+    body: Request,
+) -> Result<Json<MembershipChange>, ApiError> {
     changed(shared, admin, body, read_remove).await
 }
 
-pub(crate) async fn replace(shared: State<Arc<Shared>>, admin: Admin, body: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn replace(
+    shared: State<Arc<Shared>>,
+    admin: Admin,
+    body: Request,
+) -> Result<Json<MembershipChange>, ApiError> {
     changed(shared, admin, body, read_replace).await
 }
 
-pub(crate) async fn moved(shared: State<Arc<Shared>>, admin: Admin, body: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn moved(
+    shared: State<Arc<Shared>>,
+    admin: Admin,
+    body: Request,
+) -> Result<Json<MembershipChange>, ApiError> {
     changed(shared, admin, body, read_move).await
 }
 
-pub(crate) async fn transfer(shared: State<Arc<Shared>>, admin: Admin, body: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn transfer(
+    shared: State<Arc<Shared>>,
+    admin: Admin,
+    body: Request,
+) -> Result<Json<MembershipChange>, ApiError> {
     changed(shared, admin, body, read_transfer).await
 }
 
@@ -132,7 +86,7 @@ async fn changed(
     admin: Admin,
     request: Request,
     read: fn(&[u8]) -> Result<Wanted, ApiError>,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<MembershipChange>, ApiError> {
     let wanted = read(&read_body(request, BODY, None).await?)?;
     // Members that have all moved agree on nothing before they are told of each other.
     if matches!(wanted.change, Change::Move { .. }) && shared.app.cluster.entry_waits_for().is_some() {
@@ -140,9 +94,7 @@ async fn changed(
     } else {
         admin.still(&shared).await?;
     }
-    let made = to_its_end(async move { make(&shared.app, &admin.actor, wanted).await }).await?;
-    let MembershipChange { voters, learners, leader, warnings } = made;
-    Ok(Json(json!({"voters": voters, "learners": learners, "leader": leader, "warnings": warnings})))
+    to_its_end(async move { make(&shared.app, &admin.actor, wanted).await }).await.map(Json)
 }
 
 async fn make(app: &App, actor: &Actor, wanted: Wanted) -> Result<MembershipChange, ApiError> {
@@ -164,7 +116,7 @@ async fn make(app: &App, actor: &Actor, wanted: Wanted) -> Result<MembershipChan
 }
 
 pub(super) fn read_add(body: &[u8]) -> Result<Wanted, ApiError> {
-    let asked: Add = understood(
+    let asked: NewMember = understood(
         body,
         "{\"id\": number, \"peer_addr\": \"host:port\", \"api_url\": \"..\", \"promote\": bool, \"catch_up_s\": number}",
     )?;
@@ -178,12 +130,12 @@ pub(super) fn read_add(body: &[u8]) -> Result<Wanted, ApiError> {
 
 pub(super) fn read_promote(body: &[u8]) -> Result<Wanted, ApiError> {
     let shape = "{\"id\": number or [number, ..], \"catch_up_s\": number or absent}";
-    let Promote { id, catch_up_s } = understood(body, shape)?;
+    let PromoteMembers { id, catch_up_s } = understood(body, shape)?;
     let catch_up = catch_up(catch_up_s, "")?;
     let (change, sentence) = match id {
-        Ids::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
-        Ids::Many(nodes) if nodes.is_empty() => return Err(ApiError::BadRequest("id: names no node".to_owned())),
-        Ids::Many(nodes) => {
+        MemberIds::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
+        MemberIds::Many(nodes) if nodes.is_empty() => return Err(ApiError::BadRequest("id: names no node".to_owned())),
+        MemberIds::Many(nodes) => {
             let sentence = format!("nodes {nodes:?}");
             (Change::PromoteTogether { nodes, catch_up }, sentence)
         }
@@ -192,13 +144,14 @@ pub(super) fn read_promote(body: &[u8]) -> Result<Wanted, ApiError> {
 }
 
 pub(super) fn read_remove(body: &[u8]) -> Result<Wanted, ApiError> {
-    let Remove { id } = understood(body, "{\"id\": number}")?;
+    let MemberId { id } = understood(body, "{\"id\": number}")?;
     let change = Change::Remove { node: id };
     Ok(Wanted { change, operation: audit::Operation::MemberRemove, sentence: format!("node {id}") })
 }
 
 pub(super) fn read_replace(body: &[u8]) -> Result<Wanted, ApiError> {
-    let Replace { id, with } = understood(body, "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}")?;
+    let ReplaceMember { id, with } =
+        understood(body, "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}")?;
     let new = new_member(with, "with.")?;
     let address = if new.peer_addr.is_empty() { "the same address" } else { &new.peer_addr };
     let sentence = format!("node {id} by node {} at {address}", new.node);
@@ -206,7 +159,7 @@ pub(super) fn read_replace(body: &[u8]) -> Result<Wanted, ApiError> {
 }
 
 pub(super) fn read_move(body: &[u8]) -> Result<Wanted, ApiError> {
-    let Move { id, peer_addr } = understood(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
+    let MoveMember { id, peer_addr } = understood(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
     if !is_host_and_port(&peer_addr) {
         return Err(ApiError::BadRequest("peer_addr: must be host:port".to_owned()));
     }
@@ -215,13 +168,13 @@ pub(super) fn read_move(body: &[u8]) -> Result<Wanted, ApiError> {
 }
 
 pub(super) fn read_transfer(body: &[u8]) -> Result<Wanted, ApiError> {
-    let Transfer { to } = understood(body, "{\"to\": number or absent}")?;
+    let TransferLeader { to } = understood(body, "{\"to\": number or absent}")?;
     let sentence = to.map_or_else(|| "the most advanced voter".to_owned(), |to| format!("node {to}"));
     Ok(Wanted { change: Change::Transfer { to }, operation: audit::Operation::LeaderTransfer, sentence })
 }
 
-fn new_member(asked: Add, prefix: &str) -> Result<AddMember, ApiError> {
-    let Add { id, peer_addr, api_url, promote, catch_up_s } = asked;
+fn new_member(asked: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
+    let NewMember { id, peer_addr, api_url, promote, catch_up_s } = asked;
     let refuse = |field: &str, why: &str| Err(ApiError::BadRequest(format!("{prefix}{field}: {why}")));
     let api_url = api_url.trim_end_matches('/').to_owned();
     if id == 0 {

@@ -3,19 +3,19 @@
 use crate::admission::Admin;
 use crate::app::Shared;
 use crate::json::Json;
+use crate::wire::{ClusterStatus, MemberStatus};
 use axum::extract::State;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
-pub(crate) async fn get(State(shared): State<Arc<Shared>>, _admin: Admin) -> Json<Value> {
+pub(crate) async fn get(State(shared): State<Arc<Shared>>, _admin: Admin) -> Json<ClusterStatus> {
     let cluster = &shared.app.cluster;
     let members = cluster.cluster_status().await;
-    let nodes: Vec<Value> = members
+    let nodes = members
         .into_iter()
         .map(|(id, answer)| match answer {
-            Ok(status) => json!({"id": id, "status": status}),
-            Err(why) => json!({"id": id, "error": why}),
+            Ok(status) => MemberStatus { id, status: Some(status), error: None },
+            Err(why) => MemberStatus { id, status: None, error: Some(why) },
         })
         .collect();
-    Json(json!({"node": cluster.node_id(), "nodes": nodes}))
+    Json(ClusterStatus { node: cluster.node_id(), nodes })
 }

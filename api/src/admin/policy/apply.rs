@@ -17,6 +17,7 @@ use crate::json::Json;
 use crate::key_import::{BATCH_DEADLINE, rejection};
 use crate::offload::{compute, to_its_end};
 use crate::permission::Asking;
+use crate::wire::{ApplyPolicy, PolicyApplied};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
@@ -24,35 +25,16 @@ use consigner_rules::command::Rejection;
 use consigner_rules::policy::{AdminVerb, Operation, Policy, diff};
 use consigner_rules::{Command, Outcome, State as Agreed};
 use http::request::Parts;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// What is asked for, as it is said in a refusal.
 const SHAPE: &str = "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version or absent}";
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Apply {
-    policy: String,
-    #[serde(default)]
-    dry_run: bool,
-    #[serde(default)]
-    replaces: Option<u64>,
-}
-
-/// The answer.
-#[derive(Debug, Serialize)]
-struct Applied {
-    version: u64,
-    changes: Vec<String>,
-    warnings: Vec<String>,
-}
-
 /// A policy that may be applied, and what it was decided on.
 struct Decided {
     policy: Box<Policy>,
     replaces: u64,
-    applied: Applied,
+    applied: PolicyApplied,
 }
 
 pub(crate) async fn post(
@@ -75,8 +57,8 @@ pub(crate) async fn post(
 }
 
 /// Reads the body and the document in it.
-pub(crate) fn read(body: &[u8]) -> Result<(Apply, Policy), ApiError> {
-    let asked: Apply = understood(body, SHAPE)?;
+pub(crate) fn read(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
+    let asked: ApplyPolicy = understood(body, SHAPE)?;
     let policy = Policy::parse(&asked.policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
     Bounds::of(&policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
     Ok((asked, policy))
@@ -111,7 +93,7 @@ fn decide(
             ));
         }
         let changes = diff(state.policy().map(AsRef::as_ref), &policy);
-        let applied = Applied { version, changes, warnings: warnings(&shared.app, state, &policy) };
+        let applied = PolicyApplied { version, changes, warnings: warnings(&shared.app, state, &policy) };
         Ok(Decided { policy: Box::new(policy), replaces: version, applied })
     })
 }
@@ -135,7 +117,7 @@ fn lets_in_again(
     bounds.hosts().map_or(Ok(()), |hosts| check_host(parts, hosts).map_err(|why| format!("hosts: {why}")))
 }
 
-async fn apply(app: &App, actor: &Actor, decided: Decided) -> Result<Applied, ApiError> {
+async fn apply(app: &App, actor: &Actor, decided: Decided) -> Result<PolicyApplied, ApiError> {
     let Decided { policy, replaces, mut applied } = decided;
     let event = |outcome, reason| audit::Event::new(actor, audit::Operation::PolicyApply, outcome, reason);
     let begun = format!("in place of version {replaces}: {}", summary(&applied.changes));

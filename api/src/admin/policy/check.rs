@@ -10,11 +10,10 @@ use crate::admission::{Admin, read_body};
 use crate::app::{App, ClientPolicy, Shared};
 use crate::error::ApiError;
 use crate::json::Json;
+use crate::wire::{CheckPolicy, ClientRate, PolicyChecked};
 use axum::extract::{Request, State};
 use consigner_rules::policy::{AdminVerb, Caller, CertificateNames, Claims, Operation, Permission, TokenRecord};
 use consigner_rules::{PublicKey, State as Agreed};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,15 +22,6 @@ const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"op
 
 /// The kinds of proof, as they are said in a refusal.
 const KINDS: &str = "cn:, dns:, uri:, fingerprint:, token: and jwt:";
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Check {
-    r#as: Vec<String>,
-    #[serde(default)]
-    key: Option<String>,
-    operation: String,
-}
 
 /// A question that was understood.
 pub(crate) struct Question {
@@ -55,16 +45,22 @@ pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
     _admin: Admin,
     request: Request,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<PolicyChecked>, ApiError> {
     let body = read_body(request, BODY, None).await?;
     let question = read(&body)?;
     let answer = shared.app.cluster.read(|state| answer(&shared.app, state, &question));
     Ok(Json(match answer? {
         Ok((Permission { client, role, rate }, but)) => {
-            let rate = rate.map(|rate| json!({"per_second": rate.per_second, "burst": rate.burst}));
-            json!({"allowed": true, "client": client, "role": role, "rate": rate, "reason": but})
+            let rate = rate.map(|rate| ClientRate { per_second: rate.per_second, burst: rate.burst });
+            PolicyChecked {
+                allowed: true,
+                client: Some(client),
+                role: Some(role),
+                rate,
+                reason: but.map(str::to_owned),
+            }
         }
-        Err(why) => json!({"allowed": false, "client": null, "role": null, "rate": null, "reason": why}),
+        Err(why) => PolicyChecked { allowed: false, reason: Some(why), ..PolicyChecked::default() },
     }))
 }
 
@@ -106,7 +102,7 @@ fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Judged, ApiE
 
 /// Reads a question.
 pub(crate) fn read(body: &[u8]) -> Result<Question, ApiError> {
-    let asked: Check = understood(body, SHAPE)?;
+    let asked: CheckPolicy = understood(body, SHAPE)?;
     let bad = |why: String| ApiError::BadRequest(why);
     let operation = Operation::parse(&asked.operation)
         .ok_or_else(|| bad(format!("operation: {:?} is none; see docs: Policy", asked.operation)))?;

@@ -5,14 +5,14 @@
 use crate::admission::Admin;
 use crate::app::Shared;
 use crate::json::Json;
+use crate::wire::CurrentPolicy;
 use axum::extract::State;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
-pub(crate) async fn get(State(shared): State<Arc<Shared>>, _admin: Admin) -> Json<Value> {
+pub(crate) async fn get(State(shared): State<Arc<Shared>>, _admin: Admin) -> Json<CurrentPolicy> {
     let (version, since, policy) = shared
         .app
         .cluster
         .read(|state| (state.cluster().policy_version, state.policy_since(), state.policy().cloned()));
-    Json(json!({"version": version, "since": since, "policy": policy.map(|policy| policy.to_yaml())}))
+    Json(CurrentPolicy { version, since, policy: policy.map(|policy| policy.to_yaml()) })
 }

@@ -19,6 +19,7 @@ use crate::key_import::{BATCH_DEADLINE, rejection};
 use crate::keymanager::note_unreached;
 use crate::offload::to_its_end;
 use crate::permission::Asking;
+use crate::wire::{CreateToken, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, TokenText};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
@@ -26,8 +27,6 @@ use consigner_rules::command::Rejection;
 use consigner_rules::policy::{AdminVerb, KeyScope, Operation, Policy, Role, TokenRecord};
 use consigner_rules::{Command, Outcome, PublicKey, State as Agreed};
 use http::header::CACHE_CONTROL;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,37 +38,20 @@ const BODY: BodyRules = BodyRules { bytes_max: 64 << 10, time_max: Duration::fro
 /// Longest life of a token, ten years: what ends later has no end, and would not be told as such.
 pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Create {
-    name: String,
-    roles: BTreeSet<String>,
-    #[serde(default)]
-    expires_in_s: Option<u64>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Revoke {
-    id: String,
-}
-
-pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiError> {
     shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
     let tokens: Vec<Arc<TokenRecord>> = shared.app.cluster.read(|state| state.tokens().cloned().collect());
     admin.is_still(&shared)?;
     let now = now_ms();
-    let line = |token: Arc<TokenRecord>| {
-        json!({
-            "id": hex::encode(token.id),
-            "name": token.name,
-            "roles": token.roles,
-            "created_ms": token.created_ms,
-            "expires_ms": token.expires_ms,
-            "expired": token.is_expired(now),
-        })
+    let line = |token: Arc<TokenRecord>| TokenEntry {
+        id: hex::encode(token.id),
+        name: token.name.clone(),
+        roles: token.roles.iter().cloned().collect(),
+        created_ms: token.created_ms,
+        expires_ms: token.expires_ms,
+        expired: token.is_expired(now),
     };
-    Ok(Json(json!({"data": tokens.into_iter().map(line).collect::<Vec<Value>>()})))
+    Ok(Json(Data { data: tokens.into_iter().map(line).collect() }))
 }
 
 pub(crate) async fn create(
@@ -85,12 +67,12 @@ pub(crate) async fn create(
     let (record, text) = made(asked)?;
     let (id, expires_ms) = (hex::encode(record.id), record.expires_ms);
     to_its_end(async move { add(&shared.app, &admin.actor, record, version).await }).await?;
-    let body = json!({"id": id, "token": text.as_str(), "expires_ms": expires_ms});
+    let body = NewToken { id, token: TokenText(text.to_string()), expires_ms };
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
-pub(crate) fn read_create(body: &[u8]) -> Result<Create, ApiError> {
-    let asked: Create =
+pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
+    let asked: CreateToken =
         understood(body, "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}")?;
     let longest = TOKEN_LIFE_MAX.as_secs();
     if asked.expires_in_s.is_some_and(|seconds| seconds == 0 || seconds > longest) {
@@ -145,7 +127,7 @@ fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     }
 }
 
-fn made(asked: Create) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
+fn made(asked: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
     let (mut id, mut secret) = ([0; TOKEN_ID_BYTES], Zeroizing::new([0; TOKEN_SECRET_BYTES]));
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
     random.map_err(|_| ApiError::Unavailable("the system has no randomness".to_owned()))?;
@@ -209,7 +191,7 @@ pub(crate) async fn revoke(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
     request: Request,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<TokenRevoked>, ApiError> {
     let id = read_revoke(&read_body(request, BODY, None).await?)?;
     admin.still(&shared).await?;
     let may_go = shared.app.cluster.read(|state| may_go(state, &id));
@@ -217,11 +199,11 @@ pub(crate) async fn revoke(
     let revoked = to_its_end(async move { revoke_token(&shared.app, &admin.actor, id).await });
     let (was_held, version) = revoked.await?;
     let status = if was_held { "revoked" } else { "not_found" };
-    Ok(Json(json!({"id": hex::encode(id), "status": status, "version": version})))
+    Ok(Json(TokenRevoked { id: hex::encode(id), status: status.to_owned(), version: Some(version) }))
 }
 
 pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError> {
-    let Revoke { id } = understood(body, "{\"id\": \"..\"}")?;
+    let RevokeToken { id } = understood(body, "{\"id\": \"..\"}")?;
     let digits = id.strip_prefix(TOKEN_PREFIX).unwrap_or(&id);
     consigner_rules::primitives::decode_fixed(digits)
         .map_err(|why| ApiError::BadRequest(format!("id: not the id of a token, 16 hexadecimal digits: {why}")))

@@ -1,7 +1,6 @@
 //! The high watermark: the cluster's limit for all validators, Web3Signer's way to stop everything at a known place.
 
-use super::super::history_query::Number;
-use super::{BODY, Marks, high_json, understand};
+use super::{BODY, Marks, high_mark, understand};
 use crate::admission::{Admin, read_body};
 use crate::app::Shared;
 use crate::audit;
@@ -9,12 +8,11 @@ use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::offload::to_its_end;
+use crate::wire::{ClearHighWatermark, HighChanged, SetHighWatermark};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_rules::command::HighWatermark;
 use consigner_rules::{Command, Outcome};
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,29 +21,13 @@ const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 
 const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true or absent}";
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct HighBody {
-    epoch: Number,
-    slot: Number,
-    #[serde(default)]
-    dry_run: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ClearBody {
-    #[serde(default)]
-    dry_run: bool,
-}
-
 pub(crate) async fn set(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
     request: Request,
 ) -> Result<Response, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let HighBody { epoch, slot, dry_run } = understand(&body, HIGH).map_err(ApiError::BadRequest)?;
+    let SetHighWatermark { epoch, slot, dry_run } = understand(&body, HIGH).map_err(ApiError::BadRequest)?;
     let (epoch, slot) = (epoch.read("epoch").map_err(ApiError::BadRequest)?, slot.read("slot"));
     let limit = HighWatermark { epoch, slot: slot.map_err(ApiError::BadRequest)? };
     change(shared, admin, Some(limit), dry_run).await
@@ -57,8 +39,8 @@ pub(crate) async fn clear(
     request: Request,
 ) -> Result<Response, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let ClearBody { dry_run } = if body.is_empty() {
-        ClearBody { dry_run: false }
+    let ClearHighWatermark { dry_run } = if body.is_empty() {
+        ClearHighWatermark { dry_run: false }
     } else {
         understand(&body, "{\"dry_run\": true or absent}").map_err(ApiError::BadRequest)?
     };
@@ -91,7 +73,7 @@ async fn change(
     } else {
         to_its_end(async move { propose(&shared, &admin, limit).await }).await?;
     }
-    let answer = json!({"dry_run": dry_run, "before": high_json(before), "after": high_json(limit)});
+    let answer = HighChanged { dry_run, before: before.map(high_mark), after: limit.map(high_mark) };
     Ok(Json(answer).into_response())
 }
 

@@ -20,12 +20,12 @@ use crate::error::ApiError;
 use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
 use crate::offload::compute;
+use crate::wire::{self, HighMark, MarkLine, Watermarks};
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_rules::PublicKey;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::slashing::History;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,9 +50,9 @@ impl Marks {
         }
     }
 
-    fn to_json(self) -> Value {
+    fn to_wire(self) -> wire::Marks {
         let text = |mark: Option<u64>| mark.map(|mark| mark.to_string());
-        json!({"slot": text(self.slot), "source_epoch": text(self.source), "target_epoch": text(self.target)})
+        wire::Marks { slot: text(self.slot), source_epoch: text(self.source), target_epoch: text(self.target) }
     }
 
     /// The greater of each.
@@ -83,14 +83,13 @@ pub(crate) async fn show(
     });
     admin.is_still(&shared)?;
     compute(move || {
-        let line = |(pubkey, marks, held): (PublicKey, Marks, bool)| {
-            let mut line = marks.to_json();
-            line["pubkey"] = json!(pubkey);
-            line["held"] = json!(held);
-            line
+        let line = |(pubkey, marks, held): (PublicKey, Marks, bool)| MarkLine {
+            pubkey: pubkey.to_string(),
+            held,
+            marks: marks.to_wire(),
         };
-        let data: Vec<Value> = found.into_iter().map(line).collect();
-        Json(json!({"high_watermark": high_json(high), "data": data})).into_response()
+        Json(Watermarks { high_watermark: high.map(high_mark), data: found.into_iter().map(line).collect() })
+            .into_response()
     })
     .await
 }
@@ -99,6 +98,6 @@ fn understand<T: serde::de::DeserializeOwned>(body: &[u8], shape: &str) -> Resul
     serde_json::from_slice(body).map_err(|why| format!("the body must be {shape}: {why}"))
 }
 
-fn high_json(limit: Option<HighWatermark>) -> Value {
-    limit.map_or(Value::Null, |limit| json!({"epoch": limit.epoch.to_string(), "slot": limit.slot.to_string()}))
+fn high_mark(limit: HighWatermark) -> HighMark {
+    HighMark { epoch: limit.epoch.to_string(), slot: limit.slot.to_string() }
 }

@@ -1,6 +1,5 @@
 //! Raising low watermarks: what the body asks for, what becomes of each validator, the commands.
 
-use super::super::history_query::Number;
 use super::super::history_turn;
 use super::{BODY, Marks, understand};
 use crate::admission::{Admin, read_body};
@@ -11,35 +10,20 @@ use crate::eth2::BARRIER_DEADLINE;
 use crate::history::{check_future, future_warning, merge};
 use crate::json::Json;
 use crate::offload::{compute, to_its_end};
+use crate::wire::{Number, RaiseWatermarks, Raised, RaisedLine};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_rules::command::{ImportedAttestation, ImportedBlock};
 use consigner_rules::slashing::History;
 use consigner_rules::{HistoryImport, PublicKey};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What is asked for, as it is said in a refusal.
 const RAISE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
                      true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RaiseBody {
-    slot: Option<Number>,
-    source_epoch: Option<Number>,
-    target_epoch: Option<Number>,
-    pubkeys: Option<BTreeSet<PublicKey>>,
-    #[serde(default)]
-    all: bool,
-    #[serde(default)]
-    dry_run: bool,
-    #[serde(default)]
-    allow_future: bool,
-}
 
 /// A raise that makes sense.
 struct Raise {
@@ -51,7 +35,7 @@ struct Raise {
     allow_future: bool,
 }
 
-impl RaiseBody {
+impl RaiseWatermarks {
     fn understood(self) -> Result<Raise, String> {
         let read = |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
         let slot = read(self.slot.as_ref(), "slot")?;
@@ -104,15 +88,6 @@ impl Plan {
     }
 }
 
-#[derive(Serialize)]
-struct Line {
-    pubkey: PublicKey,
-    status: &'static str,
-    before: Value,
-    after: Value,
-    message: String,
-}
-
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
     admin: Admin,
@@ -120,7 +95,8 @@ pub(crate) async fn post(
 ) -> Result<Response, ApiError> {
     let turn = history_turn(&shared)?;
     let body = read_body(request, BODY, None).await?;
-    let raise = compute(move || understand::<RaiseBody>(&body, RAISE).and_then(RaiseBody::understood)).await?;
+    let raise =
+        compute(move || understand::<RaiseWatermarks>(&body, RAISE).and_then(RaiseWatermarks::understood)).await?;
     let raise = raise.map_err(ApiError::BadRequest)?;
     shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
     admin.reach(&shared)?.only(raise.only.as_ref())?;
@@ -141,7 +117,7 @@ pub(crate) async fn post(
         })
         .await?
     };
-    Ok(Json(json!({"dry_run": dry_run, "data": lines})).into_response())
+    Ok(Json(Raised { dry_run, data: lines }).into_response())
 }
 
 fn plans(shared: &Shared, raise: &Raise) -> Result<Vec<Plan>, String> {
@@ -168,10 +144,10 @@ fn plans(shared: &Shared, raise: &Raise) -> Result<Vec<Plan>, String> {
     })
 }
 
-async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]) -> Result<Vec<Line>, ApiError> {
+async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]) -> Result<Vec<RaisedLine>, ApiError> {
     let (app, actor) = (&shared.app, &admin.actor);
     admin.still(shared).await?;
-    let begun = &format!("{} validators to {}", plans.len(), raise.to.to_json());
+    let begun = &format!("{} validators to {}", plans.len(), json!(raise.to.to_wire()));
     let event = audit::Event::new(actor, audit::Operation::WatermarkRaise, audit::Outcome::Begun, begun);
     app.audit.begin(&event).await?;
     let imports = plans.iter().filter_map(Plan::import).collect();
@@ -184,8 +160,8 @@ async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]
         }
     };
     let mut result = |plan: &Plan| merged.remove(&plan.public_key).unwrap_or(Ok(false));
-    let lines: Vec<Line> = plans.iter().map(|plan| line(app, plan, result(plan), false)).collect();
-    let count = |status| lines.iter().filter(|line| line.status == status).count();
+    let lines: Vec<RaisedLine> = plans.iter().map(|plan| line(app, plan, result(plan), false)).collect();
+    let count = |status: &str| lines.iter().filter(|line| line.status == status).count();
     let (raised, unchanged, failed) = (count("raised"), count("unchanged"), count("error"));
     let outcome = if failed > 0 { audit::Outcome::Failed } else { audit::Outcome::Done };
     let reason = &format!("raised {raised}, unchanged {unchanged}, failed {failed}");
@@ -193,7 +169,7 @@ async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]
     Ok(lines)
 }
 
-fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> Line {
+fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> RaisedLine {
     let warning = plan.import().and_then(|import| future_warning(app, &import));
     let (status, message) = match result {
         Ok(true) if dry_run => {
@@ -204,7 +180,13 @@ fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> 
         Err(why) => ("error", why),
     };
     let after = if status == "raised" { plan.after } else { plan.before };
-    Line { pubkey: plan.public_key, status, before: plan.before.to_json(), after: after.to_json(), message }
+    RaisedLine {
+        pubkey: plan.public_key.to_string(),
+        status: status.to_owned(),
+        before: plan.before.to_wire(),
+        after: after.to_wire(),
+        message,
+    }
 }
 
 #[cfg(test)]
@@ -212,8 +194,8 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    fn asked(body: Value) -> Result<Raise, String> {
-        serde_json::from_value::<RaiseBody>(body).unwrap().understood()
+    fn asked(body: serde_json::Value) -> Result<Raise, String> {
+        serde_json::from_value::<RaiseWatermarks>(body).unwrap().understood()
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The nodes together.
 
 use super::super::finding::Verdict;
-use consigner_node::client::admin::{self, Endpoint, MemberStatus};
+use consigner_api::client::admin::{self, Endpoint};
+use consigner_api::wire::MemberStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A slot has twelve seconds; a third of it is when attestations are due.

@@ -1,7 +1,7 @@
 //! Validator keys and what seals them.
 
 use super::super::finding::Verdict;
-use consigner_node::client::keys::DataKeyEntry;
+use consigner_api::wire::DataKeyEntry;
 use consigner_raft::{NodeStatus, Sealing};
 use std::path::{Path, PathBuf};
 

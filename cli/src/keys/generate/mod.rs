@@ -14,13 +14,13 @@ use super::harden;
 use super::import::{BATCH, send_secrets};
 use crate::progress::Progress;
 use crate::{Exit, output};
+use consigner_api::client::ClusterClient;
 use consigner_base::error::one_line;
 use consigner_keys::generate::{
     DepositData, GenerateError, ValidatorKeys, deposit_data_file_name, deposit_data_json, keystore_file_name,
     write_private,
 };
 use consigner_keys::keystore::{Kdf, Password};
-use consigner_node::client::ClusterClient;
 use consigner_rules::PublicKey;
 pub(super) use flags::GenerateArgs;
 use flags::Plan;

@@ -3,11 +3,11 @@
 use crate::access::AccessArgs;
 use crate::output;
 use clap::ValueEnum;
+use consigner_api::client::keys;
 use consigner_base::error::one_line;
 use consigner_keys::generate::{Mnemonic, Seed};
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_keys::secret_file::SecretFile;
-use consigner_node::client::keys;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -149,7 +149,7 @@ impl Earlier<'_> {
     async fn keys(&self) -> Result<BTreeSet<PublicKey>, String> {
         let mut known = self.keys_in_out();
         if let Some(access) = self.cluster {
-            let client = access.admin().map_err(|error| one_line(&error))?;
+            let client = access.admin().map_err(|error| error.to_string())?;
             let held = keys::list(&client).await;
             let held = held.map_err(|error| format!("the cluster does not say what it holds: {}", one_line(&error)))?;
             known.extend(held.into_iter().map(|entry| entry.pubkey));

@@ -6,10 +6,10 @@
 use super::Line;
 use super::history::History;
 use crate::keys::{PATIENCE, patiently};
+use consigner_api::client::{CallError, ClusterClient, keys};
+use consigner_api::wire::KeyStatus;
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
-use consigner_node::client::keys::{self, KeyStatus};
-use consigner_node::client::{CallError, ClusterClient};
 use consigner_rules::PublicKey;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

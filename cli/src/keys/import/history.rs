@@ -1,8 +1,8 @@
 //! What imported keys have signed elsewhere, cut into the parts that belong to each batch.
 
 use crate::history::read_histories;
+use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_base::error::one_line;
-use consigner_node::client::{CallError, ClusterClient, admin};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use std::collections::{BTreeMap, BTreeSet};

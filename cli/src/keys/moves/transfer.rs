@@ -3,10 +3,9 @@
 use super::{ERROR, LEFT, Line, PATIENCE, RETRY_PAUSE, patiently};
 use crate::keys::import::{Ready, send_secrets};
 use crate::output;
+use consigner_api::client::{ClusterClient, keys};
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
-use consigner_node::client::ClusterClient;
-use consigner_node::client::keys;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{PublicKey, Root};
 use consigner_storage::web3signer::moves::{self, SwitchedOff};

@@ -1,6 +1,7 @@
 //! The API of every member of a cluster: what it advertises, or the endpoint that answers with its id.
 
 use super::{CallError, ClusterClient, admin};
+use crate::wire::{ClusterStatus, MemberStatus};
 use std::collections::BTreeMap;
 
 /// URL per member, or why there is none.
@@ -25,11 +26,11 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
         }
     }
     // A node that was wiped or removed knows other members than the cluster has.
-    let applied = |status: &admin::ClusterStatus| {
+    let applied = |status: &ClusterStatus| {
         status.nodes.iter().find(|node| node.id == status.node)?.status.as_ref()?.applied_index
     };
     let status = answered.into_iter().max_by_key(applied).ok_or(failure)?;
-    let url_of = |node: &admin::MemberStatus| {
+    let url_of = |node: &MemberStatus| {
         if let Some(url) = endpoints.get(&node.id) {
             return Ok(url.clone());
         }

@@ -1,11 +1,9 @@
 //! What the nodes of a cluster remember of each other's audit.
 
-use super::{CallError, ClusterClient, LOOK};
+use consigner_api::client::{CallError, ClusterClient, LOOK};
+use consigner_api::wire::{AnchorEntry, Data, path};
 use consigner_storage::audit::Anchor;
-use serde::Deserialize;
 use std::collections::BTreeMap;
-
-const ANCHORS: &str = "/admin/v1/audit/anchors";
 
 /// What was found out.
 #[derive(Debug, Clone, Default)]
@@ -14,19 +12,6 @@ pub struct Anchors {
     pub anchors: Vec<Anchor>,
     /// Nodes that did not answer, with the reason.
     pub silent: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct List {
-    data: Vec<Line>,
-}
-
-#[derive(Deserialize)]
-struct Line {
-    node: u64,
-    public_key: String,
-    sequence: u64,
-    hash: String,
 }
 
 /// Asks every endpoint, because whoever owns a node's disk may own its answers, too; the newest anchor counts.
@@ -64,9 +49,9 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
 }
 
 async fn ask(client: &ClusterClient) -> Result<Vec<Anchor>, CallError> {
-    let answer = client.get_json(ANCHORS, LOOK).await?;
-    let list: List = answer.json()?;
-    let understood = |line: Line| {
+    let answer = client.get_json(path::AUDIT_ANCHORS, LOOK).await?;
+    let list: Data<AnchorEntry> = answer.json()?;
+    let understood = |line: AnchorEntry| {
         let (public_key, hash) = (bytes(&line.public_key)?, bytes(&line.hash)?);
         Some(Anchor { node: line.node, public_key, sequence: line.sequence, hash })
     };

@@ -3,8 +3,8 @@
 //! In: a chain, slots, roots. Out: request bodies; signatures that were checked against the public key. Used by the
 //! tour and the bench. Deliberately absent: any belief in a node; [`Chain::verify`] computes the root itself.
 
-use super::{CallError, ClusterClient};
 use bytes::Bytes;
+use consigner_api::client::{CallError, ClusterClient, OPERATE};
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SignRequest, Signature, Slot};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
@@ -236,5 +236,5 @@ pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static
 /// # Errors
 /// No node answers with the complete list.
 pub async fn public_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallError> {
-    client.get_json("/api/v1/eth2/publicKeys", super::OPERATE).await?.json()
+    client.get_json("/api/v1/eth2/publicKeys", OPERATE).await?.json()
 }

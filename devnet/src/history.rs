@@ -1,6 +1,6 @@
 //! How far a cluster has signed already, so that the tour and the bench begin above it.
 
-use super::{CallError, ClusterClient, admin};
+use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Epoch, Slot};
 

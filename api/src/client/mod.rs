@@ -1,32 +1,24 @@
-//! The command line's way into a cluster: endpoints with mutual TLS, tried one after the other.
-//!
-//! In: endpoints and certificates, or the directory of `consigner dev`. Out: answers of the API. Deliberately absent:
-//! sockets and TLS (`net`), what the answers mean ([`admin`], [`signing`]).
+//! A client of one cluster: it tries the endpoints one after the other, over mutual TLS.
 
 pub mod admin;
 pub mod archive;
-pub mod audit;
-pub mod deployment;
 mod failover;
-pub mod history;
 pub mod keys;
 pub mod members;
-pub mod membership;
-pub mod policy;
 pub mod records;
-pub mod signing;
-#[cfg(test)]
-mod tests;
 
-pub use deployment::{Deployment, NodeEntry};
-
+use crate::admission::INSTANCE_HEADER;
+use crate::wire::path;
 use bytes::Bytes;
-use consigner_api::INSTANCE_HEADER;
+use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -155,7 +147,7 @@ impl ClusterClient {
     ) -> Result<Answer, CallError> {
         let mut refusals = Vec::new();
         let mut best: Option<(_, Answer)> = None;
-        let is_read = method == Method::GET || path == policy::CHECK;
+        let is_read = method == Method::GET || path == path::POLICY_CHECK;
         for endpoint in &self.endpoints {
             let has_answer = best.as_ref().is_some_and(|(_, answer)| answer.response.status.is_success());
             let deadline = if has_answer { deadline.min(SECOND_OPINION) } else { deadline };
@@ -177,7 +169,7 @@ impl ClusterClient {
                         best = Some((rank, Answer { url, response }));
                     }
                 }
-                Err(error) => refusals.push(consigner_base::error::one_line(&error)),
+                Err(error) => refusals.push(one_line(&error)),
             }
         }
         best.map(|(_, answer)| answer).ok_or(CallError::Unreachable(refusals))
@@ -200,6 +192,26 @@ impl ClusterClient {
         let json = HeaderValue::from_static("application/json");
         let headers = [(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         self.call(Method::POST, path, &headers, body.into(), deadline).await
+    }
+
+    /// Parses the answer to a quick `GET`. Every status but 200 is an error.
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
+        self.get_json(path, LOOK).await?.json()
+    }
+
+    /// Posts a request and parses the answer. Every status but 200 is an error.
+    pub async fn post<T: DeserializeOwned>(&self, path: &str, request: &impl Serialize) -> Result<T, CallError> {
+        self.post_within(path, request, OPERATE).await
+    }
+
+    /// [`Self::post`] with another deadline.
+    pub async fn post_within<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+        deadline: Duration,
+    ) -> Result<T, CallError> {
+        self.post_json(path, json!(request).to_string(), deadline).await?.ok()?.json()
     }
 
     /// The status of a plain `GET`, or `None` when there is no answer.
@@ -253,7 +265,7 @@ impl Answer {
     ///
     /// # Errors
     /// [`CallError::Answer`].
-    pub fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T, CallError> {
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, CallError> {
         serde_json::from_slice(&self.response.body)
             .map_err(|error| CallError::Answer { url: self.url.clone(), reason: error.to_string() })
     }

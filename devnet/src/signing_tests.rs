@@ -1,7 +1,5 @@
-//! Tests of what the command line sends.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+//! The requests that the tour and the benchmark send.
 
-use super::admin::ClusterStatus;
 use super::signing::{Chain, Duty, Vote};
 use consigner_rules::message::SignPath;
 use consigner_rules::{Network, PublicKey, Root, SignRequest, Signature, SigningType};
@@ -64,23 +62,4 @@ fn a_signature_of_another_key_or_message_does_not_verify() {
     assert!(!chain.verify(&duty(slot + 1), &signature).unwrap());
     let other = consigner_keys::development::interop_secret(1).public_key();
     assert!(!chain.verify(&Duty { public_key: other, ..duty(slot) }, &signature).unwrap());
-}
-
-#[test]
-fn the_leader_is_the_one_of_the_greatest_term() {
-    let node = |id: u64, role: &str, term: u64, leader: u64| {
-        serde_json::json!({"id": id, "status": {
-            "id": id, "member": {"name": "n", "peer_addr": "a:1", "api_url": ""}, "role": role, "term": term,
-            "leader": leader, "last_log_index": null, "commit_index": null, "applied_index": null,
-            "snapshot_index": null, "digest": "0x", "keys": 0, "ready": true, "not_ready": null, "version": "0",
-            "voters": [1, 2, 3]}})
-    };
-    let status = |nodes: Vec<serde_json::Value>| -> ClusterStatus {
-        serde_json::from_value(serde_json::json!({"node": 1, "nodes": nodes})).unwrap()
-    };
-    // A deposed leader that was frozen still claims its old term.
-    let two =
-        status(vec![node(1, "leader", 4, 1), node(2, "leader", 5, 2), serde_json::json!({"id": 3, "error": "x"})]);
-    assert_eq!(two.leader(), Some(2));
-    assert_eq!(status(vec![node(1, "follower", 4, 2)]).leader(), None);
 }

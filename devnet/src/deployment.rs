@@ -1,6 +1,6 @@
 //! `DIR/cluster.json`: what `consigner dev` says about the cluster that it runs (a stable contract, DESIGN 11).
 
-use super::{CallError, ClusterClient};
+use consigner_api::client::{CallError, ClusterClient};
 use consigner_net::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -92,7 +92,7 @@ impl Deployment {
         sorted.nodes.sort_by_key(|node| node.id);
         let written = serde_json::to_vec_pretty(&sorted)
             .map_err(std::io::Error::other)
-            .and_then(|text| crate::files::replace(&path, &text, crate::files::PUBLIC));
+            .and_then(|text| consigner_node::files::replace(&path, &text, consigner_node::files::PUBLIC));
         written.map_err(|source| DeploymentError::Write { path, source })
     }
 

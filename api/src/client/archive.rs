@@ -1,12 +1,10 @@
 //! How the archive stands, by every node; and the call that fills a database again.
 
 use super::{CallError, ClusterClient, LOOK, OPERATE};
-use consigner_api::{ArchiveView, Backfilled, MarkView};
+use crate::wire::path;
+use crate::{ArchiveView, Backfilled, MarkView};
 use serde_json::json;
 use std::time::{Duration, Instant};
-
-const ARCHIVE: &str = "/admin/v1/archive";
-const BACKFILL: &str = "/admin/v1/archive/backfill";
 
 /// How long a backfill is tried again while an election goes on.
 const ELECTION: Duration = Duration::from_secs(30);
@@ -38,7 +36,7 @@ pub async fn looks(client: &ClusterClient) -> Vec<Look> {
 /// # Errors
 /// See [`CallError`].
 pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
-    client.get_json(ARCHIVE, LOOK).await?.json()
+    client.get_json(path::ARCHIVE, LOOK).await?.json()
 }
 
 /// The furthest mark that any node knows; `None`: nothing was archived yet.
@@ -70,7 +68,7 @@ pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<Backfi
     let until = Instant::now() + ELECTION;
     loop {
         let body = json!({ "accept_gap": accept_gap }).to_string();
-        match client.post_json(BACKFILL, body, OPERATE).await?.ok() {
+        match client.post_json(path::ARCHIVE_BACKFILL, body, OPERATE).await?.ok() {
             Ok(answer) => return answer.json(),
             Err(error) if error.may_pass() && Instant::now() < until => tokio::time::sleep(ELECTION_PAUSE).await,
             Err(error) => return Err(error),

@@ -1,0 +1,80 @@
+//! The operator's calls below `/admin/v1`.
+
+use super::{CallError, ClusterClient, LOOK, OPERATE};
+use crate::admission::{CLUSTER_HEADER, INSTANCE_HEADER};
+use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportLine, InitCluster, InitMember, path};
+use bytes::Bytes;
+use http::Method;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// An endpoint that needs longer to say whose it is counts as silent.
+const IDENTIFY: Duration = Duration::from_secs(2);
+
+/// Which cluster answers at an endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Endpoint {
+    /// As it was given.
+    pub url: String,
+    /// `cluster.id`; nodes of the first release do not say it.
+    pub cluster: Option<String>,
+    /// This life of it; young clusters, and those under older rules, have none.
+    pub instance: Option<String>,
+}
+
+impl Endpoint {
+    /// In words, if it says any.
+    #[must_use]
+    pub fn ids(&self) -> Option<String> {
+        let cluster = self.cluster.as_ref()?;
+        let instance =
+            self.instance.as_ref().map_or_else(|| "no instance id yet".to_owned(), |id| format!("instance {id}"));
+        Some(format!("cluster {cluster}, {instance}"))
+    }
+}
+
+/// Whether all may be nodes of one cluster. Who does not say an id yet may be one of any.
+#[must_use]
+pub fn are_one(endpoints: &[Endpoint]) -> bool {
+    let one = |ids: BTreeSet<&String>| ids.len() < 2;
+    one(endpoints.iter().filter_map(|endpoint| endpoint.cluster.as_ref()).collect())
+        && one(endpoints.iter().filter_map(|endpoint| endpoint.instance.as_ref()).collect())
+}
+
+/// Asks for the status of all members.
+pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> {
+    client.get_json(path::CLUSTER_STATUS, LOOK).await?.json()
+}
+
+/// Asks every endpoint whose it is, all at once; those that do not answer are left out.
+pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
+    let asked = client.endpoints().iter().map(async |url| {
+        let answer = client.only(url).call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY).await.ok()?;
+        let said = |name| Some(answer.response.headers.get(name)?.to_str().ok()?.to_owned());
+        Some(Endpoint { url: url.clone(), cluster: said(CLUSTER_HEADER), instance: said(INSTANCE_HEADER) })
+    });
+    futures::future::join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// Makes the members a cluster; through a node that is one of them.
+///
+/// # Errors
+/// [`CallError::Status`] 409 when there is a cluster already.
+pub async fn initialise(client: &ClusterClient, members: &[InitMember]) -> Result<ClusterInitialised, CallError> {
+    client.post(path::CLUSTER_INIT, &InitCluster { members: members.to_vec() }).await
+}
+
+/// The history of all validators, EIP-3076, as text.
+pub async fn export(client: &ClusterClient) -> Result<Bytes, CallError> {
+    Ok(client.get_json(path::HISTORY_EXPORT, OPERATE).await?.response.body)
+}
+
+/// Merges a history file. One that ends far ahead of the clock is refused, unless that is allowed.
+///
+/// # Errors
+/// [`CallError::Status`] when the file as a whole is refused; single validators are in the report.
+pub async fn import(client: &ClusterClient, file: Bytes, allow_future: bool) -> Result<Data<ImportLine>, CallError> {
+    let query = if allow_future { "?allow-future=true" } else { "" };
+    client.post_json(&format!("{}{query}", path::HISTORY_IMPORT), file, OPERATE).await?.ok()?.json()
+}

@@ -1,0 +1,174 @@
+//! The operator's calls about keys, below `/admin/v1/keys`.
+//!
+//! In: secrets, names, ids. Out: what the cluster did with each. A body with secrets is erased when it was sent.
+//! Deliberately absent: waiting and repeating; the commands decide that.
+
+use super::{Answer, CallError, ClusterClient, LOOK, OPERATE};
+use crate::wire::{
+    CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, IdleReport, ImportKeys, KeyEntry, KeyStatus, NewDataKey,
+    PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap, Rewrapped, path,
+};
+use bytes::Bytes;
+use consigner_keys::SecretKey;
+use consigner_rules::PublicKey;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+/// All keys, with whether the first node that answers has each open.
+pub async fn list(client: &ClusterClient) -> Result<Vec<KeyEntry>, CallError> {
+    Ok(client.get_json(path::KEYS, OPERATE).await?.json::<Data<KeyEntry>>()?.data)
+}
+
+/// How long a validator must have been without an attestation to count as idle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdleFor {
+    /// So many whole epochs.
+    Epochs(u64),
+    /// So many seconds, rounded up to epochs.
+    Seconds(u64),
+}
+
+/// The validators that have not attested lately.
+pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleReport, CallError> {
+    let path = match idle_for {
+        IdleFor::Epochs(epochs) => format!("{}?epochs={epochs}", path::KEYS_IDLE),
+        IdleFor::Seconds(seconds) => format!("{}?seconds={seconds}", path::KEYS_IDLE),
+    };
+    client.get_json(&path, LOOK).await?.json()
+}
+
+/// Imports secrets, each with what `history` (EIP-3076, as text) says of it; an answer per secret, in order. A key that was
+/// deleted in the cluster, or that two signers had, comes in only with its history since, or if `accept` names it.
+///
+/// The secrets travel in the clear inside of mutual TLS: a password of this one call beside them would hide nothing. The
+/// administrators' API takes them whether or not, and wherever, the key manager API is served.
+///
+/// # Errors
+/// See [`CallError`]; then nobody knows which were imported, and the same call may be repeated.
+pub async fn import(
+    client: &ClusterClient,
+    secrets: &[&SecretKey],
+    history: Option<&str>,
+    accept: &[PublicKey],
+) -> Result<Vec<KeyStatus>, CallError> {
+    let answer = client.post_json(path::KEYS_IMPORT, import_body(secrets, history, accept), OPERATE).await?.ok()?;
+    let report: Data<KeyStatus> = answer.json()?;
+    complete(&answer, &report.data, secrets.len())?;
+    Ok(report.data)
+}
+
+/// What would speak against importing these keys with this history, by key; nothing is changed.
+pub async fn objections(
+    client: &ClusterClient,
+    keys: &[PublicKey],
+    history: Option<&str>,
+    accept: &[PublicKey],
+) -> Result<Vec<KeyStatus>, CallError> {
+    let request = ImportKeys { check: keys.to_vec(), ..import_request(history, accept) };
+    Ok(client.post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request).await?.data)
+}
+
+/// Whether there is a line for each of the keys: a missing one would shift what is said of the others.
+fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), CallError> {
+    if lines.len() == keys {
+        return Ok(());
+    }
+    let reason = format!("{} answers to {keys} keys", lines.len());
+    Err(CallError::Answer { url: answer.url.clone(), reason })
+}
+
+/// Bytes of a secret in JSON, with what is around it.
+const SECRET_BYTES: usize = 96;
+
+fn import_request<'a>(history: Option<&str>, accept: &[PublicKey]) -> ImportKeys<&'a str> {
+    ImportKeys {
+        keys: Vec::new(),
+        slashing_protection: history.map(str::to_owned),
+        accept: accept.iter().copied().collect(),
+        check: Vec::new(),
+    }
+}
+
+/// Erased when the last reference is dropped. The buffer never grows, so no copy of a secret is left behind.
+fn import_body(secrets: &[&SecretKey], history: Option<&str>, accept: &[PublicKey]) -> Bytes {
+    let texts: Vec<_> = secrets.iter().map(|secret| secret.expose_hex()).collect();
+    let mut request = import_request(history, accept);
+    let length = json!(request).to_string().len() + secrets.len() * SECRET_BYTES;
+    request.keys = texts.iter().map(|text| PlainKey { secret: text.as_str() }).collect();
+    let mut body = Zeroizing::new(Vec::with_capacity(length));
+    let _infallible = serde_json::to_writer(&mut *body, &request);
+    Bytes::from_owner(body)
+}
+
+/// Deletes keys on all nodes; an answer per key, in order.
+///
+/// # Errors
+/// See [`CallError`]; the same call may be repeated and returns the history again.
+pub async fn delete(client: &ClusterClient, public_keys: &[PublicKey]) -> Result<Deletion, CallError> {
+    let request = DeleteKeys { pubkeys: public_keys.iter().map(ToString::to_string).collect() };
+    let answer = client.post_json(path::KEYS_DELETE, json!(request).to_string(), OPERATE).await?.ok()?;
+    let deletion: Deletion = answer.json()?;
+    complete(&answer, &deletion.data, public_keys.len())?;
+    Ok(deletion)
+}
+
+/// Sealers and data keys as the first node that answers sees them.
+pub async fn data_keys(client: &ClusterClient) -> Result<DataKeys, CallError> {
+    client.get_json(path::DATA_KEYS, LOOK).await?.json()
+}
+
+/// Makes a data key by the sealer of a kind; its id.
+pub async fn new_data_key(client: &ClusterClient, kind: &str) -> Result<String, CallError> {
+    Ok(client.post::<NewDataKey>(path::DATA_KEYS, &CreateDataKey { sealer: Some(kind.to_owned()) }).await?.id)
+}
+
+/// Moves at most `max` keys under a data key.
+pub async fn rewrap(client: &ClusterClient, data_key: &str, max: usize) -> Result<Rewrapped, CallError> {
+    client.post(path::KEYS_REWRAP, &Rewrap { data_key: data_key.to_owned(), max: Some(max) }).await
+}
+
+/// Removes data keys that no key lies under.
+pub async fn remove_data_keys(client: &ClusterClient, ids: &[String]) -> Result<Vec<RemovedDataKey>, CallError> {
+    Ok(client.post::<Data<RemovedDataKey>>(path::DATA_KEYS_REMOVE, &RemoveDataKeys { ids: ids.to_vec() }).await?.data)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+    use consigner_keys::development::interop_secret;
+    use consigner_net::Response;
+    use http::{HeaderMap, StatusCode};
+
+    #[test]
+    fn the_body_of_an_import_holds_every_key_in_order_and_the_history() {
+        let secrets = [interop_secret(0), interop_secret(1)];
+        let secrets: Vec<&SecretKey> = secrets.iter().collect();
+        let body = import_body(&secrets, Some("{\"a\":\"b\"}"), &[]);
+        assert!(body.len() <= 64 + 2 * SECRET_BYTES, "the body grew and left copies behind: {}", body.len());
+        let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!(value["slashing_protection"], "{\"a\":\"b\"}");
+        let keys = value["keys"].as_array().unwrap();
+        assert_eq!(keys.len(), 2);
+        for (key, secret) in keys.iter().zip(&secrets) {
+            let sent: SecretKey = key["secret"].as_str().unwrap().parse().unwrap();
+            assert_eq!(sent.public_key(), secret.public_key());
+        }
+        let bare: serde_json::Value = serde_json::from_slice(&import_body(&secrets, None, &[])).unwrap();
+        assert_eq!(bare.as_object().unwrap().len(), 1, "nodes of before know no other field");
+        let named = import_body(&secrets, None, &[secrets[1].public_key()]);
+        let named: serde_json::Value = serde_json::from_slice(&named).unwrap();
+        assert_eq!(named["accept"], serde_json::json!([secrets[1].public_key()]));
+    }
+
+    #[test]
+    fn an_answer_without_a_line_for_each_key_is_none() {
+        let response = Response { status: StatusCode::OK, headers: HeaderMap::new(), body: Bytes::new() };
+        let answer = Answer { url: "https://node".to_owned(), response };
+        let line = KeyStatus { pubkey: None, status: "deleted".to_owned(), message: None };
+        assert!(complete(&answer, std::slice::from_ref(&line), 1).is_ok());
+        let error = complete(&answer, &[line], 2).unwrap_err();
+        assert!(error.to_string().contains("1 answers to 2 keys"), "{error}");
+    }
+}

@@ -1,0 +1,131 @@
+//! Histories as the operator's calls give them: the interchange, pages of what was recorded, watermarks.
+
+use super::{CallError, ClusterClient, OPERATE};
+use crate::wire::{
+    ClearHighWatermark, File, HighChanged, HighMark, Marks, Number, Page, RaiseWatermarks, Raised, SetHighWatermark,
+    Watermarks, path,
+};
+use consigner_rules::PublicKey;
+use std::time::{Duration, Instant};
+
+/// Public keys that are named in a URL, which has room for some 600; of more, all are asked for and chosen from here.
+const NAMED_MAX: usize = 200;
+
+/// How long a page is asked for again while the node is busy with another history, or an election goes on.
+const BUSY: Duration = Duration::from_secs(30);
+
+/// Pause between two such tries.
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Which validators.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Which {
+    /// All that the cluster knows.
+    #[default]
+    All,
+    /// These.
+    These(Vec<PublicKey>),
+}
+
+impl Which {
+    /// For a query; nothing where they are chosen here.
+    fn query(&self) -> String {
+        match self {
+            Self::These(keys) if keys.len() <= NAMED_MAX => {
+                format!("pubkeys={}", keys.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+            }
+            Self::All | Self::These(_) => String::new(),
+        }
+    }
+
+    /// A test for public keys in hexadecimal.
+    pub fn wanted(&self) -> impl Fn(&str) -> bool + use<> {
+        let chosen: Option<std::collections::HashSet<String>> = match self {
+            Self::All => None,
+            Self::These(keys) => Some(keys.iter().map(ToString::to_string).collect()),
+        };
+        move |key| chosen.as_ref().is_none_or(|chosen| chosen.contains(key))
+    }
+}
+
+/// The minimal interchange.
+pub async fn minimal(client: &ClusterClient, which: &Which) -> Result<File, CallError> {
+    let mut file: File = patiently(client, &format!("{}?{}", path::HISTORY_EXPORT, which.query())).await?;
+    let wanted = which.wanted();
+    file.data.retain(|validator| wanted(&validator.pubkey));
+    Ok(file)
+}
+
+/// One page of what was recorded; `upto` of the first one goes into all others.
+pub async fn recorded(
+    client: &ClusterClient,
+    after: &str,
+    upto: Option<&str>,
+    which: &Which,
+) -> Result<Page, CallError> {
+    let upto = upto.map(|upto| format!("&upto={upto}")).unwrap_or_default();
+    let query = which.query();
+    let keys = if query.is_empty() { query } else { format!("&{query}") };
+    let mut page: Page = patiently(client, &format!("{}?after={after}{upto}{keys}", path::HISTORY_RECORDED)).await?;
+    let wanted = which.wanted();
+    page.interchange.data.retain(|validator| wanted(&validator.pubkey));
+    Ok(page)
+}
+
+/// Asks again while the answer may become another.
+async fn patiently<T: serde::de::DeserializeOwned>(client: &ClusterClient, path: &str) -> Result<T, CallError> {
+    let until = Instant::now() + BUSY;
+    loop {
+        match client.get_json(path, OPERATE).await {
+            Ok(answer) => return answer.json(),
+            Err(error @ CallError::Status { .. }) if error.may_pass() && Instant::now() < until => {}
+            Err(error) => return Err(error),
+        }
+        tokio::time::sleep(BUSY_PAUSE).await;
+    }
+}
+
+/// All watermarks, or those of some validators.
+pub async fn watermarks(client: &ClusterClient, which: &Which) -> Result<Watermarks, CallError> {
+    let mut found: Watermarks = patiently(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
+    let wanted = which.wanted();
+    found.data.retain(|line| wanted(&line.pubkey));
+    Ok(found)
+}
+
+/// Raises low watermarks, or says what that would do. Marks far ahead of the clock are refused, unless that is allowed.
+///
+/// # Errors
+/// [`CallError::Status`] when the raise as a whole is refused; single validators are in the answer.
+pub async fn raise(
+    client: &ClusterClient,
+    to: &Marks,
+    which: &Which,
+    (dry_run, allow_future): (bool, bool),
+) -> Result<Raised, CallError> {
+    let pubkeys = match which {
+        Which::All => None,
+        Which::These(keys) => Some(keys.iter().copied().collect()),
+    };
+    let request = RaiseWatermarks {
+        slot: to.slot.clone().map(Number::Text),
+        source_epoch: to.source_epoch.clone().map(Number::Text),
+        target_epoch: to.target_epoch.clone().map(Number::Text),
+        all: pubkeys.is_none(),
+        pubkeys,
+        dry_run,
+        allow_future,
+    };
+    client.post(path::WATERMARKS_RAISE, &request).await
+}
+
+/// Sets the high watermark, or removes it, or says what that would do.
+///
+/// # Errors
+/// [`CallError::Status`] 409 when it would not lie above everything that was signed.
+pub async fn set_high(client: &ClusterClient, to: Option<&HighMark>, dry_run: bool) -> Result<HighChanged, CallError> {
+    let Some(to) = to else { return client.post(path::HIGH_WATERMARK_CLEAR, &ClearHighWatermark { dry_run }).await };
+    let request =
+        SetHighWatermark { epoch: Number::Text(to.epoch.clone()), slot: Number::Text(to.slot.clone()), dry_run };
+    client.post(path::HIGH_WATERMARK, &request).await
+}

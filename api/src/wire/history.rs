@@ -1,0 +1,217 @@
+//! Messages below `/admin/v1/history`.
+
+use consigner_rules::PublicKey;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// An interchange file as it is written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct File {
+    /// Format version and chain, carried as they are.
+    pub metadata: Value,
+    /// By public key.
+    pub data: Vec<Validator>,
+}
+
+/// The records of one validator.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Validator {
+    /// Public key, hexadecimal with prefix, in small letters.
+    pub pubkey: String,
+    /// Signed blocks.
+    pub signed_blocks: Vec<Block>,
+    /// Signed attestations.
+    pub signed_attestations: Vec<Attestation>,
+}
+
+/// A signed block.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Block {
+    /// Decimal.
+    pub slot: String,
+    /// Hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing_root: Option<String>,
+}
+
+/// A signed attestation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attestation {
+    /// Decimal.
+    pub source_epoch: String,
+    /// Decimal.
+    pub target_epoch: String,
+    /// Hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing_root: Option<String>,
+}
+
+/// One part of a complete export.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Page {
+    /// The node whose outbox it comes from.
+    pub node: u64,
+    /// The log index from which on that node has every record, decimal.
+    pub complete_from_log_index: String,
+    /// The log index at which the export ends, decimal.
+    pub upto: String,
+    /// After which log index the next page begins, decimal; `None`: this was the last.
+    pub next: Option<String>,
+    /// The records.
+    pub interchange: File,
+}
+
+/// What an import did with one validator.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportLine {
+    /// The validator.
+    pub pubkey: String,
+    /// `merged`, `unchanged` or `error`.
+    pub status: String,
+    /// The greatest block slot that the file has, decimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slot: Option<String>,
+    /// The greatest source epoch, likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_epoch: Option<String>,
+    /// The greatest target epoch, likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_epoch: Option<String>,
+    /// Details.
+    pub message: String,
+    /// Whether the records prove that two signers ran with this key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub two_signers: bool,
+}
+
+/// Low watermarks of one validator.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Marks {
+    /// Greatest block slot, decimal.
+    pub slot: Option<String>,
+    /// Greatest source epoch, decimal.
+    pub source_epoch: Option<String>,
+    /// Greatest target epoch, decimal.
+    pub target_epoch: Option<String>,
+}
+
+/// The limit for all validators.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HighMark {
+    /// Decimal.
+    pub epoch: String,
+    /// Decimal.
+    pub slot: String,
+}
+
+/// One validator and its watermarks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkLine {
+    /// The validator.
+    pub pubkey: String,
+    /// Whether the cluster holds its key.
+    pub held: bool,
+    /// What it has signed.
+    #[serde(flatten)]
+    pub marks: Marks,
+}
+
+/// All watermarks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watermarks {
+    /// The limit, if there is one.
+    pub high_watermark: Option<HighMark>,
+    /// By public key.
+    pub data: Vec<MarkLine>,
+}
+
+/// What became of one validator's watermarks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaisedLine {
+    /// The validator.
+    pub pubkey: String,
+    /// `raised`, `unchanged` or `error`.
+    pub status: String,
+    /// Before.
+    pub before: Marks,
+    /// After.
+    pub after: Marks,
+    /// Details, or empty.
+    pub message: String,
+}
+
+/// The answer to a raise.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Raised {
+    /// Whether nothing was changed.
+    pub dry_run: bool,
+    /// By public key.
+    pub data: Vec<RaisedLine>,
+}
+
+/// The answer to a change of the high watermark.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HighChanged {
+    /// Whether nothing was changed.
+    pub dry_run: bool,
+    /// Before.
+    pub before: Option<HighMark>,
+    /// After.
+    pub after: Option<HighMark>,
+}
+
+/// Raises low watermarks.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RaiseWatermarks {
+    /// Block slot.
+    pub slot: Option<Number>,
+    /// Comes with `target_epoch`.
+    pub source_epoch: Option<Number>,
+    /// Comes with `source_epoch`.
+    pub target_epoch: Option<Number>,
+    /// The validators, unless `all` is set.
+    pub pubkeys: Option<BTreeSet<PublicKey>>,
+    /// All validators that the cluster knows.
+    #[serde(default)]
+    pub all: bool,
+    /// Only report what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Accept watermarks far ahead of the clock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_future: bool,
+}
+
+/// Sets the high watermark.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetHighWatermark {
+    /// The limit for attestations.
+    pub epoch: Number,
+    /// The limit for blocks.
+    pub slot: Number,
+    /// Only report what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// Removes the high watermark.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClearHighWatermark {
+    /// Only report what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A number in a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Number {
+    /// A JSON number.
+    Whole(u64),
+    /// Decimal text, as in the Ethereum APIs.
+    Text(String),
+}

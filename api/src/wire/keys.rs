@@ -1,0 +1,221 @@
+//! Messages below `/admin/v1/keys`.
+
+use consigner_rules::{Epoch, PublicKey};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A validator key of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyEntry {
+    /// The validator.
+    pub pubkey: PublicKey,
+    /// Id of the data key that it is sealed under.
+    pub data_key: String,
+    /// Kind of the sealer that wrapped that data key.
+    pub sealer: Option<String>,
+    /// Whether the node that answers has unsealed it.
+    pub open: bool,
+}
+
+/// Imports secret keys. `S` holds the text of one, so that each side can erase it in its own way.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ImportKeys<S> {
+    /// Answered in this order.
+    pub keys: Vec<PlainKey<S>>,
+    /// What they have signed: an EIP-3076 interchange, as text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slashing_protection: Option<String>,
+    /// Keys to import although they were deleted here or ran on two signers, and no newer history comes with them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accept: BTreeSet<PublicKey>,
+    /// Import nothing; report which of these keys would be refused.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub check: Vec<PublicKey>,
+}
+
+/// One key of [`ImportKeys`].
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlainKey<S> {
+    /// Hexadecimal.
+    pub secret: S,
+}
+
+impl<S> std::fmt::Debug for ImportKeys<S> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("ImportKeys(..)")
+    }
+}
+
+/// What happened to one key of an import or a deletion.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyStatus {
+    /// The validator; only an import through the admin API names it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pubkey: Option<String>,
+    /// As in the key manager API: `imported`, `duplicate`, `deleted`, `not_active`, `not_found` or `error`.
+    pub status: String,
+    /// Details.
+    pub message: Option<String>,
+}
+
+/// Deletes keys. The key manager API takes it too, so unknown fields are ignored.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DeleteKeys {
+    /// Answered in this order.
+    pub pubkeys: Vec<String>,
+}
+
+/// The answer to [`DeleteKeys`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deletion {
+    /// What happened to each key.
+    pub data: Vec<KeyStatus>,
+    /// What they have signed: an EIP-3076 interchange, as text.
+    pub slashing_protection: String,
+}
+
+/// Sealers and data keys, as one node sees them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataKeys {
+    /// Kind of the sealer that wraps new data keys there.
+    pub in_use: String,
+    /// The sealers configured there.
+    pub sealers: Vec<SealerEntry>,
+    /// The data keys of the cluster.
+    pub data: Vec<DataKeyEntry>,
+}
+
+/// A sealer that is configured on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealerEntry {
+    /// Its kind.
+    pub kind: String,
+    /// The name of its master key.
+    pub master: String,
+    /// Why it could not be asked which master key is current.
+    pub error: Option<String>,
+}
+
+/// A data key, as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataKeyEntry {
+    /// Hexadecimal.
+    pub id: String,
+    /// Kind of the sealer that wrapped it.
+    pub sealer: String,
+    /// Whether it is wrapped under that sealer's current master key.
+    pub current: bool,
+    /// Whether the node has unwrapped it.
+    pub open: bool,
+    /// Validator keys sealed under it.
+    pub keys: u64,
+    /// Those of them that the node cannot unseal yet.
+    pub waiting_keys: u64,
+    /// Why the node could not unwrap it.
+    pub error: Option<String>,
+}
+
+/// Creates a data key.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CreateDataKey {
+    /// Kind of the sealer that wraps it; by default the one in use.
+    pub sealer: Option<String>,
+}
+
+/// The answer to [`CreateDataKey`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NewDataKey {
+    /// Hexadecimal.
+    pub id: String,
+}
+
+/// Removes data keys that no key is sealed under.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveDataKeys {
+    /// Hexadecimal.
+    pub ids: Vec<String>,
+}
+
+/// What happened to one data key of [`RemoveDataKeys`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedDataKey {
+    /// Hexadecimal.
+    pub id: String,
+    /// `removed`, `in_use`, `not_found` or `error`.
+    pub status: String,
+    /// Why it was kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// Seals some keys under another data key.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rewrap {
+    /// Its id.
+    pub data_key: String,
+    /// The most keys that this call moves.
+    pub max: Option<usize>,
+}
+
+/// The answer to [`Rewrap`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rewrapped {
+    /// Keys that this call moved.
+    pub moved: usize,
+    /// Keys that the node cannot move.
+    pub skipped: usize,
+    /// Keys still under other data keys, the skipped ones included.
+    pub remaining: usize,
+    /// Why keys were skipped.
+    #[serde(default)]
+    pub why: BTreeSet<String>,
+}
+
+/// What a validator's slashing record says, if it shows no recent attestation by this cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IdleReason {
+    /// Its last attestation was signed here, too long ago.
+    Stopped,
+    /// It has no attestation on record.
+    Never,
+    /// Its record was imported or raised, and it has not attested here since.
+    Imported,
+    /// Its record lies in the future: it cannot attest until then.
+    Ahead,
+}
+
+/// One validator without a recent attestation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleValidator {
+    /// The validator.
+    pub pubkey: PublicKey,
+    /// Why it is listed.
+    pub reason: IdleReason,
+    /// The greatest target epoch of its record.
+    pub last_epoch: Option<Epoch>,
+    /// When that epoch begins, in UTC; `None` without a clock.
+    pub last_time: Option<String>,
+}
+
+/// The answer of `GET /admin/v1/keys/idle`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleReport {
+    /// The present epoch: by the clock, or without one the newest for which this cluster signed an attestation.
+    pub epoch: Epoch,
+    /// Whether the chain's genesis time is known.
+    pub has_clock: bool,
+    /// Whole epochs without an attestation that count as idle.
+    pub idle_epochs: u64,
+    /// Keys that were looked at.
+    pub keys: usize,
+    /// The idle ones, by public key.
+    pub data: Vec<IdleValidator>,
+    /// Those whose record was imported or raised too recently to tell, and that have not attested here since.
+    pub waiting: Vec<IdleValidator>,
+}

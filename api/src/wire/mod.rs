@@ -1,0 +1,24 @@
+//! The admin API's paths, requests and answers, shared by the handlers and the client.
+//!
+//! Requests refuse unknown fields, so a field that an older node does not know is left out unless it is set. Answers
+//! ignore unknown fields, have a default for each field that an older node does not send, and keep statuses as text.
+
+mod cluster;
+mod history;
+mod keys;
+pub mod path;
+mod policy;
+
+pub use cluster::*;
+pub use history::*;
+pub use keys::*;
+pub use policy::*;
+
+use serde::{Deserialize, Serialize};
+
+/// An answer that is a list.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Data<T> {
+    /// The items.
+    pub data: Vec<T>,
+}

@@ -1,0 +1,69 @@
+//! How a command ends: its exit code, or an error that is printed in one place.
+
+use crate::output;
+use consigner_base::error::Error;
+use std::fmt::{self, Display};
+
+/// The exit codes of all commands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exit {
+    /// Everything was done.
+    Done = 0,
+    /// Nothing useful was done.
+    Failed = 1,
+    /// The command line, or a file that it names, is wrong.
+    Usage = 2,
+    /// Done in part; each item was reported.
+    Partly = 3,
+}
+
+impl Exit {
+    /// The exit code of a command that handles several items.
+    pub const fn from_failures(failed: usize, total: usize) -> Self {
+        match failed {
+            0 => Self::Done,
+            _ if failed == total => Self::Failed,
+            _ => Self::Partly,
+        }
+    }
+}
+
+/// What ends a command early. `?` makes one, with exit code 1, of every other error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommandError {
+    exit: Exit,
+    message: String,
+}
+
+/// The result of a command, or of one of its steps.
+pub type CommandResult<T = Exit> = Result<T, CommandError>;
+
+/// An error with exit code 1.
+pub fn failed(message: impl Display) -> CommandError {
+    CommandError { exit: Exit::Failed, message: message.to_string() }
+}
+
+/// An error with exit code 2.
+pub fn usage(message: impl Display) -> CommandError {
+    CommandError { exit: Exit::Usage, message: message.to_string() }
+}
+
+impl<E: Into<Error>> From<E> for CommandError {
+    fn from(error: E) -> Self {
+        failed(error.into())
+    }
+}
+
+impl Display for CommandError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.message)
+    }
+}
+
+impl CommandError {
+    /// Prints the error and returns the exit code.
+    pub fn report(&self) -> Exit {
+        output::complain(&self.message);
+        self.exit
+    }
+}
