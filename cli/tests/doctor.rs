@@ -291,8 +291,8 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         };
         assert_eq!(of("tls.mutual", "a handshake without a certificate is refused"), "PASS");
         assert_eq!(of("tls.versions", "1.0, 1.1 and weak suites are refused"), "PASS");
-        assert_eq!(of("tls.plain-http", "api door"), "PASS");
-        assert_eq!(of("tls.plain-http", "peer door"), "PASS");
+        assert_eq!(of("tls.plain-http", "api listener"), "PASS");
+        assert_eq!(of("tls.plain-http", "peer listener"), "PASS");
         assert_eq!(of("host.memory-lock", "KiB are locked"), "PASS");
         assert_eq!(of("host.core-dumps", ""), "PASS");
         assert_eq!(of("keys.development", "interop keys"), "WARN");

@@ -15,7 +15,7 @@ pub const PUBLIC: u32 = 0o644;
 pub const SECRET: u32 = 0o600;
 
 /// Any of these bits would let somebody else than the owner read or change the file.
-const FOREIGN_MODE_BITS: u32 = 0o077;
+pub const FOREIGN_MODE_BITS: u32 = 0o077;
 
 /// Who may read, write and enter; without the bits that say what a file is.
 const MODE_BITS: u32 = 0o777;
@@ -71,7 +71,7 @@ pub fn open_secret_for(
     loose: LooseFiles,
 ) -> Result<(File, Option<Warning>), PrivateFileError> {
     let (file, metadata) = open(path)?;
-    match (loose_mode(reader, &metadata), loose) {
+    match (loose_mode(Some(reader), &metadata), loose) {
         (None, _) => Ok((file, None)),
         (Some(mode), LooseFiles::Warn) => Ok((file, Some(Warning::OpenToOthers { path: path.to_owned(), mode }))),
         (Some(mode), LooseFiles::Refuse) => Err(PrivateFileError::Mode { path: path.to_owned(), mode }),
@@ -84,17 +84,16 @@ pub fn open_secret_for(
 /// See [`PrivateFileError`].
 pub fn open_owners_alone(path: &Path) -> Result<File, PrivateFileError> {
     let (file, metadata) = open(path)?;
-    let mode = metadata.permissions().mode() & MODE_BITS;
-    if mode & FOREIGN_MODE_BITS != 0 {
-        return Err(PrivateFileError::Mode { path: path.to_owned(), mode });
-    }
-    Ok(file)
+    loose_mode(None, &metadata).map_or(Ok(file), |mode| Err(PrivateFileError::Mode { path: path.to_owned(), mode }))
 }
 
-/// The permission bits, if they serve somebody else than the reader.
-fn loose_mode(reader: &Reader, metadata: &Metadata) -> Option<u32> {
-    let mode = metadata.permissions().mode() & MODE_BITS;
-    (reader.foreign_bits(mode, metadata.uid(), metadata.gid()) != 0).then_some(mode)
+/// The permission bits of a secret, if they give access to others than `reader`; without one, others than the owner.
+#[must_use]
+pub fn loose_mode(reader: Option<&Reader>, metadata: &Metadata) -> Option<u32> {
+    let mode = metadata.mode() & MODE_BITS;
+    let foreign =
+        reader.map_or(mode & FOREIGN_MODE_BITS, |reader| reader.foreign_bits(mode, metadata.uid(), metadata.gid()));
+    (foreign != 0).then_some(mode)
 }
 
 fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {

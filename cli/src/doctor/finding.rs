@@ -1,9 +1,6 @@
-//! What a check says, and what becomes of all of them together.
-//!
-//! In: verdicts of checks. Out: a [`Report`] with a stable JSON form and an exit code. Deliberately absent: colours and
-//! columns ([`super::render`]).
+//! What a check says, and the report of all of them with its stable JSON form.
 
-use super::points::{Group, Point};
+use super::points::{Group, POINTS, Point};
 use serde::Serialize;
 
 /// How a point stands.
@@ -21,11 +18,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// Every status, the worst last.
-    pub const ALL: [Self; 4] = [Self::Pass, Self::Skip, Self::Warn, Self::Fail];
-
     /// As it is printed.
-    #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
             Self::Pass => "PASS",
@@ -75,7 +68,8 @@ impl Verdict {
         if status == Status::Pass {
             return Self::pass(good);
         }
-        let (mut reasons, mut fixes): (Vec<String>, Vec<String>) = (Vec::new(), Vec::new());
+        let mut reasons = Vec::new();
+        let mut fixes = Vec::new();
         for verdict in verdicts.into_iter().filter(|verdict| verdict.status == status) {
             if !reasons.contains(&verdict.reason) {
                 reasons.push(verdict.reason);
@@ -86,8 +80,14 @@ impl Verdict {
         Self { status, reason: reasons.join("; "), fix }
     }
 
+    /// [`Self::worst`]; if all pass, it says what each of them says.
+    pub fn all(verdicts: impl IntoIterator<Item = Self>) -> Self {
+        let verdicts: Vec<Self> = verdicts.into_iter().collect();
+        let good = verdicts.iter().map(|verdict| verdict.reason.as_str()).collect::<Vec<_>>().join("; ");
+        Self::worst(verdicts, good)
+    }
+
     /// The verdict as a finding about a point.
-    #[must_use]
     pub fn on(self, point: &Point, scope: impl Into<String>) -> Finding {
         let Self { status, reason, fix } = self;
         let Point { id, group, title } = *point;
@@ -143,9 +143,8 @@ pub struct Summary {
 
 impl Report {
     /// Sorts the findings by their point; those of one point keep their order.
-    #[must_use]
     pub fn new(subject: String, mut findings: Vec<Finding>) -> Self {
-        findings.sort_by_key(|finding| super::points::position(finding.id));
+        findings.sort_by_key(|finding| (finding.group, POINTS.iter().position(|point| point.id == finding.id)));
         let count = |status| findings.iter().filter(|finding| finding.status == status).count();
         let summary = Summary {
             pass: count(Status::Pass),
@@ -157,7 +156,6 @@ impl Report {
     }
 
     /// Whether the command may end well: no FAIL, and with `strict` no WARN either.
-    #[must_use]
     pub const fn is_good(&self, strict: bool) -> bool {
         self.summary.fail == 0 && !(strict && self.summary.warn > 0)
     }
@@ -165,7 +163,6 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::super::points;
     use super::*;
 

@@ -2,12 +2,9 @@
 //!
 //! Every path is below a root, so that tests have machines of their own.
 
-use super::checks::files::Entry;
 use super::checks::machine::{Sync, Volume};
 use super::checks::process::{self, Process};
-use consigner_keys::source::Reader;
 use std::collections::BTreeSet;
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,7 +23,6 @@ pub struct Host {
 
 impl Host {
     /// This machine.
-    #[must_use]
     pub fn this() -> Self {
         Self::below("/")
     }
@@ -45,19 +41,16 @@ impl Host {
     }
 
     /// Swap areas.
-    #[must_use]
     pub fn swaps(&self) -> Option<String> {
         self.text("proc/swaps")
     }
 
     /// Where the kernel sends core dumps.
-    #[must_use]
     pub fn core_pattern(&self) -> Option<String> {
         self.text("proc/sys/kernel/core_pattern").map(|text| text.trim().to_owned())
     }
 
     /// A process, if it is there.
-    #[must_use]
     pub fn process(&self, pid: u32) -> Option<Process> {
         let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
         let status = self.text(&format!("proc/{pid}/status"))?;
@@ -73,19 +66,16 @@ impl Host {
     }
 
     /// The executable's name of a process, to know whose number it is.
-    #[must_use]
     pub fn command(&self, pid: u32) -> Option<String> {
         self.text(&format!("proc/{pid}/comm")).map(|text| text.trim().to_owned())
     }
 
     /// Limits of the process that looks: what a node started from here would have.
-    #[must_use]
     pub fn own_limits(&self) -> Process {
         process::parse(&self.text("proc/self/limits").unwrap_or_default(), "")
     }
 
     /// What a directory lies on.
-    #[must_use]
     pub fn volume(&self, directory: &Path) -> Option<Volume> {
         // What is not there yet will lie where its parent lies.
         let there = directory.ancestors().find_map(|path| std::fs::canonicalize(path).ok())?;
@@ -102,7 +92,6 @@ impl Host {
     }
 
     /// Whether a block device, or a file as a swap area, is encrypted.
-    #[must_use]
     pub fn is_encrypted(&self, area: &str) -> bool {
         let crypt = |uuids: Vec<String>| uuids.iter().any(|uuid| uuid.starts_with("CRYPT-"));
         match area.strip_prefix("/dev/") {
@@ -189,30 +178,8 @@ impl Mount {
     }
 }
 
-/// Mode and owner of a file, links followed.
-///
-/// # Errors
-/// What the system said.
-pub fn entry(path: &Path) -> io::Result<Entry> {
-    let metadata = std::fs::metadata(path)?;
-    let mode = metadata.mode() & 0o777;
-    Ok(Entry { path: path.to_owned(), mode, uid: metadata.uid(), gid: metadata.gid() })
-}
-
-/// The user that a node runs as: that of its data directory, else the one that looks.
-#[must_use]
-pub fn node_user(data_dir: Option<&Path>) -> Reader {
-    let own = Reader::this_process();
-    match data_dir.and_then(|dir| entry(dir).ok()) {
-        // Of another user only the group of its directory is known.
-        Some(entry) if entry.uid != own.uid => Reader { uid: entry.uid, groups: vec![entry.gid] },
-        Some(_) | None => own,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use std::fs;
     use std::os::unix::fs::symlink;
@@ -275,7 +242,7 @@ mod tests {
         let (_dir, host) = machine();
         assert_eq!(host.process(1), None);
         let own = Host::this().process(std::process::id()).unwrap();
-        assert_eq!(own.uid, Some(Reader::this_process().uid));
+        assert_eq!(own.uid, Some(consigner_keys::source::Reader::this_process().uid));
         assert!(own.memlock_max.is_some());
     }
 

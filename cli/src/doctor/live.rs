@@ -1,14 +1,11 @@
-//! Examines a running cluster: asks it as an operator, and looks at its doors as a stranger.
-//!
-//! In: a client with the operator's certificate; the directory of `consigner dev`, if it is one. Out: findings.
-//! Deliberately absent: judgement ([`super::checks`], [`super::probe::judge`]).
+//! Examines a running cluster: asks it as an operator, and probes its listeners as a stranger.
 
 use super::checks::access::{self, Token};
 use super::checks::cluster::{self, ClockOffset};
 use super::checks::{archive, certificates, keys};
 use super::finding::{Finding, Verdict};
 use super::points;
-use super::probe::{self, Answer, judge};
+use super::probe::{self, judge};
 use consigner_api::client::{CallError, ClusterClient, LOOK, admin};
 use consigner_api::wire::{ClusterStatus, DataKeys, SealerEntry};
 use consigner_base::error::one_line;
@@ -34,16 +31,16 @@ pub struct Asked {
     pub findings: Vec<Finding>,
 }
 
-/// A door to be looked at from outside.
+/// A listener to be looked at from outside.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Outside {
+struct Target {
     node: String,
-    door: &'static str,
+    listener: &'static str,
     /// `host:port`.
     address: String,
 }
 
-/// Asks the cluster and looks at its doors.
+/// Asks the cluster and looks at its listeners.
 pub async fn examine(client: &ClusterClient) -> Asked {
     let mut findings = Vec::new();
     let status = match admin::status(client).await {
@@ -67,8 +64,8 @@ pub async fn examine(client: &ClusterClient) -> Asked {
     findings.push(data_keys(client).await.on(&points::ROTATION, CLUSTER));
     findings.push(clocks(client, &status).await.on(&points::CLOCKS, CLUSTER));
     findings.extend(archives(client, &status).await);
-    for door in outside(client, &status) {
-        findings.extend(look(&door).await);
+    for listener in targets(client, &status) {
+        findings.extend(look(&listener).await);
     }
     Asked { policy: policy.ok(), findings }
 }
@@ -167,27 +164,14 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
             let Ok(answer) = node_client.call(Method::GET, UPCHECK, &[], bytes::Bytes::new(), LOOK).await else {
                 continue;
             };
-            let date = answer.response.headers.get(DATE).and_then(|date| date.to_str().ok()).and_then(http_date);
+            let date =
+                answer.response.headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
             if let Some(date) = date {
-                offsets.insert(node.clone(), ClockOffset::seen(date, asked, seconds(SystemTime::now())));
+                offsets.insert(node.clone(), ClockOffset::seen(seconds(date), asked, seconds(SystemTime::now())));
             }
         }
     }
     cluster::clocks(&offsets)
-}
-
-/// `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, 5.6.7), in seconds since 1970.
-fn http_date(text: &str) -> Option<f64> {
-    const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let mut parts = text.split(' ').skip(1);
-    let day: i64 = parts.next()?.parse().ok()?;
-    let month = parts.next()?;
-    let month = MONTHS.iter().position(|name| *name == month)? + 1;
-    let year: i64 = parts.next()?.parse().ok()?;
-    let mut clock = parts.next()?.split(':').map(|part| part.parse::<i64>().ok());
-    let (hours, minutes, seconds) = (clock.next()??, clock.next()??, clock.next()??);
-    let days = super::x509::days_since_1970(year, i64::try_from(month).ok()?, day);
-    Some((days * 86_400 + hours * 3600 + minutes * 60 + seconds) as f64)
 }
 
 /// The URL of each member's API: what it advertises, else the endpoint that was given.
@@ -200,24 +184,24 @@ fn api_urls(client: &ClusterClient, status: &ClusterStatus) -> Vec<(String, Stri
     if urls.is_empty() { client.endpoints().iter().map(|url| (url.clone(), url.clone())).collect() } else { urls }
 }
 
-fn outside(client: &ClusterClient, status: &ClusterStatus) -> Vec<Outside> {
+fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
     let api = api_urls(client, status).into_iter().filter_map(|(node, url)| {
         let authority = url.strip_prefix("https://")?.trim_end_matches('/');
         let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.bytes().all(|c| c.is_ascii_digit()));
         let address = if has_port { authority.to_owned() } else { format!("{authority}:443") };
-        Some(Outside { node, door: "api", address })
+        Some(Target { node, listener: "api", address })
     });
     let peers = status.nodes.iter().filter_map(|node| node.status.as_ref()).map(|node| {
         let (node, address) = (node.member.name.clone(), node.member.peer_addr.clone());
-        Outside { node, door: "peer", address }
+        Target { node, listener: "peer", address }
     });
     api.chain(peers).collect()
 }
 
-async fn look(outside: &Outside) -> Vec<Finding> {
-    let Outside { node, door, address } = outside;
+async fn look(target: &Target) -> Vec<Finding> {
+    let Target { node, listener, address } = target;
     let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
-    let name = format!("{door} door (from outside)");
+    let name = format!("{listener} listener (from outside)");
     let seen = match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await {
         Ok(seen) => seen,
         Err(error) => {
@@ -230,31 +214,8 @@ async fn look(outside: &Outside) -> Vec<Finding> {
         judge::versions(&name, &seen).on(&points::TLS_VERSIONS, node),
         judge::plain_http(&name, &seen).on(&points::PLAIN_HTTP, node),
     ];
-    if let Answer::Hello { certificate: Some(certificate), .. } = &seen.tls12 {
-        findings.push(certificates::shown(&name, certificate, now()).on(&points::LIFETIMES, node));
+    if let Some(certificate) = &seen.certificate {
+        findings.push(certificates::presented(&name, certificate).on(&points::LIFETIMES, node));
     }
     findings
-}
-
-fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    i64::try_from(now).unwrap_or(i64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dates_of_headers() {
-        for (text, expected) in [
-            ("Sun, 06 Nov 1994 08:49:37 GMT", Some(784_111_777.0)),
-            ("Thu, 01 Jan 1970 00:00:00 GMT", Some(0.0)),
-            ("Thu, 29 Feb 2024 23:59:59 GMT", Some(1_709_251_199.0)),
-            ("yesterday", None),
-            ("Sun, 06 Now 1994 08:49:37 GMT", None),
-        ] {
-            assert_eq!(http_date(text), expected, "{text}");
-        }
-    }
 }

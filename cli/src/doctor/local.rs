@@ -4,7 +4,8 @@ use super::checks::{machine, process};
 use super::finding::{Finding, Verdict};
 use super::host::Host;
 use super::points;
-use std::path::Path;
+use super::subject::Subject;
+use consigner_node::serve::preflight::is_in_memory;
 
 /// Scope of what is about the machine.
 pub const MACHINE: &str = "machine";
@@ -17,19 +18,23 @@ pub async fn machine_of(host: &Host) -> Vec<Finding> {
     ]
 }
 
-/// What the data directory lies on.
-#[must_use]
-pub fn volume_of(host: &Host, node: &str, data_dir: Option<&Path>) -> Finding {
-    let verdict = match data_dir {
+/// The volume of a node's data directory, and its process.
+pub fn node_on(host: &Host, node: &Subject, pid: Option<u32>) -> Vec<Finding> {
+    let volume = match node.data_dir() {
+        Some(dir) if is_in_memory(dir) => Verdict::fail(
+            format!("{} lies in memory (tmpfs or ramfs): a restart forgets what was signed", dir.display()),
+            "a directory on a disk",
+        ),
         Some(dir) => machine::volume(&dir.display().to_string(), host.volume(dir).as_ref()),
         None => Verdict::skip("node.data-dir is not set"),
     };
-    verdict.on(&points::VOLUME, node)
+    let mut findings = process_of(host, &node.name, pid);
+    findings.push(volume.on(&points::VOLUME, &node.name));
+    findings
 }
 
-/// The running process of a node, or what one started from here would have.
-#[must_use]
-pub fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
+/// The running process of a node, or the limits that one started from here would have.
+fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
     let running = pid.filter(|pid| host.command(*pid).is_some_and(|name| name.starts_with("consigner")));
     let seen = running.and_then(|pid| host.process(pid));
     let pattern = host.core_pattern();

@@ -1,105 +1,66 @@
-//! `consigner doctor`: a configuration or a live cluster beside the security guidelines, point by point.
+//! `consigner doctor`: compares a configuration or a running cluster with the security guidelines, point by point.
 //!
-//! ```text
-//! file --plan--> offline --.                         .--> render (people)
-//! machine, process ------- +--> checks --> Findings --> Report
-//! cluster --live, probe ---'                         '--> JSON, exit code
-//! ```
-//! | module | what it owns |
-//! |---|---|
-//! | [`points`] | every point once: stable name, group, title |
-//! | [`checks`] | judgement: small functions over plain values, each with its table of cases |
-//! | [`plan`], [`doors`], [`secrets`] | a configuration, its doors and its secret files |
-//! | [`host`] | what the machine says: `/proc`, `/sys`, owners and modes |
-//! | [`probe`] | doors as a stranger sees them |
-//! | [`offline`], [`local`], [`live`], [`record`] | gather for the checks: from a file, the machine, a cluster, the audit |
-//! | [`finding`], [`render`] | the report |
-//!
-//! In: a file, a directory of `consigner dev`, or endpoints. Out: a [`Report`]. A point that cannot be looked at is SKIP
-//! with the reason, never a silent pass. Deliberately absent: any change of anything.
+//! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A point that cannot be examined is
+//! reported as SKIP with the reason, never as a pass. Nothing is changed.
 
-pub mod checks;
+mod checks;
 pub mod command;
-pub mod doors;
-pub mod finding;
-pub mod host;
-pub mod live;
-pub mod local;
-pub mod offline;
-pub mod plan;
-pub mod points;
-pub mod probe;
-pub mod record;
-pub mod render;
-pub mod secrets;
-pub mod x509;
+mod finding;
+mod host;
+mod live;
+mod local;
+mod offline;
+mod points;
+mod probe;
+mod render;
+mod subject;
 
-pub use finding::{Finding, Report, Status, Verdict};
-
-use checks::cluster;
+use checks::{access, cluster};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::deployment::{Deployment, NodeEntry};
+use consigner_devnet::deployment::Deployment;
 use consigner_node::config::ConfigError;
 use consigner_node::user::User;
+use finding::{Finding, Report, Status, Verdict};
 use host::Host;
-use plan::Plan;
+use points::{Group, POINTS};
 use std::path::Path;
+use subject::Subject;
 
 /// Name of a node's configuration beside its data, as `consigner dev` lays it out.
 const DEV_CONFIG: &str = "config.yaml";
 
 /// Examines one configuration for the node's user (found out if none is given), and the machine that it is read on.
-///
-/// # Errors
-/// The file cannot be read.
-pub async fn configuration(
+async fn configuration(
     file: &Path,
     variables: &[(String, String)],
     user: Option<User>,
     host: &Host,
 ) -> Result<Report, ConfigError> {
-    let plan = Plan::read(file, variables, user)?;
-    let pid = plan.path("node.pid-file").and_then(|file| std::fs::read_to_string(file).ok());
-    let pid = pid.and_then(|text| text.trim().parse().ok());
-    let mut findings = offline::examine(&plan, None);
-    findings.extend(of_machine(host, &plan, pid));
+    let node = Subject::read(file, variables, user)?;
+    let pid =
+        node.config.node.pid_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
+    let mut findings = offline::examine(&node, None);
+    findings.extend(local::node_on(host, &node, pid));
     findings.extend(local::machine_of(host).await);
+    findings.push(lease(std::slice::from_ref(&node)));
+    findings.push(access::audit_log(&node.config, None).await.on(&points::AUDIT_VERIFIED, &node.name));
+    let why = "the policy is stored in the cluster: ask it with --dir or --endpoint";
+    findings.extend([points::POLICY, points::TOKENS].map(|point| Verdict::skip(why).on(&point, &node.name)));
     let why = "one configuration shows no cluster: ask it with --endpoint or --dir";
-    let cluster = [
-        &points::REACHED,
-        &points::ONE_CLUSTER,
-        &points::SIZE,
-        &points::READY,
-        &points::OPENING,
-        &points::MASTER_KEY,
-        &points::VERSIONS,
-        &points::STATE,
-        &points::CLOCKS,
-        &points::ARCHIVE_EQUAL,
-        &points::ARCHIVE_LAG,
-    ];
-    findings.extend(cluster.map(|point| Verdict::skip(why).on(point, live::CLUSTER)));
-    findings.push(lease(std::slice::from_ref(&plan)));
-    findings.push(record::verified(&plan, None).await);
+    skip_unseen(&mut findings, |group| group == Group::Cluster, why);
     Ok(Report::new(file.display().to_string(), findings))
 }
 
 /// Examines a running cluster through its endpoints alone.
-pub async fn endpoints(client: &ClusterClient) -> Report {
-    let asked = live::examine(client).await;
+async fn endpoints(client: &ClusterClient) -> Report {
+    let mut findings = live::examine(client).await.findings;
     let why = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
-    let mut findings = asked.findings;
-    let seen: Vec<&str> = findings.iter().map(|finding| finding.id).collect();
-    let unseen: Vec<_> = points::POINTS.iter().filter(|point| !seen.contains(&point.id)).collect();
-    findings.extend(unseen.into_iter().map(|point| Verdict::skip(why).on(point, live::CLUSTER)));
+    skip_unseen(&mut findings, |_| true, why);
     Report::new(client.endpoints().join(","), findings)
 }
 
 /// Examines a cluster of `consigner dev`: configurations, machine, processes, and the running nodes.
-///
-/// # Errors
-/// A node's configuration cannot be read.
-pub async fn directory(
+async fn directory(
     dir: &Path,
     deployment: &Deployment,
     client: &ClusterClient,
@@ -109,42 +70,34 @@ pub async fn directory(
     // The files behind the doors show more of certificates than the doors.
     findings.retain(|finding| finding.id != points::LIFETIMES.id);
     let anchors = crate::audit::anchors::anchors(client).await.ok().map(|found| found.anchors);
-    let mut plans = Vec::new();
-    for node in &deployment.nodes {
-        let plan = Plan::read(&config_of(node), &[], None)?;
-        // Whether a policy is applied is a question to the cluster, which was asked (or did not answer).
-        let of_plan = offline::examine(&plan, policy);
-        let is_about_plan = |finding: &Finding| ![points::POLICY.id, points::TOKENS.id].contains(&finding.id);
-        findings.extend(of_plan.into_iter().filter(is_about_plan));
-        findings.extend(of_machine(host, &plan, Some(node.pid)));
-        findings.push(record::verified(&plan, anchors.clone()).await);
-        plans.push(plan);
+    let mut nodes = Vec::new();
+    for entry in &deployment.nodes {
+        let node = Subject::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)?;
+        findings.extend(offline::examine(&node, policy));
+        findings.extend(local::node_on(host, &node, Some(entry.pid)));
+        findings.push(access::audit_log(&node.config, anchors.clone()).await.on(&points::AUDIT_VERIFIED, &node.name));
+        nodes.push(node);
     }
     findings.extend(local::machine_of(host).await);
-    findings.push(lease(&plans));
+    findings.push(lease(&nodes));
     Ok(Report::new(dir.display().to_string(), findings))
 }
 
-fn config_of(node: &NodeEntry) -> std::path::PathBuf {
-    node.data_dir.parent().unwrap_or(&node.data_dir).join(DEV_CONFIG)
-}
-
-fn of_machine(host: &Host, plan: &Plan, pid: Option<u32>) -> Vec<Finding> {
-    let mut findings = vec![local::volume_of(host, &plan.name, plan.path("node.data-dir").as_deref())];
-    findings.extend(local::process_of(host, &plan.name, pid));
-    findings
-}
-
-/// `raft.lease` of all: a deletion or a policy change waits for the longest.
-fn lease(plans: &[Plan]) -> Finding {
-    let of = |plan: &Plan| Some((plan.name.clone(), plan.text("raft.lease")?));
-    let verdict =
-        cluster::equal("raft.lease", &plans.iter().filter_map(of).collect(), "the same raft.lease on all nodes");
-    let verdict = match verdict.status {
-        Status::Pass if plans.len() < 2 => {
-            Verdict::skip(format!("{} here; it must be so on all nodes", verdict.reason))
+/// Adds a SKIP for each point of these groups that has no finding.
+fn skip_unseen(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, why: &str) {
+    for point in POINTS.iter().filter(|point| is_wanted(point.group)) {
+        if findings.iter().all(|finding| finding.id != point.id) {
+            findings.push(Verdict::skip(why).on(point, live::CLUSTER));
         }
-        Status::Pass | Status::Skip | Status::Warn | Status::Fail => verdict,
-    };
+    }
+}
+
+/// Whether `raft.lease` is the same on all nodes: a deletion or a policy change waits for the longest.
+fn lease(nodes: &[Subject]) -> Finding {
+    let leases = nodes.iter().map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease))).collect();
+    let mut verdict = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
+    if verdict.status == Status::Pass && nodes.len() < 2 {
+        verdict = Verdict::skip(format!("{} here; it must be the same on all nodes", verdict.reason));
+    }
     verdict.on(&points::LEASE, live::CLUSTER)
 }

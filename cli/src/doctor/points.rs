@@ -24,7 +24,6 @@ pub enum Group {
 
 impl Group {
     /// For people.
-    #[must_use]
     pub const fn title(self) -> &'static str {
         match self {
             Self::Keys => "Keys",
@@ -211,27 +210,12 @@ pub const ARCHIVE_EQUAL: Point = point("archive.equal", Group::Cluster, "Equal a
 /// Whether the database has what it should.
 pub const ARCHIVE_LAG: Point = point("archive.lag", Group::Cluster, "The archive keeps up");
 
-/// Where a point stands in the report.
-#[must_use]
-pub fn position(id: &str) -> usize {
-    let by_group = |point: &Point| (point.group, POINTS.iter().position(|other| other.id == point.id));
-    POINTS
-        .iter()
-        .find(|point| point.id == id)
-        .map_or(usize::MAX, |point| POINTS.iter().filter(|other| by_group(other) < by_group(point)).count())
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]
-    fn names_are_unique_and_the_report_is_grouped() {
-        let mut order: Vec<&Point> = POINTS.iter().collect();
-        order.sort_by_key(|point| position(point.id));
-        let groups: Vec<Group> = order.iter().map(|point| point.group).collect();
-        assert!(groups.is_sorted());
+    fn names_are_unique() {
         let mut ids: Vec<&str> = POINTS.iter().map(|point| point.id).collect();
         ids.sort_unstable();
         ids.dedup();

@@ -10,7 +10,6 @@ const WIDTH: usize = 116;
 const INDENT: usize = 6;
 
 /// The whole report.
-#[must_use]
 pub fn text(report: &Report, colour: bool) -> String {
     let mut lines = Vec::new();
     let mut group: Option<Group> = None;
@@ -82,9 +81,9 @@ const fn code(status: Status) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Verdict;
     use super::super::points;
     use super::*;
+    use crate::doctor::finding::Verdict;
 
     fn report() -> Report {
         let findings = vec![

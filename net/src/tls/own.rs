@@ -1,17 +1,12 @@
 //! The certificate that we present, as the other side will see it.
 
-use std::net::IpAddr;
-
 use rustls::SupportedCipherSuite;
-use rustls::client::verify_server_name;
-use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
-use super::{TlsError, flaws};
+use super::{TlsError, flaws, info};
 use crate::peer::PeerCertificate;
 
 /// What other sides judge our certificate by.
@@ -49,8 +44,6 @@ impl OwnCertificate {
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| bad(&why))?;
         // Without the extension every use is allowed.
         let usage = parsed.extended_key_usage().ok().flatten().map(|usage| usage.value);
-        let names = parsed.subject_alternative_name().ok().flatten();
-        let addresses = names.iter().flat_map(|names| &names.value.general_names).filter_map(address);
         let old: Vec<_> = suites.iter().filter(|suite| suite.tls13().is_none()).collect();
         let fits = old.iter().any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
         let chain = key.cert.iter().filter_map(|der| X509Certificate::from_der(der).ok());
@@ -58,7 +51,7 @@ impl OwnCertificate {
         let is_alone = chain.len() == 1 && !flaws::is_self_issued(&parsed);
         Ok(Self {
             name: seen.name(),
-            hosts: seen.dns_names.into_iter().chain(addresses.map(|address| address.to_string())).collect(),
+            hosts: info::hosts(&parsed),
             may_serve: usage.is_none_or(|usage| usage.server_auth),
             may_call: usage.is_none_or(|usage| usage.client_auth),
             lacks_tls12_suite: !old.is_empty() && !fits,
@@ -71,13 +64,6 @@ impl OwnCertificate {
 
     /// Whether a client that connects to this name or address accepts it.
     pub fn is_for(&self, host: &str) -> bool {
-        let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']')).ok();
-        let leaf = self.chain.first().and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
-        leaf.zip(name).is_some_and(|(leaf, name)| verify_server_name(&leaf, &name).is_ok())
+        self.chain.first().is_some_and(|leaf| info::is_for(leaf, host))
     }
-}
-
-fn address(name: &GeneralName<'_>) -> Option<IpAddr> {
-    let GeneralName::IPAddress(bytes) = name else { return None };
-    <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
 }

@@ -33,6 +33,17 @@ const SECRET: Kind = Kind::Secret(LooseFiles::Refuse);
 /// Only a warning: tools that renew certificates often write keys with mode 0640.
 const PRIVATE_KEY: Kind = Kind::Secret(LooseFiles::Warn);
 
+/// A file that holds a secret.
+#[derive(Debug)]
+pub struct SecretFile<'c> {
+    /// The key of the configuration that names it.
+    pub key: String,
+    /// Where it is.
+    pub path: &'c Path,
+    /// Whether it is a key file or passphrase of the local sealer.
+    pub is_master_key: bool,
+}
+
 /// Files, each with the key that names it.
 #[derive(Default)]
 struct Files<'c>(Vec<(String, &'c Path, Kind)>);
@@ -93,12 +104,14 @@ impl Config {
         self.needed_files().0.iter().any(|(key, file, _)| key.starts_with(section) && is_empty(file))
     }
 
-    /// Every file that holds a secret, with the key that names it.
+    /// Every file that holds a secret.
     #[must_use]
-    pub fn secret_files(&self) -> Vec<(String, &Path)> {
+    pub fn secret_files(&self) -> Vec<SecretFile<'_>> {
         let all = self.needed_files().0.into_iter().chain(self.other_files().0);
-        let secret = all.filter(|(_, _, kind)| matches!(kind, Kind::Secret(_) | Kind::SealerSecret));
-        secret.map(|(key, file, _)| (key, file)).collect()
+        // An empty path stands in for a key that is missing.
+        all.filter(|(_, path, kind)| matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new(""))
+            .map(|(key, path, kind)| SecretFile { key, path, is_master_key: kind == Kind::SealerSecret })
+            .collect()
     }
 
     /// The files without which the node does not start.

@@ -1,31 +1,31 @@
 //! Who may ask what.
 
-use super::super::finding::Verdict;
-use consigner_storage::audit::{VerifyError, VerifyReport};
+use super::listeners::allows_anybody;
+use crate::doctor::finding::Verdict;
+use consigner_net::tls::ClientAuth;
+use consigner_node::config::{ApiConfig, Config};
+use consigner_storage::audit::{Anchor, Expect, VerifyError, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Who may sign and administrate while no policy is applied.
-#[must_use]
-pub fn clients(key: &str, names: &[String], policy: Option<u64>) -> Verdict {
-    let any = names.iter().any(|name| name == "*");
-    match (any, policy) {
-        (false, _) => Verdict::pass(format!("{key}: {} name(s)", names.len())),
-        (true, Some(version)) if version > 0 => {
-            Verdict::pass(format!("{key} is \"*\", but the policy (version {version}) alone grants"))
+/// Who may sign and administer while no policy is applied.
+pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
+    Verdict::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
+        _ if *names != ["*"] => Verdict::pass(format!("{key}: {} name(s)", names.len())),
+        Some(version @ 1..) => {
+            Verdict::pass(format!("{key} is \"*\", but only the policy (version {version}) grants access"))
         }
-        (true, Some(_)) => Verdict::fail(
+        Some(0) => Verdict::fail(
             format!("{key} is \"*\" and no policy is applied: every certificate of the CA may do everything there"),
             format!("name them in {key}, or `consigner policy apply`"),
         ),
-        (true, None) => Verdict::fail(
+        None => Verdict::fail(
             format!("{key} is \"*\": without a policy every certificate of the CA may do everything there"),
-            format!("name them in {key}; a live look (--dir, --endpoint) sees whether a policy is applied"),
+            format!("name them in {key}; with --dir or --endpoint, doctor sees whether a policy is applied"),
         ),
-    }
+    }))
 }
 
 /// Version of the applied policy.
-#[must_use]
 pub fn policy(version: u64) -> Verdict {
     if version > 0 {
         return Verdict::pass(format!("version {version} is applied; what it does not grant is denied"));
@@ -50,7 +50,6 @@ pub struct Token {
 }
 
 /// Tokens that are good for ever, or that ended and were not taken away.
-#[must_use]
 pub fn tokens(tokens: &[Token], now: SystemTime) -> Verdict {
     let now_ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let look = |token: &Token| match token.expires_ms {
@@ -70,118 +69,86 @@ pub fn tokens(tokens: &[Token], now: SystemTime) -> Verdict {
     Verdict::worst(tokens.iter().map(look), good)
 }
 
-/// Whether administrators are known by a CA of their own.
-#[must_use]
-pub fn admin_ca(named: bool, is_client_ca: bool) -> Verdict {
-    match (named, is_client_ca) {
-        (true, false) => Verdict::pass("a certificate of the clients' CA administrates nothing"),
-        (true, true) => Verdict::warn(
-            "api.tls.admin-ca and api.tls.client-ca share a CA: it keeps nobody apart",
-            "a CA of its own for administrators",
-        ),
-        (false, _) => Verdict::warn(
-            "one CA issues clients and administrators: whoever gets it to sign a name gets its rights",
-            "api.tls.admin-ca: a CA of its own for administrators",
-        ),
-    }
-}
-
-/// How the key manager API is protected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct KeyManager {
-    /// It is served at all.
-    pub enabled: bool,
-    /// On a listener of its own.
-    pub own_listener: bool,
-    /// From listed addresses, or from this machine, only.
-    pub narrow: bool,
-    /// A certificate is required.
-    pub certificate: bool,
-    /// A token is required beside it.
-    pub token: bool,
-    /// Calls are limited.
-    pub limited: bool,
-    /// Calls are recorded.
-    pub audited: bool,
-}
-
-/// Every protection that is missing.
-#[must_use]
-pub fn key_manager(km: KeyManager) -> Verdict {
-    if !km.enabled {
-        return Verdict::pass("off");
-    }
-    let warn = |missing: bool, reason: &str, fix: &str| (missing).then(|| Verdict::warn(reason, fix));
-    let look = [
-        warn(!km.own_listener, "on, on the API port", "keymanager.listen: a listener of its own, or off"),
-        warn(!km.narrow, "from any address", "keymanager.ip-allowlist, or api.ip-allowlist on the API port"),
-        warn(!km.token, "without a token beside the certificate", "keymanager.token-file: 32 random bytes"),
-        warn(!km.limited, "without a rate limit", "keymanager.rate.per-second"),
-        (!km.certificate && !km.token)
-            .then(|| Verdict::fail("neither certificate nor token is asked for", "keymanager.tls.client-certificate")),
-        (!km.audited).then(|| Verdict::fail("its calls are not recorded", "audit.enabled: true")),
+/// Every protection of the key manager API that is missing.
+pub fn key_manager(config: &Config) -> Verdict {
+    let Some(keymanager) = &config.keymanager else { return Verdict::pass("off") };
+    let listener = keymanager.listener.as_ref().unwrap_or(&config.api.listener);
+    let is_open = !listener.listen.ip().is_loopback() && allows_anybody(&listener.ip_allowlist);
+    let no_token = keymanager.token_file.is_none() && config.oauth.is_none();
+    let no_proof = no_token && listener.tls.client_auth == ClientAuth::Optional;
+    let warn = |applies: bool, reason, fix| applies.then(|| Verdict::warn(reason, fix));
+    let fail = |applies: bool, reason, fix| applies.then(|| Verdict::fail(reason, fix));
+    let verdicts = [
+        warn(keymanager.listener.is_none(), "on, on the API port", "keymanager.listen: a separate listener, or off"),
+        warn(is_open, "from any address", "keymanager.ip-allowlist, or api.ip-allowlist on the API port"),
+        warn(no_token, "without a token beside the certificate", "keymanager.token-file: 32 random bytes"),
+        warn(keymanager.rate.is_none(), "without a rate limit", "keymanager.rate.per-second"),
+        fail(no_proof, "neither certificate nor token is asked for", "keymanager.tls.client-certificate"),
+        fail(config.audit.is_none(), "its calls are not recorded", "audit.enabled: true"),
     ];
-    Verdict::worst(look.into_iter().flatten(), "on, on a narrow listener of its own, with certificate and token")
+    Verdict::worst(verdicts.into_iter().flatten(), "on, on a narrow listener of its own, with certificate and token")
 }
 
-/// Limits of callers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
-    /// Requests of one identity per second; 0: as many as it likes.
-    pub identity_per_second: u64,
-    /// Wrong credentials before a pause; 0: no pause.
-    pub failed_free: u64,
-    /// A policy is applied, which may set rates of its own.
-    pub policy: bool,
-    /// Some door asks for no certificate: only there credentials can be guessed.
-    pub guessable: bool,
-}
-
-/// Rates per identity, and the pauses after wrong credentials.
-#[must_use]
-pub fn limits(limits: Limits) -> Verdict {
-    let Limits { identity_per_second: rate, failed_free: free, policy, guessable } = limits;
-    let look = [
-        (rate == 0 && !policy).then(|| {
-            let reason = "an identity may ask as often as it likes";
-            Verdict::warn(reason, "limits.identity.per-second, or `rate` of the client in the policy")
-        }),
-        (free == 0 && guessable).then(|| {
-            let reason = "wrong tokens cost no pause, and a door asks for no certificate";
-            Verdict::fail(reason, "limits.failed-credentials.free: 10")
-        }),
-    ];
-    let rates = if rate == 0 { "rates by the policy".to_owned() } else { format!("{rate} requests/s for an identity") };
-    let pauses =
-        if guessable { format!("a pause after {free} wrong tokens") } else { "no door for guesses".to_owned() };
-    let good = format!("{rates}; {pauses}");
-    Verdict::worst(look.into_iter().flatten(), good)
+/// Rates per identity, and the pauses after wrong tokens.
+pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
+    let rates = match (config.limits.per_identity, policy) {
+        (Some(rate), _) => Verdict::pass(format!("{} requests/s for an identity", rate.per_second)),
+        (None, Some(1..)) => Verdict::pass("rates by the policy"),
+        (None, _) => Verdict::warn(
+            "an identity may ask as often as it likes",
+            "limits.identity.per-second, or `rate` of the client in the policy",
+        ),
+    };
+    let can_guess = config.listeners().iter().any(|listener| listener.tls.client_auth == ClientAuth::Optional);
+    let pauses = match config.limits.failed_credentials {
+        _ if !can_guess => Verdict::pass("no listener where tokens can be guessed"),
+        Some(back_off) => Verdict::pass(format!("a pause after {} wrong tokens", back_off.free)),
+        None => Verdict::fail(
+            "wrong tokens cost no pause, and a listener asks for no certificate",
+            "limits.failed-credentials.free: 10",
+        ),
+    };
+    Verdict::all([rates, pauses])
 }
 
 /// Whether decisions are recorded.
-#[must_use]
-pub fn audit(enabled: Option<bool>) -> Verdict {
-    match enabled {
-        Some(true) => Verdict::pass("decisions go into a chain of lines with signed checkpoints"),
-        Some(false) => Verdict::fail("decisions are not recorded", "audit.enabled: true"),
-        None => Verdict::skip("this build has no audit.* keys"),
+pub fn audit(config: &Config) -> Verdict {
+    match config.audit {
+        Some(_) => Verdict::pass("decisions go into a hash chain with signed checkpoints"),
+        None => Verdict::fail("decisions are not recorded", "audit.enabled: true"),
+    }
+}
+
+/// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if it was asked.
+pub async fn audit_log(config: &Config, anchors: Option<Vec<Anchor>>) -> Verdict {
+    let Some(audit) = config.audit.clone() else { return Verdict::skip("no audit log is kept") };
+    let was_asked = anchors.is_some();
+    let expect = Expect {
+        anchors,
+        // Zero stands in for an id that is missing or wrong.
+        node: Some(config.node.id).filter(|id| *id != 0),
+        cluster: Some(config.cluster_id.0).filter(|id| *id != [0; 16]),
+        files_max: Some(audit.files_max),
+        ..Expect::default()
+    };
+    match tokio::task::spawn_blocking(move || verify(&audit.dir, &expect, &mut |_, _| ())).await {
+        Ok(verified) => record(&verified, was_asked),
+        Err(error) => Verdict::skip(format!("reading was interrupted: {error}")),
     }
 }
 
 /// What became of the verification of a record; `was_asked` says whether the cluster's anchors were compared.
-#[must_use]
 pub fn record(verified: &Result<VerifyReport, VerifyError>, was_asked: bool) -> Verdict {
     match verified {
-        Ok(VerifyReport { lines, anchor, .. }) => {
-            let compared = match (was_asked, anchor) {
-                (true, Some(sequence)) => format!("the cluster remembers line {sequence} of it"),
-                (true, None) => "the cluster remembers none of it yet".to_owned(),
-                (false, _) => {
-                    "not compared with what the cluster remembers (`consigner audit verify --endpoint`)".to_owned()
-                }
-            };
-            Verdict::pass(format!("{lines} lines hold; {compared}"))
-        }
+        // A chain that is consistent in itself proves nothing against somebody who has the node's key.
+        Ok(VerifyReport { lines, .. }) if !was_asked => Verdict::warn(
+            format!("{lines} lines hold; not compared with the cluster's anchors"),
+            "`consigner audit verify --config FILE --endpoint URL,URL`, with other nodes' URLs",
+        ),
+        Ok(VerifyReport { lines, anchor, .. }) => Verdict::pass(match anchor {
+            Some(sequence) => format!("{lines} lines hold; the cluster remembers line {sequence} of it"),
+            None => format!("{lines} lines hold; the cluster remembers none of it yet"),
+        }),
         Err(VerifyError::Broken(failure)) => {
             let fix = "keep a copy of the record, find out who could write there, then `consigner audit verify --from`";
             Verdict::fail(failure.to_string(), fix)

@@ -1,75 +1,52 @@
 //! The archive: how the database is spoken to, whether records are kept, whether the export keeps up.
 
-use super::super::finding::Verdict;
+use crate::doctor::finding::Verdict;
 use consigner_api::{ArchiveView, ExporterState};
+use consigner_node::config::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
 use consigner_raft::OutboxLevel;
 
 /// Behind this the database is away, or too slow for what is signed.
 const LAG_WARN_S: u64 = 300;
 
-/// What a configuration says of its archive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Settings {
-    /// `archive.postgres.url` is set.
-    pub database: bool,
-    /// `archive.postgres.insecure-no-tls`.
-    pub insecure: bool,
-    /// A client certificate is shown.
-    pub certificate: bool,
-    /// There is a password.
-    pub password: bool,
-    /// `archive.postgres.channel-binding: prefer`.
-    pub unbound: bool,
-    /// Rows leave the node after a time or an amount.
-    pub retention: bool,
-}
-
-/// TLS, certificate and password on the way to the database.
-#[must_use]
-pub fn wire(settings: &Settings) -> Verdict {
-    if !settings.database {
-        return Verdict::skip("no archive in a database: nothing goes over the wire");
-    }
-    if settings.insecure {
+/// TLS, client certificate and channel binding on the way to the database.
+pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
+    let Some(postgres) = postgres else { return Verdict::skip("no archive in a database: nothing goes over the wire") };
+    let PostgresServer::Verified { identity, .. } = &postgres.server else {
         return Verdict::fail(
-            "archive.postgres.insecure-no-tls: whoever is in between reads and changes the archive",
+            "archive.postgres.insecure-no-tls: whoever is in between can read and change the archive",
             "TLS on the server, archive.postgres.ca; remove the switch",
         );
-    }
-    let certificate = if settings.certificate {
-        Verdict::pass("")
-    } else {
+    };
+    let certificate = identity.is_none().then(|| {
         Verdict::warn(
             "no client certificate for the database: a stolen password is enough to write",
             "archive.postgres.cert and key, and clientcert=verify-full in pg_hba.conf",
         )
-    };
-    let binding = if settings.password && settings.unbound {
+    });
+    let binding = (postgres.password != PostgresPassword::None && !postgres.binds_channel).then(|| {
         Verdict::warn(
-            "archive.postgres.channel-binding is prefer: who holds a certificate of the CA could pass the password on",
-            "require, unless PgBouncer is in between, which has none",
+            "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
+            "require, unless PgBouncer is in between, which lacks channel binding",
         )
-    } else {
-        Verdict::pass("")
-    };
-    Verdict::worst([certificate, binding], "verified certificate and name; this node shows its own")
+    });
+    Verdict::worst(certificate.into_iter().chain(binding), "verified certificate and name; this node shows its own")
 }
 
-/// Whether what was signed is kept anywhere for good.
-#[must_use]
-pub fn kept(settings: &Settings) -> Verdict {
-    match (settings.database, settings.retention) {
-        (true, _) => Verdict::pass("in a database; the nodes drop rows only when it has them"),
-        (false, false) => Verdict::pass("in this node's own segments, without an end"),
-        (false, true) => Verdict::warn(
-            "records leave this node after archive.retention-days or -bytes, and are nowhere else",
-            "archive.postgres, or copy the segments away; without either: no retention",
-        ),
+/// Whether the records of signatures are kept for good.
+pub fn kept(archive: &ArchiveConfig) -> Verdict {
+    if archive.postgres.is_some() {
+        return Verdict::pass("in a database; the nodes drop rows only when it has them");
     }
+    if archive.retention.is_none() && archive.retention_bytes.is_none() {
+        return Verdict::pass("in this node's own segments, forever");
+    }
+    Verdict::warn(
+        "records are deleted after archive.retention-days or -bytes, and exist nowhere else",
+        "set up archive.postgres, copy the segments away, or remove the retention",
+    )
 }
 
 /// Whether the export keeps up, by every node that answers; `None`: a node that does not say.
-#[must_use]
 pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
     if views.iter().all(|(_, view)| view.is_none()) {
         return Verdict::skip("no node says how its archive stands");
@@ -130,27 +107,9 @@ fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Status;
+    use crate::doctor::finding::Status;
     use consigner_api::{ArchiveTrouble, ExporterStatus};
     use consigner_raft::OutboxStatus;
-
-    #[test]
-    fn weaker_ways_to_the_database_are_told() {
-        let strong = Settings { database: true, certificate: true, password: true, ..Settings::default() };
-        for (settings, expected) in [
-            (Settings::default(), Status::Skip),
-            (strong, Status::Pass),
-            (Settings { insecure: true, ..strong }, Status::Fail),
-            (Settings { certificate: false, ..strong }, Status::Warn),
-            (Settings { unbound: true, ..strong }, Status::Warn),
-            (Settings { unbound: true, password: false, ..strong }, Status::Pass),
-        ] {
-            assert_eq!(wire(&settings).status, expected, "{settings:?}");
-        }
-        assert_eq!(kept(&strong).status, Status::Pass);
-        assert_eq!(kept(&Settings::default()).status, Status::Pass);
-        assert_eq!(kept(&Settings { retention: true, ..Settings::default() }).status, Status::Warn);
-    }
 
     fn view(lag_seconds: u64, trouble: bool, level: OutboxLevel) -> (String, Option<ArchiveView>) {
         let trouble = trouble.then(|| ArchiveTrouble {

@@ -1,8 +1,13 @@
 //! Certificates, CAs and revocation lists.
 
-use super::super::finding::Verdict;
-use super::super::x509::Certificate;
-use consigner_net::tls::{Expiry, What};
+use crate::doctor::finding::Verdict;
+use consigner_base::error::one_line;
+use consigner_base::{pem, time};
+use consigner_net::ReloadableTls;
+use consigner_net::tls::{CertificateInfo, Expiry, ServerIdentity, What};
+use consigner_node::config::{Config, Listener};
+use consigner_node::serve::preflight::{host_of, usage_flaws};
+use std::path::PathBuf;
 
 const DAY: i64 = 86_400;
 
@@ -22,8 +27,7 @@ const LEAF_DAYS_MAX: i64 = 398;
 const CA_DAYS_MAX: i64 = 7305;
 
 /// When one certificate or list ends.
-#[must_use]
-pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
+pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
     let Expiry { what, subject, unix } = expiry;
     let left = (unix - now).div_euclid(DAY);
     let fix = "renew it; changed files are noticed while the node runs";
@@ -31,7 +35,7 @@ pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
         What::Certificate => "certificate",
         What::Ca => "CA",
         What::Crl => {
-            let name = format!("{door}: revocation list {subject}");
+            let name = format!("{listener}: revocation list {subject}");
             return match unix - now {
                 ..=0 => Verdict::fail(format!("{name} ended {} hour(s) ago", (now - unix) / 3600), fix),
                 1..LIST_LATE_S => Verdict::warn(format!("{name} ends within an hour"), fix),
@@ -39,7 +43,7 @@ pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
             };
         }
     };
-    let name = format!("{door}: {what} {subject}");
+    let name = format!("{listener}: {what} {subject}");
     let date = consigner_base::time::format_secs(*unix);
     match left {
         ..0 => Verdict::fail(format!("{name} ended {} day(s) ago, {date}", -left), fix),
@@ -49,115 +53,163 @@ pub fn ends(door: &str, expiry: &Expiry, now: i64) -> Verdict {
     }
 }
 
-/// What a door shows to a stranger: when it ends, whether it is made for too long.
-#[must_use]
-pub fn shown(door: &str, certificate: &Certificate, now: i64) -> Verdict {
-    let subject = certificate.common_name.clone().unwrap_or_else(|| "without a name".to_owned());
-    let expiry = Expiry { what: What::Certificate, subject, unix: certificate.not_after };
-    let looks = [ends(door, &expiry, now), length(door, certificate, false)];
-    let good = format!("{}, {}", looks[0].reason, looks[1].reason);
-    Verdict::worst(looks, good)
+/// The certificate that a listener presents: when it ends, and whether it is valid for too long.
+pub fn presented(listener: &str, certificate: &CertificateInfo) -> Verdict {
+    let expiry = Expiry { what: What::Certificate, subject: certificate.name.clone(), unix: certificate.not_after };
+    Verdict::all([ends(listener, &expiry, time::now_secs().cast_signed()), length(listener, certificate, false)])
 }
 
-/// Whether a certificate is made for too long.
-#[must_use]
-pub fn length(door: &str, certificate: &Certificate, is_ca: bool) -> Verdict {
-    let (days, name) = (certificate.lifetime_days(), certificate.common_name.as_deref().unwrap_or("without a name"));
+fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> Verdict {
+    let days = (certificate.not_after - certificate.not_before) / DAY;
     let (what, max) = if is_ca { ("CA", CA_DAYS_MAX) } else { ("certificate", LEAF_DAYS_MAX) };
-    if days > max {
-        let reason = format!("{door}: {what} {name} is made for {days} days");
-        let fix = format!(
-            "a {what} for at most {max} days: a stolen key is good for as long, a renewed file needs no restart"
-        );
-        return Verdict::warn(reason, fix);
+    let reason = format!("{listener}: {what} {} is valid for {days} days", certificate.name);
+    if days <= max {
+        return Verdict::pass(reason);
     }
-    Verdict::pass(format!("{door}: {what} {name} is made for {days} days"))
+    Verdict::warn(
+        reason,
+        format!("a {what} for at most {max} days: a stolen key works as long; renewing needs no restart"),
+    )
 }
 
-/// Whether a door's certificate is made out for the host by which it is called.
-#[must_use]
-pub fn host(key: &str, host: &str, certificate: &Certificate) -> Verdict {
-    if certificate.names(host) {
+/// The certificates in a PEM file; none if it cannot be used, which [`files_and_lifetimes`] reports.
+fn read(file: Option<&PathBuf>) -> Vec<CertificateInfo> {
+    let all = file.and_then(|file| pem::certificates(file).ok()).unwrap_or_default();
+    all.iter().filter_map(|der| CertificateInfo::parse(der)).collect()
+}
+
+/// The listener's own certificate, unless it is encrypted in a PKCS#12 file.
+fn leaf(listener: &Listener) -> Option<CertificateInfo> {
+    let ServerIdentity::Pem { cert, .. } = &listener.tls.identity else { return None };
+    read(Some(cert)).into_iter().next()
+}
+
+/// Whether the TLS files load as they do at a start, and how long they are valid.
+pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
+    let mut files = Vec::new();
+    let mut lifetimes = Vec::new();
+    for listener in config.listeners() {
+        let section = listener.section;
+        if listener.tls_files().iter().any(|(_, file)| file.as_os_str().is_empty()) {
+            let fix = format!("{section}.tls: a certificate, its key, and the CAs of callers");
+            files.push(Verdict::fail(format!("{section}: certificate, key or CA is not named"), fix));
+            continue;
+        }
+        lifetimes.extend(leaf(listener).map(|leaf| length(section, &leaf, false)));
+        lifetimes.extend(read(listener.tls.trust.ca()).iter().map(|ca| length(section, ca, true)));
+        match ReloadableTls::load_door(listener.tls.clone(), &[]) {
+            Ok(loaded) => {
+                lifetimes.extend(
+                    loaded.expiries().iter().map(|expiry| ends(section, expiry, time::now_secs().cast_signed())),
+                );
+                let certificate = loaded.certificate();
+                let fix = "replace the certificate";
+                let unusable = usage_flaws(&certificate, section == "peer");
+                files.extend(unusable.iter().map(|flaw| Verdict::fail(format!("{section}: {flaw}"), fix)));
+                files.extend(certificate.flaws.iter().map(|flaw| Verdict::warn(format!("{section}: {flaw}"), fix)));
+                files.push(Verdict::pass(format!("{section}: key and certificate fit, CAs and lists can be used")));
+            }
+            Err(error) => {
+                files.push(Verdict::fail(
+                    format!("{section}: {}", one_line(&error)),
+                    "mend the file; a node would refuse it",
+                ));
+            }
+        }
+    }
+    (Verdict::all(files), Verdict::worst(lifetimes, "none ends soon, none is valid for too long"))
+}
+
+/// Whether the certificates name the hosts that the node advertises, and the node itself.
+pub fn names(config: &Config) -> Verdict {
+    let mut verdicts = Vec::new();
+    if let Some((url, certificate)) = config.api.advertise_url.as_ref().zip(leaf(&config.api.listener)) {
+        verdicts.push(host("api.advertise-url", host_of(url), &certificate));
+    }
+    if let Some(certificate) = leaf(&config.peer.listener) {
+        verdicts.push(host("peer.advertise", host_of(&config.peer.advertise), &certificate));
+        verdicts.push(if certificate.name == config.node.name {
+            Verdict::pass("peer.tls.cert has the node's name")
+        } else {
+            Verdict::fail(
+                format!(
+                    "node.name is {}, but the common name of peer.tls.cert is {}",
+                    config.node.name, certificate.name
+                ),
+                "a peer certificate with the node's name as common name: the others refuse this one",
+            )
+        });
+    }
+    if verdicts.is_empty() { Verdict::skip("no certificate in PEM to look at") } else { Verdict::all(verdicts) }
+}
+
+fn host(key: &str, host: &str, certificate: &CertificateInfo) -> Verdict {
+    if certificate.is_for(host) {
         return Verdict::pass(format!("{key}: the certificate names {host}"));
     }
-    let names: Vec<String> =
-        certificate.dns_names.iter().cloned().chain(certificate.addresses.iter().map(ToString::to_string)).collect();
-    let names = if names.is_empty() { "nobody".to_owned() } else { names.join(", ") };
+    let names = if certificate.hosts.is_empty() { "nobody".to_owned() } else { certificate.hosts.join(", ") };
     Verdict::fail(
-        format!("{key} says {host}, but the certificate is made out for {names}"),
+        format!("{key} says {host}, but the certificate is issued for {names}"),
         format!("a certificate with {host} among its alternative names"),
     )
 }
 
-/// Whether a peer certificate's common name is the node's.
-#[must_use]
-pub fn common_name(node: &str, certificate: &Certificate) -> Verdict {
-    let name = certificate.common_name.as_deref();
-    if name == Some(node) {
-        return Verdict::pass("peer.tls.cert has the node's name");
+/// Whether clients and nodes have different CAs, and the API and the peer listener different certificates.
+pub fn separate_cas(config: &Config) -> Verdict {
+    let clients = read(config.api.listener.tls.trust.ca());
+    let peers = read(config.peer.listener.tls.trust.ca());
+    if clients.is_empty() || peers.is_empty() {
+        return Verdict::skip("no CA in PEM to compare");
     }
-    Verdict::fail(
-        format!("node.name is {node}, but the common name of peer.tls.cert is {}", name.unwrap_or("missing")),
-        "a peer certificate with the node's name as common name: the others refuse this one",
-    )
+    let shared_ca = clients.iter().find(|ca| peers.contains(ca)).map(|ca| {
+        Verdict::warn(
+            format!("{} issues clients and nodes: a client's certificate gets through a peer handshake", ca.name),
+            "a CA for peer.tls.ca that signs nobody but nodes",
+        )
+    });
+    let shared_leaf =
+        leaf(&config.api.listener).filter(|api| Some(api) == leaf(&config.peer.listener).as_ref()).map(|_| {
+            let reason = "api and peer show the same certificate: one stolen key serves for both";
+            Verdict::warn(reason, "a separate certificate and key for each listener")
+        });
+    Verdict::worst(shared_ca.into_iter().chain(shared_leaf), "clients and peers have separate CAs")
 }
 
-/// What issues whom: the CAs of clients, of administrators (if apart) and of peers.
-#[must_use]
-pub fn separate_cas(clients: &[Certificate], peers: &[Certificate], one_certificate: bool) -> Verdict {
-    let shared = clients.iter().find(|ca| peers.iter().any(|peer| peer.der == ca.der));
-    let look = [
-        shared.map_or_else(
-            || Verdict::pass(""),
-            |ca| {
-                let name = ca.common_name.as_deref().unwrap_or("without a name");
-                Verdict::warn(
-                    format!("{name} issues clients and nodes: a client's certificate gets through a peer handshake"),
-                    "a CA for peer.tls.ca that signs nobody but nodes",
-                )
-            },
-        ),
-        if one_certificate {
-            let reason = "api and peer show the same certificate: one stolen file is both";
-            Verdict::warn(reason, "a certificate and key of its own for each door")
-        } else {
-            Verdict::pass("")
-        },
-    ];
-    Verdict::worst(look, "clients and peers have CAs of their own")
+/// Whether administrators have a CA of their own.
+pub fn admin_ca(config: &Config) -> Verdict {
+    let tls = &config.api.listener.tls;
+    let fix = "api.tls.admin-ca: a separate CA for administrators";
+    if tls.admin_ca.is_none() {
+        return Verdict::warn(
+            "one CA issues clients and administrators: whoever gets it to sign a name gets its rights",
+            fix,
+        );
+    }
+    let clients = read(tls.trust.ca());
+    if read(tls.admin_ca.as_ref()).iter().any(|ca| clients.contains(ca)) {
+        return Verdict::warn("api.tls.admin-ca and api.tls.client-ca share a CA: it keeps nobody apart", fix);
+    }
+    Verdict::pass("a certificate of the clients' CA cannot administer")
 }
 
-/// Whether a client's certificate can be taken back before it ends.
-#[must_use]
-pub fn revocation(door: &str, lists: usize, known_clients: bool) -> Verdict {
-    match (lists, known_clients) {
-        (0, true) => Verdict::pass(format!("{door}: clients are pinned by fingerprint")),
-        (0, false) => Verdict::warn(
-            format!("{door}: no revocation list; a stolen certificate is good until it ends"),
-            format!("{door}.tls.crl: the list of each CA, renewed by the CA's own schedule"),
+/// Whether a client's certificate can be revoked.
+pub fn revocation(config: &Config) -> Verdict {
+    Verdict::all(config.client_listeners().into_iter().map(|Listener { section, tls, .. }| match tls.crls.len() {
+        0 if tls.trust.ca().is_none() => Verdict::pass(format!("{section}: clients are pinned by fingerprint")),
+        0 => Verdict::warn(
+            format!("{section}: no revocation list; a stolen certificate is good until it ends"),
+            format!("{section}.tls.crl: the list of each CA, renewed on the CA's schedule"),
         ),
-        (lists, _) => Verdict::pass(format!("{door}: {lists} file(s) of revocation lists")),
-    }
+        lists => Verdict::pass(format!("{section}: {lists} file(s) of revocation lists")),
+    }))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{Fail, Pass, Warn};
     use super::*;
+    use crate::doctor::finding::Status::{Fail, Pass, Warn};
 
     const NOW: i64 = 1_800_000_000;
-
-    fn certificate(name: &str, days: i64) -> Certificate {
-        Certificate {
-            common_name: Some(name.into()),
-            dns_names: vec!["node1.example".into()],
-            addresses: Vec::new(),
-            not_before: NOW,
-            not_after: NOW + days * DAY,
-            der: name.into(),
-        }
-    }
 
     #[test]
     fn ends_that_are_near() {
@@ -186,32 +238,8 @@ mod tests {
         for (days, is_ca, status) in
             [(90, false, Pass), (398, false, Pass), (399, false, Warn), (3650, true, Pass), (10_950, true, Warn)]
         {
-            assert_eq!(length("api", &certificate("x", days), is_ca).status, status, "{days} {is_ca}");
-        }
-    }
-
-    #[test]
-    fn names() {
-        let certificate = certificate("node1", 90);
-        assert_eq!(host("api.advertise-url", "node1.example", &certificate).status, Pass);
-        assert_eq!(host("api.advertise-url", "node2.example", &certificate).status, Fail);
-        assert_eq!(common_name("node1", &certificate).status, Pass);
-        assert_eq!(common_name("node2", &certificate).status, Fail);
-    }
-
-    #[test]
-    fn authorities() {
-        let (a, b) = (certificate("a", 3000), certificate("b", 3000));
-        let (clients, peers) = (std::slice::from_ref(&a), std::slice::from_ref(&b));
-        for (clients, peers, one, status) in
-            [(clients, peers, false, Pass), (clients, clients, false, Warn), (clients, peers, true, Warn)]
-        {
-            assert_eq!(separate_cas(clients, peers, one).status, status);
-        }
-        let both = separate_cas(clients, clients, true);
-        assert!(both.reason.contains("a issues clients and nodes") && both.reason.contains("same certificate"));
-        for (lists, known, status) in [(0, false, Warn), (0, true, Pass), (1, false, Pass)] {
-            assert_eq!(revocation("api", lists, known).status, status);
+            let certificate = CertificateInfo { not_before: NOW, not_after: NOW + days * DAY, ..Default::default() };
+            assert_eq!(length("api", &certificate, is_ca).status, status, "{days} {is_ca}");
         }
     }
 }

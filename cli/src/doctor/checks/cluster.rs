@@ -1,6 +1,6 @@
 //! The nodes together.
 
-use super::super::finding::Verdict;
+use crate::doctor::finding::Verdict;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::wire::MemberStatus;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,6 @@ const CLOCK_FAIL_S: f64 = 4.0;
 const CLOCK_WARN_S: f64 = 1.0;
 
 /// Whether all endpoints lead to one cluster: two that hold the same keys would both sign.
-#[must_use]
 pub fn one(endpoints: &[Endpoint]) -> Verdict {
     let ids: Vec<String> =
         endpoints.iter().filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?))).collect();
@@ -27,7 +26,6 @@ pub fn one(endpoints: &[Endpoint]) -> Verdict {
 }
 
 /// How many nodes vote.
-#[must_use]
 pub fn size(voters: usize, answering: usize) -> Verdict {
     let quorum = voters / 2 + 1;
     let spare = answering.saturating_sub(quorum);
@@ -55,7 +53,6 @@ pub fn size(voters: usize, answering: usize) -> Verdict {
 }
 
 /// Whether each node serves.
-#[must_use]
 pub fn ready(nodes: &[MemberStatus]) -> Verdict {
     let look = |node: &MemberStatus| match &node.status {
         Some(status) if status.ready && status.description.not_ready.is_none() => Verdict::pass(""),
@@ -73,7 +70,6 @@ pub fn ready(nodes: &[MemberStatus]) -> Verdict {
 }
 
 /// Whether all have the same of something: old and new rules in one cluster could judge differently.
-#[must_use]
 pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Verdict {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
@@ -88,7 +84,6 @@ pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Verdi
 }
 
 /// Whether nodes at the same index have the same state.
-#[must_use]
 pub fn state(nodes: &[MemberStatus]) -> Verdict {
     let mut digests: BTreeMap<u64, BTreeMap<u64, &str>> = BTreeMap::new();
     for status in nodes.iter().filter_map(|node| node.status.as_ref()) {
@@ -121,14 +116,12 @@ pub struct ClockOffset {
 impl ClockOffset {
     /// From a `Date` header, which names a second, and the times before the question and after the answer (all in seconds
     /// since 1970).
-    #[must_use]
     pub fn seen(date: f64, asked: f64, answered: f64) -> Self {
         Self { low: date - answered, high: date + 1.0 - asked }
     }
 }
 
 /// The surest difference between any two clocks, the asking one included.
-#[must_use]
 pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
     if offsets.is_empty() {
         return Verdict::skip("no node told its time");
@@ -158,9 +151,8 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{self, Fail, Pass, Skip, Warn};
     use super::*;
+    use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
     use consigner_raft::{Member, NodeStatus, Role};
 
     fn node(id: u64, applied: Option<u64>, digest: &str, not_ready: Option<&str>) -> MemberStatus {

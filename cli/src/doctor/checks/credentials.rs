@@ -1,148 +1,104 @@
-//! How a node proves itself to vaults and key services, and how it reaches them.
+//! How a node logs in to vaults and key services, and how it reaches them.
 
-use super::super::finding::Verdict;
+use crate::doctor::finding::Verdict;
+use crate::doctor::subject::Subject;
+use consigner_base::error::one_line;
+use consigner_keys::remote::ClientSecret;
+use consigner_keys::source::{KeyConfigSource, Material, RemoteSecret, SourceError, VaultSecretAuth};
+use consigner_node::config::keys::{Form, KEYS};
+use consigner_node::config::vault::VaultAuth;
+use consigner_node::config::{KeysConfig, Settings};
+use std::collections::BTreeMap;
+use std::path::Path;
 
-/// What a Vault section logs in with: its section, its `auth`, whether a token file is named.
-#[must_use]
-pub fn vault(section: &str, auth: &str, token_file: bool) -> Verdict {
-    let fix = format!("{section}.auth: approle, kubernetes or cert: logins that expire and renew themselves");
-    match (auth, token_file) {
-        ("token", true) => Verdict::warn(format!("{section} has a token in a file"), fix),
-        ("token", false) => Verdict::pass(format!("{section} takes its token from the environment")),
-        (auth, _) => Verdict::pass(format!("{section} logs in by {auth}")),
+/// Long-lived credentials in files, in URLs and in key configuration documents.
+pub fn logins(node: &Subject) -> Verdict {
+    let KeysConfig { sealer, source, .. } = &node.config.keys;
+    let written = |key: &str| node.settings.text(key).unwrap_or_default();
+    let vault = |section: &str, auth: &VaultAuth| {
+        if let VaultAuth::Token { file: Some(_) } = auth {
+            let fix = format!("{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves");
+            return Verdict::warn(format!("{section} has a token in a file"), fix);
+        }
+        Verdict::pass(format!("{section} logs in by {}", written(&format!("{section}.auth"))))
+    };
+    let azure = |secret: Option<&ClientSecret>| {
+        if let Some(ClientSecret::File(_)) = secret {
+            let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
+            return Verdict::warn("keys.source.azure-vault has a client secret in a file", fix);
+        }
+        Verdict::pass(format!("keys.source.azure-vault logs in by {}", written("keys.source.azure-vault.auth-mode")))
+    };
+    let services = [
+        sealer.vault_transit.as_ref().map(|transit| vault("keys.sealer.vault-transit", &transit.access.auth)),
+        source.vault_kv.as_ref().map(|kv| vault("keys.source.vault-kv", &kv.access.auth)),
+        sealer.aws_kms.as_ref().map(|kms| aws("keys.sealer.aws-kms", kms.access.profile.as_deref())),
+        source.aws_secrets.as_ref().map(|secrets| aws("keys.source.aws-secrets", secrets.access.profile.as_deref())),
+        source.azure_vault.as_ref().map(|source| azure(source.vault.client_secret.as_ref())),
+        source.gcp_secrets.as_ref().map(|_| Verdict::pass("keys.source.gcp-secrets uses the default credentials")),
+        source.key_config.as_deref().map(literals),
+    ];
+    let mut verdicts: Vec<Verdict> = services.into_iter().flatten().collect();
+    for key in KEYS.iter() {
+        verdicts.extend(node.settings.texts(key.path).iter().filter_map(|text| password_in_url(key.path, text)));
     }
+    if verdicts.is_empty() { Verdict::pass("no vault, no cloud, no literal") } else { Verdict::all(verdicts) }
 }
 
-/// How an AWS section finds its credentials.
-#[must_use]
-pub fn aws(section: &str, profile: Option<&str>) -> Verdict {
+fn aws(section: &str, profile: Option<&str>) -> Verdict {
     match profile {
         Some(profile) => Verdict::warn(
-            format!("{section} takes the profile {profile} of the AWS files, where long-lived keys often stand"),
+            format!("{section} uses the profile {profile} of the AWS files, which often hold long-lived keys"),
             "leave profile out: an instance role, a task role or web identity needs no key on the disk",
         ),
-        None => Verdict::pass(format!("{section} takes the standard chain: environment or role")),
+        None => Verdict::pass(format!("{section} uses the standard chain: environment or role")),
     }
 }
 
-/// What the Azure source logs in with: its `auth-mode`, whether a file with a client secret is named.
-#[must_use]
-pub fn azure(mode: &str, secret_file: bool) -> Verdict {
-    if secret_file {
-        let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
-        return Verdict::warn("keys.source.azure-vault has a client secret in a file", fix);
-    }
-    Verdict::pass(format!("keys.source.azure-vault logs in by {mode}"))
-}
-
-/// Whether a value holds a user or a password inside of a URL.
-#[must_use]
-pub fn url(key: &str, text: &str) -> Option<Verdict> {
+fn password_in_url(key: &str, text: &str) -> Option<Verdict> {
     let authority = text.split_once("://")?.1.split(['/', '?', '#']).next()?;
+    let user = authority.rsplit_once('@')?.0;
+    // A database URL names its user.
+    let is_secret = key != "archive.postgres.url" || user.contains(':');
     let fix = format!("take it out of {key}: name a file, or leave it to the environment or a role");
-    authority.contains('@').then(|| Verdict::fail(format!("{key} has a user or a password inside of a URL"), fix))
+    is_secret.then(|| Verdict::fail(format!("{key} has a user or a password inside a URL"), fix))
 }
 
-/// What one document of a key configuration holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Literal {
-    /// `privateKey`.
-    PrivateKey,
-    /// `token` of a vault.
-    VaultToken,
-    /// `secretAccessKey`.
-    AwsSecret,
-    /// `clientSecret`.
-    AzureSecret,
-}
-
-/// Literals in key configuration files: how many of each.
-#[must_use]
-pub fn literals(found: &[Literal]) -> Verdict {
-    let count = |literal| found.iter().filter(|other| **other == literal).count();
-    let look = |literal, what: &str, fix: &str| {
-        let count = count(literal);
-        if count == 0 {
-            return Verdict::pass("");
-        }
-        Verdict::fail(format!("{count} key configuration document(s) with {what}"), fix)
+/// Secrets written into key configuration files. They are read as a node reads them, and erased when dropped.
+fn literals(directory: &Path) -> Verdict {
+    let candidates = match (KeyConfigSource { directory: directory.to_owned() }).read() {
+        Ok(candidates) => candidates,
+        Err(SourceError::NoKeystores { .. }) => Vec::new(),
+        Err(error) => return Verdict::skip(one_line(&error)),
     };
-    Verdict::worst(
-        [
-            look(Literal::PrivateKey, "a private key in the clear", "type: file-keystore, or import once and delete"),
-            look(Literal::VaultToken, "a Vault token", "authMethod: KUBERNETES, or keys.source.vault-kv"),
-            look(Literal::AwsSecret, "an AWS secret key", "authenticationMode: ENVIRONMENT"),
-            look(Literal::AzureSecret, "an Azure client secret", "a managed identity, or keys.source.azure-vault"),
-        ],
-        "no secret stands in a key configuration file",
-    )
+    let mut counts = BTreeMap::<_, usize>::new();
+    for candidate in &candidates {
+        let what_and_fix = match &candidate.material {
+            Material::Raw(_) => ("a private key in the clear", "type: file-keystore, or import once and delete"),
+            Material::Remote(RemoteSecret::Vault(spec)) if matches!(spec.auth, VaultSecretAuth::Token(_)) => {
+                ("a Vault token", "authMethod: KUBERNETES, or keys.source.vault-kv")
+            }
+            Material::Remote(RemoteSecret::Aws(spec)) if spec.credentials.is_some() => {
+                ("an AWS secret key", "authenticationMode: ENVIRONMENT")
+            }
+            Material::Remote(RemoteSecret::Azure(vault, _)) if vault.client_secret.is_some() => {
+                ("an Azure client secret", "a managed identity, or keys.source.azure-vault")
+            }
+            Material::Remote(_) | Material::Keystore { .. } | Material::Wallet { .. } | Material::Failed(_) => continue,
+        };
+        *counts.entry(what_and_fix).or_default() += 1;
+    }
+    let fail = |((what, fix), count)| Verdict::fail(format!("{count} key configuration document(s) with {what}"), fix);
+    Verdict::worst(counts.into_iter().map(fail), "no key configuration file holds a secret")
 }
 
-/// Whether a service is reached over TLS: its key in the configuration, its address.
-#[must_use]
-pub fn service(key: &str, address: &str) -> Verdict {
-    if address.starts_with("https://") {
-        Verdict::pass(format!("{key}: {address}"))
-    } else {
-        // The configuration takes http:// for loopback only.
-        let reason = format!("{key}: {address} is plain HTTP; every user of this machine may listen in or pose as it");
-        Verdict::warn(reason, "https:// and the CA of the server")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{self, Fail, Pass, Warn};
-    use super::*;
-
-    #[test]
-    fn logins() {
-        for (auth, file, status) in [
-            ("token", true, Warn),
-            ("token", false, Pass),
-            ("approle", false, Pass),
-            ("kubernetes", false, Pass),
-            ("cert", false, Pass),
-        ] {
-            assert_eq!(vault("keys.sealer.vault-transit", auth, file).status, status, "{auth}");
-        }
-        assert_eq!(aws("keys.sealer.aws-kms", Some("prod")).status, Warn);
-        assert_eq!(aws("keys.sealer.aws-kms", None).status, Pass);
-    }
-
-    #[test]
-    fn passwords_in_urls() {
-        for (text, bad) in [
-            ("https://vault.example:8200", false),
-            ("https://user:password@vault.example", true),
-            ("https://token@vault.example/v1?x=a@b", true),
-            ("https://vault.example/a@b", false),
-            ("ops@example.org", false),
-        ] {
-            let verdict = url("oauth.jwks-url", text);
-            assert_eq!(verdict.as_ref().map(|verdict| verdict.status), bad.then_some(Fail), "{text}");
-            assert!(verdict.is_none_or(|verdict| !verdict.reason.contains("password@")), "nothing of it is repeated");
-        }
-    }
-
-    #[test]
-    fn literals_are_counted_by_kind() {
-        let cases: [(&[Literal], Status, &str); 3] = [
-            (&[], Pass, "no secret"),
-            (&[Literal::PrivateKey, Literal::PrivateKey], Fail, "2 key configuration document(s) with a private key"),
-            (&[Literal::AwsSecret, Literal::VaultToken], Fail, "a Vault token; 1 key"),
-        ];
-        for (found, status, said) in cases {
-            let verdict = literals(found);
-            assert_eq!(verdict.status, status);
-            assert!(verdict.reason.contains(said), "{}", verdict.reason);
-        }
-    }
-
-    #[test]
-    fn services_speak_tls() {
-        assert_eq!(service("keys.sealer.aws-kms.endpoint", "https://kms.example").status, Pass);
-        assert_eq!(service("keys.source.vault-kv.address", "http://127.0.0.1:8200").status, Warn);
-    }
+/// Whether every service is reached over TLS. The configuration accepts `http://` for loopback only.
+pub fn services(settings: &Settings) -> Verdict {
+    let plain = KEYS.iter().filter(|key| matches!(key.form, Form::Url | Form::Link)).filter_map(|key| {
+        let address = settings.text(key.path).filter(|address| !address.starts_with("https://"))?;
+        let reason =
+            format!("{}: {address} is plain HTTP; every user of this machine may listen in or pose as it", key.path);
+        Some(Verdict::warn(reason, "https:// and the CA of the server"))
+    });
+    Verdict::worst(plain, "every configured service is reached over TLS")
 }

@@ -1,129 +1,162 @@
-//! Permissions and owners.
+//! Permissions and owners of the configuration, the secrets, the key sources and the data directory.
 
-use super::super::finding::Verdict;
-use consigner_keys::source::Reader;
-use std::path::PathBuf;
+use crate::doctor::finding::Verdict;
+use crate::doctor::subject::Subject;
+use consigner_keys::source::{Passwords, Reader};
+use consigner_node::config::SourceConfig;
+use consigner_node::files::{FOREIGN_MODE_BITS, loose_mode};
+use consigner_node::user;
+use std::ffi::OsStr;
+use std::fs::Metadata;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
-/// Bits by which the group or anybody may change a file.
+/// Bits that let the group or anybody change a file.
 const FOREIGN_WRITE_BITS: u32 = 0o022;
 
-/// Bits by which anybody may look into a directory.
-const FOREIGN_BITS: u32 = 0o077;
+/// As many keystores as a source may have, with their passwords.
+const FILES_MAX: usize = 2 * consigner_keys::source::KEYSTORES_MAX;
 
-/// A file or directory as the system describes it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    /// Where.
-    pub path: PathBuf,
-    /// Permission bits.
-    pub mode: u32,
-    /// Owner.
-    pub uid: u32,
-    /// Group.
-    pub gid: u32,
+/// No client's layout of keystores is deeper.
+const DEPTH_MAX: usize = 4;
+
+/// The node's user. If nobody was named or found, that is the owner of the data directory.
+fn node_user(node: &Subject) -> Reader {
+    match node.data_dir().and_then(|dir| dir.metadata().ok()) {
+        Some(dir) if node.user.found_by.is_none() && dir.uid() != node.user.reader.uid => {
+            Reader { uid: dir.uid(), groups: vec![dir.gid()] }
+        }
+        Some(_) | None => node.user.reader.clone(),
+    }
 }
 
-/// What a file must keep to itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
-    /// Its content is secret.
-    Secret,
-    /// Others may read it, but nobody else may change it.
-    Unchanged,
-    /// A directory that others have no business in.
-    OwnDirectory,
+/// Judges a file that is there and that the node's user can read. `judge` also gets "WHAT: PATH has mode MODE".
+fn inspect(node: &Subject, what: &str, path: &Path, judge: impl FnOnce(&Metadata, String) -> Verdict) -> Verdict {
+    let named = format!("{what}: {}", path.display());
+    match (path.metadata(), node.user.obstacle(path, user::READ)) {
+        (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => {
+            Verdict::skip(format!("{named} cannot be looked at: {error} (run doctor as the node's user)"))
+        }
+        (Err(error), _) => Verdict::fail(format!("{named} cannot be looked at: {error}"), "name a file that is there"),
+        (Ok(_), Some(why)) => Verdict::fail(format!("{named} cannot be read {why}"), "let the node's user read it"),
+        (Ok(metadata), None) => judge(&metadata, format!("{named} has mode {:03o}", metadata.mode() & 0o777)),
+    }
 }
 
-/// The permissions of a file, for the user that the node runs as.
-#[must_use]
-pub fn permissions(what: &str, entry: &Entry, need: Need, node: &Reader) -> Verdict {
-    let Entry { path, mode, uid, gid } = entry;
-    let path = path.display();
-    let foreign = match need {
-        Need::Secret => node.foreign_bits(*mode, *uid, *gid),
-        Need::Unchanged => mode & FOREIGN_WRITE_BITS,
-        Need::OwnDirectory => mode & FOREIGN_BITS,
+/// Judges a secret by the rule of a start, see [`loose_mode`].
+fn secret(node: &Subject, what: &str, path: &Path, reader: Option<&Reader>) -> Verdict {
+    inspect(node, what, path, |metadata, mode| match loose_mode(reader, metadata) {
+        Some(_) => {
+            Verdict::fail(format!("{mode}; others can read or change it"), format!("chmod 600 {}", path.display()))
+        }
+        None => Verdict::pass(mode),
+    })
+}
+
+/// Whether others can change the configuration file.
+pub fn configuration(node: &Subject) -> Verdict {
+    let path = &node.settings.file;
+    inspect(node, "configuration", path, |metadata, mode| match metadata.mode() & FOREIGN_WRITE_BITS {
+        0 => Verdict::pass("others cannot change it"),
+        _ => Verdict::fail(format!("{mode}; others can change it"), format!("chmod go-w {}", path.display())),
+    })
+}
+
+/// Private keys, key files, tokens and passwords.
+pub fn secrets(node: &Subject) -> Verdict {
+    let reader = node_user(node);
+    let files = node.config.secret_files();
+    let verdicts =
+        files.iter().map(|file| secret(node, &file.key, file.path, (!file.is_master_key).then_some(&reader)));
+    Verdict::worst(verdicts, format!("{} file(s), all private", files.len()))
+}
+
+/// Keystores, their passwords and key configuration files.
+pub fn sources(node: &Subject, sources: &SourceFiles) -> Verdict {
+    let reader = node_user(node);
+    let verdicts = sources.files.iter().map(|path| secret(node, "key source", path, Some(&reader)));
+    let good = match sources.files.len() {
+        0 => "no key source in files".to_owned(),
+        count => format!("{count} file(s), all private"),
     };
-    let reason = format!("{what}: {path} has mode {mode:03o}");
-    if foreign == 0 {
-        return Verdict::pass(reason);
-    }
-    match need {
-        Need::Secret => Verdict::fail(format!("{reason}; others can read or change it"), format!("chmod 600 {path}")),
-        Need::Unchanged => Verdict::fail(format!("{reason}; others can change it"), format!("chmod go-w {path}")),
-        Need::OwnDirectory if foreign & FOREIGN_WRITE_BITS != 0 => {
-            Verdict::fail(format!("{reason}; others can exchange files in it"), format!("chmod 700 {path}"))
-        }
-        Need::OwnDirectory => Verdict::warn(
-            format!("{reason}; others can see and maybe read what lies in it (histories, public keys, addresses)"),
-            format!("chmod 700 {path}"),
-        ),
-    }
+    Verdict::worst(verdicts.chain(sources.unread.iter().map(Verdict::skip)), good)
 }
 
-/// Whether a file belongs to the node's user or to root: every other owner could exchange it.
-#[must_use]
-pub fn owner(entry: &Entry, node_uid: u32) -> Verdict {
-    let Entry { path, uid, .. } = entry;
-    let path = path.display();
-    if *uid == node_uid || *uid == 0 {
-        return Verdict::pass("");
+/// Whether others can look into the data directory, or change it.
+pub fn data_dir(node: &Subject) -> Verdict {
+    let Some(dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
+    if !dir.exists() {
+        return Verdict::skip(format!("{} is not there yet", dir.display()));
     }
-    Verdict::fail(
-        format!("{path} belongs to user {uid}, the node runs as {node_uid}: that user can exchange it"),
-        format!("chown root or {node_uid}: {path}"),
-    )
+    let fix = format!("chmod 700 {}", dir.display());
+    inspect(node, "node.data-dir", dir, |metadata, mode| match metadata.mode() & FOREIGN_MODE_BITS {
+        0 => Verdict::pass(mode),
+        bits if bits & FOREIGN_WRITE_BITS != 0 => Verdict::fail(format!("{mode}; others can replace files in it"), fix),
+        _ => Verdict::warn(format!("{mode}; others may be able to read histories, public keys and addresses"), fix),
+    })
 }
 
-/// A file that is named and cannot be looked at.
-#[must_use]
-pub fn missing(what: &str, path: &std::path::Path, error: &std::io::Error) -> Verdict {
-    let reason = format!("{what}: {} cannot be looked at: {error}", path.display());
-    if error.kind() == std::io::ErrorKind::PermissionDenied {
-        return Verdict::skip(format!("{reason} (run doctor as the node's user)"));
-    }
-    Verdict::fail(reason, "name a file that is there")
+/// Whether all files belong to the node's user or to root: any other owner could replace them.
+pub fn owners(node: &Subject, sources: &SourceFiles) -> Verdict {
+    let uid = node_user(node).uid;
+    let mut paths: Vec<&Path> = node.config.secret_files().iter().map(|file| file.path).collect();
+    paths.extend(sources.files.iter().map(PathBuf::as_path).chain(node.data_dir()).chain([&*node.settings.file]));
+    let foreign = paths.into_iter().filter_map(|path| {
+        let owner = Some(path.metadata().ok()?.uid()).filter(|owner| ![0, uid].contains(owner))?;
+        let path = path.display();
+        let reason = format!("{path} belongs to user {owner}, the node runs as {uid}: that user can replace it");
+        Some(Verdict::fail(reason, format!("chown root or {uid}: {path}")))
+    });
+    Verdict::worst(foreign, format!("all belong to root or to user {uid}"))
 }
 
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{Fail, Pass, Skip, Warn};
-    use super::*;
-    use std::io::{Error, ErrorKind};
+/// Files of the key sources.
+#[derive(Debug, Default)]
+pub struct SourceFiles {
+    /// Keystores, passwords, key configuration.
+    files: Vec<PathBuf>,
+    /// Directories that cannot be read, and why.
+    unread: Vec<String>,
+}
 
-    #[test]
-    fn modes() {
-        let node = Reader { uid: 1000, groups: vec![1000, 2000] };
-        for (mode, uid, gid, need, status) in [
-            (0o600, 1000, 1000, Need::Secret, Pass),
-            (0o400, 1000, 1000, Need::Secret, Pass),
-            (0o640, 1000, 1000, Need::Secret, Fail),
-            (0o604, 1000, 1000, Need::Secret, Fail),
-            // A Kubernetes volume with fsGroup: the node reads by the group, and only so.
-            (0o440, 0, 2000, Need::Secret, Pass),
-            (0o444, 0, 2000, Need::Secret, Fail),
-            (0o440, 0, 3000, Need::Secret, Fail),
-            (0o644, 1000, 1000, Need::Unchanged, Pass),
-            (0o664, 1000, 1000, Need::Unchanged, Fail),
-            (0o646, 1000, 1000, Need::Unchanged, Fail),
-            (0o700, 1000, 1000, Need::OwnDirectory, Pass),
-            (0o755, 1000, 1000, Need::OwnDirectory, Warn),
-            (0o777, 1000, 1000, Need::OwnDirectory, Fail),
-        ] {
-            let entry = Entry { path: "/x".into(), mode, uid, gid };
-            assert_eq!(permissions("x", &entry, need, &node).status, status, "{mode:o} {uid}:{gid} {need:?}");
+impl SourceFiles {
+    /// Every keystore, password and key configuration file below the sources.
+    pub fn of(source: &SourceConfig) -> Self {
+        let mut found = Self::default();
+        if let Some(directory) = &source.key_config {
+            found.add(directory, 0, &|path| {
+                matches!(path.extension().and_then(OsStr::to_str), Some("yaml" | "yml" | "json" | "txt" | "password"))
+            });
         }
+        if let Some(keystores) = &source.keystores {
+            found.add(&keystores.path, 0, &|_| true);
+            if let Passwords::Directory(directory) = &keystores.passwords {
+                found.add(directory, 0, &|_| true);
+            }
+        }
+        found
     }
 
-    #[test]
-    fn owners_and_what_is_not_there() {
-        for (uid, status) in [(1000, Pass), (0, Pass), (1001, Fail)] {
-            let entry = Entry { path: "/x".into(), mode: 0o600, uid, gid: 0 };
-            assert_eq!(owner(&entry, 1000).status, status, "{uid}");
+    fn add(&mut self, path: &Path, depth: usize, is_wanted: &dyn Fn(&Path) -> bool) {
+        if path.is_file() {
+            self.files.push(path.to_owned());
+            return;
         }
-        for (kind, status) in [(ErrorKind::NotFound, Fail), (ErrorKind::PermissionDenied, Skip)] {
-            assert_eq!(missing("x", std::path::Path::new("/x"), &Error::from(kind)).status, status);
+        let entries = match std::fs::read_dir(path) {
+            Ok(entries) => entries,
+            Err(error) => return self.unread.push(format!("{} cannot be listed: {error}", path.display())),
+        };
+        for entry in entries.flatten().map(|entry| entry.path()) {
+            let hidden = entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+            if hidden || self.files.len() >= FILES_MAX {
+                continue;
+            }
+            if entry.is_dir() && depth < DEPTH_MAX {
+                self.add(&entry, depth + 1, is_wanted);
+            } else if entry.is_file() && is_wanted(&entry) {
+                self.files.push(entry);
+            }
         }
     }
 }

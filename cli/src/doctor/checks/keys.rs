@@ -1,93 +1,102 @@
 //! Validator keys and what seals them.
 
-use super::super::finding::Verdict;
+use crate::doctor::finding::Verdict;
+use crate::doctor::subject::Subject;
 use consigner_api::wire::DataKeyEntry;
+use consigner_node::config::sealer::{LocalSecret, SealerKind};
+use consigner_node::config::{Config, SealerConfig};
 use consigner_raft::{NodeStatus, Sealing};
-use std::path::{Path, PathBuf};
 
 /// A master key that is older should be exchanged. Cryptographic periods of key-wrapping keys are one to two years
 /// (NIST SP 800-57 part 1, 5.3.6).
 const MASTER_KEY_DAYS_MAX: u64 = 365;
 
-/// What wraps the data keys, by its word in the configuration.
-#[must_use]
-pub fn sealer(kind: &str, passphrase: bool) -> Verdict {
-    let fix = "set up keys.sealer.aws-kms or keys.sealer.vault-transit beside it, set keys.sealer.use, then run \
-               `consigner keys rewrap`";
-    match (kind, passphrase) {
-        ("local", true) => Verdict::warn("a passphrase file on the node opens all keys of a copied disk", fix),
-        ("local", false) => Verdict::warn("a key file on the node opens all keys of a copied disk", fix),
-        (other, _) => Verdict::pass(format!("{other} wraps the data keys; whoever copies the disk needs its consent")),
+/// What wraps the data keys.
+pub fn sealer(sealer: &SealerConfig) -> Verdict {
+    if sealer.in_use != SealerKind::Local {
+        return Verdict::pass(format!(
+            "{} wraps the data keys; a copied disk is useless without it",
+            sealer.in_use.word()
+        ));
     }
-}
-
-/// Whether a copy of the data directory would hold what opens it.
-#[must_use]
-pub fn at_rest(kind: &str, local_secrets: &[PathBuf], data_dir: Option<&Path>) -> Verdict {
-    let Some(data_dir) = data_dir else { return Verdict::skip("node.data-dir is not set") };
-    match local_secrets.iter().find(|file| file.starts_with(data_dir)) {
-        Some(file) => Verdict::fail(
-            format!("{} lies in the data directory: every copy of it holds the key as well", file.display()),
-            "move the key file to other media and keep it out of the backup of the data directory",
+    let is_passphrase =
+        sealer.local.as_ref().is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
+    Verdict::warn(
+        format!(
+            "a {} file on the node opens all keys of a copied disk",
+            if is_passphrase { "passphrase" } else { "key" }
         ),
-        None => Verdict::pass(format!("keys lie in the data directory under AES-256-GCM only, wrapped by {kind}")),
-    }
+        "set up keys.sealer.aws-kms or keys.sealer.vault-transit beside it, set keys.sealer.use, then run \
+         `consigner keys rewrap`",
+    )
 }
 
-/// Keys that everybody knows, or that lie in the clear.
-#[must_use]
-pub fn development(interop: u64, raw_keys: Option<&Path>, only_this_machine: bool) -> Verdict {
-    let fix = "take keys.import away; bring real keys with `consigner keys import`";
-    match (interop, raw_keys) {
+/// Whether a copy of the data directory would hold the key that opens it.
+pub fn at_rest(node: &Subject) -> Verdict {
+    let Some(data_dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
+    let secrets = node.config.secret_files();
+    if let Some(file) = secrets.iter().find(|file| file.is_master_key && file.path.starts_with(data_dir)) {
+        return Verdict::fail(
+            format!("{} lies in the data directory: every copy of it holds the key as well", file.path.display()),
+            "move the key file to other media and keep it out of the backup of the data directory",
+        );
+    }
+    let kind = node.config.keys.sealer.in_use.word();
+    Verdict::pass(format!("keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"))
+}
+
+/// Keys that everybody knows, or that are stored in the clear.
+pub fn development(config: &Config) -> Verdict {
+    let fix = "remove keys.import; bring real keys with `consigner keys import`";
+    let is_local = config.addresses().iter().all(|(_, address)| address.ip().is_loopback());
+    match (config.keys.import.interop_count, &config.keys.import.raw_keys_file) {
         (_, Some(file)) => Verdict::fail(format!("{} holds validator keys in the clear", file.display()), fix),
         (0, None) => Verdict::pass("no key of keys.import"),
-        (count, None) if only_this_machine => Verdict::warn(
-            format!(
-                "{count} interop keys, which everybody knows (all doors are of this machine only: a development node)"
-            ),
-            fix,
-        ),
+        (count, None) if is_local => {
+            Verdict::warn(format!("{count} interop keys, which everybody knows (a development node on loopback)"), fix)
+        }
         (count, None) => Verdict::fail(format!("{count} interop keys, which everybody knows"), fix),
     }
 }
 
-/// How keys were made.
-#[must_use]
-pub fn generation(development: bool) -> Verdict {
-    if development {
-        return Verdict::warn(
-            "keys of keys.import were not made in secret",
-            "make keys with `consigner keys generate`, away from the network",
-        );
+/// How keys were generated.
+pub fn generation(config: &Config) -> Verdict {
+    if config.keys.import.interop_count > 0 || config.keys.import.raw_keys_file.is_some() {
+        let fix = "generate keys offline with `consigner keys generate`";
+        return Verdict::warn("keys of keys.import were not generated in secret", fix);
     }
-    Verdict::skip(
-        "nobody can see afterwards how a key was made; `consigner keys generate` takes the system's randomness",
-    )
+    Verdict::skip("a key does not show how it was generated; `consigner keys generate` uses the system's randomness")
 }
 
-/// Earlier keys that still open, and the age of the key file.
-#[must_use]
-pub fn rotation(previous: usize, age_days: Option<u64>, kind: &str) -> Verdict {
+/// Earlier master keys that are still configured, and the age of the key file.
+pub fn rotation(sealer: &SealerConfig) -> Verdict {
+    let local = sealer.local.as_ref();
+    let previous = local.map_or(0, |local| local.previous_key_files.len() + local.previous_passphrase_files.len());
     if previous > 0 {
         return Verdict::warn(
             format!("{previous} earlier key files or passphrases still open keys"),
-            "finish with `consigner keys rewrap`, then take keys.sealer.local.previous-* away",
+            "finish with `consigner keys rewrap`, then remove keys.sealer.local.previous-*",
         );
     }
-    match age_days {
+    if sealer.in_use != SealerKind::Local {
+        return Verdict::skip(format!("{} rotates its master key by its own rules", sealer.in_use.word()));
+    }
+    let age = local.and_then(|local| {
+        let (LocalSecret::KeyFile(file) | LocalSecret::PassphraseFile(file)) = &local.secret;
+        file.metadata().ok()?.modified().ok()?.elapsed().ok()
+    });
+    match age.map(|age| age.as_secs() / 86_400) {
         Some(days) if days > MASTER_KEY_DAYS_MAX => Verdict::warn(
             format!("the local key file is {days} days old"),
-            "put a new key-file beside it (the old one to previous-key-files), restart, `consigner keys rewrap`",
+            "set a new key-file, move the old one to previous-key-files, restart, `consigner keys rewrap`",
         ),
-        Some(days) => Verdict::pass(format!("the local key file is {days} days old, none is left from before")),
-        None if kind == "local" => Verdict::skip("the age of the local key is not to be seen"),
-        None => Verdict::skip(format!("{kind} rotates its master key by its own rules, which are not asked from here")),
+        Some(days) => Verdict::pass(format!("the local key file is {days} days old, and no earlier one is left")),
+        None => Verdict::skip("the age of the local key is unknown"),
     }
 }
 
 /// Whether every data key of the cluster is open on the asked node and wrapped by what is in use. When a data key was
 /// made, the cluster does not record.
-#[must_use]
 pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
     let fix = "`consigner keys rewrap`";
     let look = |key: &DataKeyEntry| {
@@ -115,7 +124,6 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
 }
 
 /// Whether each node has all keys open, and its sealers worked when it last tried them.
-#[must_use]
 pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
     let mut verdicts = Vec::new();
     for NodeStatus { id, keys, description, .. } in nodes {
@@ -135,7 +143,6 @@ pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
 }
 
 /// Whether all nodes wrap under the same master key.
-#[must_use]
 pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
     let told: Vec<_> = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?))).collect();
     if let Some(what) = Sealing::disagreement(told.iter().copied()) {
@@ -153,52 +160,8 @@ pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{self, Fail, Pass, Skip, Warn};
     use super::*;
-
-    #[test]
-    fn sealers() {
-        for (kind, passphrase, status) in
-            [("local", false, Warn), ("local", true, Warn), ("aws-kms", false, Pass), ("vault-transit", false, Pass)]
-        {
-            assert_eq!(sealer(kind, passphrase).status, status, "{kind}");
-        }
-    }
-
-    #[test]
-    fn a_key_file_beside_what_it_opens_is_no_encryption() {
-        for (file, status) in [("/var/lib/c/sealing.key", Fail), ("/etc/c/sealing.key", Pass), ("/var/lib/c2/k", Pass)]
-        {
-            let verdict = at_rest("local", &[file.into()], Some(Path::new("/var/lib/c")));
-            assert_eq!(verdict.status, status, "{file}");
-        }
-        assert_eq!(at_rest("local", &[], None).status, Skip);
-    }
-
-    #[test]
-    fn development_keys() {
-        let raw = Path::new("/k");
-        for (interop, raw, local, status) in
-            [(0, None, false, Pass), (64, None, true, Warn), (64, None, false, Fail), (0, Some(raw), true, Fail)]
-        {
-            assert_eq!(development(interop, raw, local).status, status, "{interop} {raw:?} {local}");
-        }
-        assert_eq!((generation(true).status, generation(false).status), (Warn, Skip));
-    }
-
-    #[test]
-    fn rotations() {
-        for (previous, age, kind, status) in [
-            (0, Some(3), "local", Pass),
-            (0, Some(366), "local", Warn),
-            (1, Some(3), "local", Warn),
-            (0, None, "local", Skip),
-            (0, None, "aws-kms", Skip),
-        ] {
-            assert_eq!(rotation(previous, age, kind).status, status, "{previous} {age:?} {kind}");
-        }
-    }
+    use crate::doctor::finding::Status::{self, Fail, Pass, Warn};
 
     #[test]
     fn data_keys_that_are_closed_or_left_behind() {

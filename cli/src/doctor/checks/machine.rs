@@ -1,6 +1,6 @@
 //! The machine: volumes, swap, clock.
 
-use super::super::finding::Verdict;
+use crate::doctor::finding::Verdict;
 
 /// What lies below a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +14,6 @@ pub struct Volume {
 }
 
 /// Encryption below the file system.
-#[must_use]
 pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
     let fix = "dm-crypt (LUKS) below the data directory, or a volume that its provider encrypts";
     let Some(Volume { file_system, source, dm_uuids }) = volume else {
@@ -23,12 +22,6 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
     if dm_uuids.iter().any(|uuid| uuid.starts_with("CRYPT-")) {
         return Verdict::pass(format!("{directory} lies on dm-crypt ({source})"));
     }
-    if matches!(file_system.as_str(), "tmpfs" | "ramfs") {
-        return Verdict::fail(
-            format!("{directory} lies in memory ({file_system}): a restart forgets what was signed"),
-            "a directory on a disk",
-        );
-    }
     let reason = format!(
         "no dm-crypt below {directory} ({file_system} on {source}); encryption by a provider is not seen from here"
     );
@@ -36,7 +29,6 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
 }
 
 /// Swap areas of `/proc/swaps`; `encrypted` says of a device whether it is.
-#[must_use]
 pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
     let Some(swaps) = swaps else { return Verdict::skip("/proc/swaps is not to be read") };
     let areas = swaps.lines().skip(1).filter_map(|line| line.split_whitespace().next());
@@ -60,7 +52,6 @@ pub enum Sync {
 }
 
 /// Clock synchronisation. No slashable signature depends on a clock; certificates, tokens and `future-slots` do.
-#[must_use]
 pub fn clock(sync: &Sync) -> Verdict {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
@@ -72,9 +63,8 @@ pub fn clock(sync: &Sync) -> Verdict {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{Fail, Pass, Skip, Warn};
     use super::*;
+    use crate::doctor::finding::Status::{Fail, Pass, Skip, Warn};
 
     #[test]
     fn volumes() {
@@ -88,7 +78,6 @@ mod tests {
             (Some(of("ext4", &[])), Warn),
             (Some(of("ext4", &["LVM-abc"])), Warn),
             (Some(of("ext4", &["LVM-abc", "CRYPT-LUKS2-abc-root"])), Pass),
-            (Some(of("tmpfs", &[])), Fail),
         ] {
             assert_eq!(volume("/d", below.as_ref()).status, status, "{below:?}");
         }

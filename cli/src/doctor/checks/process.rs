@@ -1,6 +1,6 @@
 //! The running process: what the kernel says of it below `/proc/PID`.
 
-use super::super::finding::Verdict;
+use crate::doctor::finding::Verdict;
 
 /// Locked pages of a node with one key; a node that locks nothing has none.
 const LOCKED_KIB_MIN: u64 = 1;
@@ -17,8 +17,6 @@ pub struct Process {
     pub memlock_max: Option<u64>,
     /// Locked memory in KiB.
     pub locked_kib: Option<u64>,
-    /// Memory that was swapped out, in KiB.
-    pub swapped_kib: Option<u64>,
     /// Effective user.
     pub uid: Option<u32>,
     /// Whether the kernel refuses dumps and tracing by equals: `/proc/PID` then belongs to root.
@@ -26,7 +24,6 @@ pub struct Process {
 }
 
 /// Reads the two texts.
-#[must_use]
 pub fn parse(limits: &str, status: &str) -> Process {
     let limit = |name: &str| {
         let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
@@ -44,7 +41,6 @@ pub fn parse(limits: &str, status: &str) -> Process {
         core_max: limit("Max core file size"),
         memlock_max: limit("Max locked memory"),
         locked_kib: kib("VmLck"),
-        swapped_kib: kib("VmSwap"),
         // Real, effective, saved, file system.
         uid: field("Uid").and_then(|ids| ids.get(1)?.parse().ok()),
         undumpable: None,
@@ -52,7 +48,6 @@ pub fn parse(limits: &str, status: &str) -> Process {
 }
 
 /// Core dumps: the limit, the flag of the process, and where the kernel sends dumps.
-#[must_use]
 pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
     let fix = "LimitCORE=0 (systemd), ulimit -c 0; a node also sets both itself at its start";
     match (process.core_max, process.undumpable) {
@@ -70,7 +65,6 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
 }
 
 /// Locked memory of a process that has keys.
-#[must_use]
 pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
     let Some(limit) = process.memlock_max else { return Verdict::skip("/proc/PID/limits is not to be read") };
@@ -84,9 +78,8 @@ pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::super::finding::Status::{Fail, Pass, Skip, Warn};
     use super::*;
+    use crate::doctor::finding::Status::{Fail, Pass, Skip, Warn};
 
     const LIMITS: &str = "Limit                     Soft Limit           Hard Limit           Units
 Max core file size        0                    unlimited            bytes
@@ -101,7 +94,6 @@ Max locked memory         unlimited            8388608              bytes
             core_max: Some(0),
             memlock_max: Some(u64::MAX),
             locked_kib: Some(128),
-            swapped_kib: Some(4),
             uid: Some(1001),
             undumpable: None,
         };

@@ -1,27 +1,6 @@
-//! A `ClientHello`, byte by byte (RFC 5246, 7.4.1.2; RFC 8446, 4.1.2).
+//! A `ClientHello` (RFC 5246, 7.4.1.2) that offers what rustls cannot: old versions and weak cipher suites.
 
 use std::net::IpAddr;
-
-/// What a hello offers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Offer {
-    /// TLS 1.3 only.
-    Tls13,
-    /// TLS 1.2 with authenticated suites and forward secrecy.
-    Tls12,
-    /// TLS 1.1, with everything that was used then.
-    Tls11,
-    /// TLS 1.0, with everything that was used then.
-    Tls10,
-    /// TLS 1.2 with suites that nobody should speak any more: RC4, 3DES, CBC, no forward secrecy, no encryption.
-    Weak,
-}
-
-/// `TLS_AES_{128,256}_GCM_SHA*`, `TLS_CHACHA20_POLY1305_SHA256`.
-const SUITES_13: &[u16] = &[0x1301, 0x1302, 0x1303];
-
-/// ECDHE with ECDSA and RSA; AES-GCM and ChaCha20-Poly1305.
-const SUITES_12: &[u16] = &[0xc02b, 0xc02c, 0xcca9, 0xc02f, 0xc030, 0xcca8];
 
 /// NULL, RC4, 3DES, AES-CBC with and without forward secrecy, AES-GCM without.
 const SUITES_WEAK: &[u16] = &[
@@ -41,27 +20,17 @@ const SUPPORTED_GROUPS: u16 = 10;
 const POINT_FORMATS: u16 = 11;
 const SIGNATURE_ALGORITHMS: u16 = 13;
 const EXTENDED_MASTER_SECRET: u16 = 23;
-const SUPPORTED_VERSIONS: u16 = 43;
-const KEY_SHARE: u16 = 51;
 
-/// The record with the hello. Its random bytes need not be random: nothing is ever encrypted after it.
-#[must_use]
-pub fn client_hello(offer: Offer, host: &str) -> Vec<u8> {
-    let (version, suites): (u16, Vec<u16>) = match offer {
-        Offer::Tls13 => (0x0303, SUITES_13.to_vec()),
-        Offer::Tls12 => (0x0303, SUITES_12.to_vec()),
-        Offer::Tls11 => (0x0302, SUITES_WEAK.to_vec()),
-        Offer::Tls10 => (0x0301, SUITES_WEAK.to_vec()),
-        Offer::Weak => (0x0303, SUITES_WEAK.to_vec()),
-    };
+/// The record with the hello. Its random bytes need not be random: the handshake goes no further.
+pub fn weak_hello(version: u16, host: &str) -> Vec<u8> {
     let mut body = version.to_be_bytes().to_vec();
     body.extend([0x5a; 32]);
     // No session, so that nothing is resumed.
     body.push(0);
-    body.extend(with_length16(&numbers(&suites)));
+    body.extend(with_length16(&numbers(SUITES_WEAK)));
     // No compression.
     body.extend([1, 0]);
-    body.extend(with_length16(&extensions(offer, host)));
+    body.extend(with_length16(&extensions(host)));
     let mut message = vec![1, 0];
     message.extend(with_length16(&body));
     let mut record = vec![0x16, 3, 1];
@@ -69,7 +38,7 @@ pub fn client_hello(offer: Offer, host: &str) -> Vec<u8> {
     record
 }
 
-fn extensions(offer: Offer, host: &str) -> Vec<u8> {
+fn extensions(host: &str) -> Vec<u8> {
     let mut all = Vec::new();
     let mut add = |number: u16, content: Vec<u8>| {
         all.extend(number.to_be_bytes());
@@ -84,11 +53,6 @@ fn extensions(offer: Offer, host: &str) -> Vec<u8> {
     add(POINT_FORMATS, vec![1, 0]);
     add(SIGNATURE_ALGORITHMS, with_length16(&numbers(SIGNATURES)));
     add(EXTENDED_MASTER_SECRET, Vec::new());
-    if offer == Offer::Tls13 {
-        add(SUPPORTED_VERSIONS, vec![2, 3, 4]);
-        // None: the server then names the group that it wants, and with it the version.
-        add(KEY_SHARE, vec![0, 0]);
-    }
     all
 }
 

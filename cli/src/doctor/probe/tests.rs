@@ -1,7 +1,5 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
-use super::super::finding::Status::{self, Fail, Pass, Skip, Warn};
 use super::*;
+use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
 use consigner_net::ReloadableTls;
 use consigner_net::ServerTls;
 use consigner_net::door::{Door, DoorConfig, DoorLimits};
@@ -49,10 +47,9 @@ async fn a_strict_door_is_seen_to_be_strict_and_a_lax_one_lax() {
         assert_eq!(judge::mutual_tls("d", &seen).status, certificate, "{number}: {seen:?}");
         assert_eq!(judge::versions("d", &seen).status, versions, "{number}: {seen:?}");
         assert_eq!(judge::plain_http("d", &seen).status, Pass, "{number}: {seen:?}");
-        assert!(matches!(seen.tls13, Answer::Hello { version: 0x0304, .. }), "{seen:?}");
-        if let Answer::Hello { certificate, .. } = &seen.tls12 {
-            assert_eq!(certificate.as_ref().unwrap().common_name.as_deref(), Some("node1"));
-        }
+        assert!(seen.tls13, "{seen:?}");
+        let name = seen.certificate.map(|certificate| certificate.name);
+        assert_eq!(name.as_deref(), (certificate != Skip).then_some("node1"));
     }
     stop.cancel();
 }
@@ -109,7 +106,6 @@ const OLD: &[u8] = &{
 #[tokio::test]
 async fn old_versions_and_weak_suites_are_noticed() {
     let seen = look(&parrot(OLD).await, "old.example").await.unwrap();
-    assert!(matches!(seen.tls10, Answer::Hello { version: 0x0301, suite: 0x002f, .. }), "{seen:?}");
     let verdict = judge::versions("d", &seen);
     assert_eq!(verdict.status, Fail);
     assert!(verdict.reason.contains("TLS 1.0, TLS 1.1, a weak cipher suite"), "{}", verdict.reason);
@@ -126,22 +122,13 @@ async fn where_nobody_listens_is_an_error() {
 
 #[test]
 fn what_is_said_of_what_was_seen() {
-    let hello = |version| Answer::Hello { version, suite: 0, certificate_asked: true, certificate: None };
-    let good = Seen {
-        tls13: hello(0x0304),
-        tls12: hello(0x0303),
-        tls11: Answer::Refused,
-        tls10: Answer::Refused,
-        weak: Answer::Refused,
-        certificate_required: Some(true),
-        plain_http: None,
-    };
+    let good = Seen { tls13: true, certificate: Some(CertificateInfo::default()), ..Seen::default() };
     for (seen, versions) in [
         (good.clone(), Pass),
-        (Seen { tls12: Answer::Refused, ..good.clone() }, Pass),
-        (Seen { tls13: Answer::Refused, ..good.clone() }, Warn),
-        (Seen { tls13: Answer::Refused, tls12: Answer::Refused, ..good.clone() }, Fail),
-        (Seen { weak: hello(0x0303), ..good.clone() }, Fail),
+        (Seen { certificate: None, ..good.clone() }, Pass),
+        (Seen { tls13: false, ..good.clone() }, Warn),
+        (Seen::default(), Fail),
+        (Seen { weak: vec!["a weak cipher suite"], ..good.clone() }, Fail),
     ] {
         assert_eq!(judge::versions("d", &seen).status, versions, "{seen:?}");
     }

@@ -136,11 +136,16 @@ pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
     lacking.into_iter().filter(|(_, lacks)| *lacks).map(flaw).collect()
 }
 
-/// Warns unless the certificate is made out for the host of `https://host:port` or `host:port`.
-fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str, findings: &mut Findings<'_>) {
+/// The host of `https://host:port` or `host:port`.
+#[must_use]
+pub fn host_of(address: &str) -> &str {
     let authority = address.strip_prefix("https://").unwrap_or(address);
-    let host = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-    let host = host.map_or(authority, |(host, _)| host);
+    authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(authority, |(host, _)| host)
+}
+
+/// Warns unless the certificate is issued for the host of `address`.
+fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str, findings: &mut Findings<'_>) {
+    let host = host_of(address);
     if !certificate.is_for(host) {
         let hosts = if certificate.hosts.is_empty() { "none".to_owned() } else { certificate.hosts.join(", ") };
         let what = format!(

@@ -8,7 +8,8 @@ mod certificates;
 mod logged;
 mod places;
 
-pub use certificates::usage_flaws;
+pub use certificates::{host_of, usage_flaws};
+pub use places::is_in_memory;
 
 use super::sealers::{self, SealersError};
 use super::token::TokenFile;

@@ -25,7 +25,7 @@ pub(super) fn check(config: &Config, user: &User, findings: &mut Findings<'_>) {
             return;
         }
     }
-    if is_in_memory(nearest(data_dir)) {
+    if is_in_memory(data_dir) {
         let what = format!(
             "{} lies in memory (tmpfs or ramfs): after a restart of the machine the node has forgotten what it voted and \
              signed. Name a directory on a disk",
@@ -66,9 +66,11 @@ fn refuse(key: &str, dir: &Path, why: String, findings: &mut Findings<'_>) {
     }
 }
 
-fn is_in_memory(path: &Path) -> bool {
+/// Whether a path lies on tmpfs or ramfs, or would once it is made.
+#[must_use]
+pub fn is_in_memory(path: &Path) -> bool {
     // `TMPFS_MAGIC` and `RAMFS_MAGIC` of statfs(2).
-    rustix::fs::statfs(path).is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
+    rustix::fs::statfs(nearest(path)).is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
 }
 
 /// The path, or the first above it that is there.

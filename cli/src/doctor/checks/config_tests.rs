@@ -1,0 +1,159 @@
+//! What the checks of a configuration say about each setting.
+
+use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
+use crate::doctor::offline::examine;
+use crate::doctor::subject::Subject;
+use consigner_node::config::settings::Target;
+use consigner_node::config::{Config, Origin, Settings, keys};
+use consigner_node::user::User;
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::{Duration, SystemTime};
+
+/// The status of a point for a configuration of `KEY=VALUE` words.
+fn status(id: &str, words: &str, policy: Option<u64>) -> Status {
+    let mut settings = Settings::default();
+    for (key, value) in words.split_whitespace().map(|word| word.split_once('=').unwrap()) {
+        settings.set(Target::Key(keys::find(key).unwrap()), value, Origin::COMMAND_LINE);
+    }
+    let config = Config::with_problems(&settings).0;
+    let node = Subject { name: "node1".into(), settings, config, user: User::this_process(), start: Ok(Vec::new()) };
+    let finding = examine(&node, policy).into_iter().find(|finding| finding.id == id).unwrap();
+    assert!(!finding.reason.contains("hunter2"), "{finding:?}");
+    finding.status
+}
+
+const CASES: &[(&str, &str, Status)] = &[
+    ("access.bind", "api.listen=127.0.0.1:1", Pass),
+    ("access.bind", "api.listen=[::1]:1", Pass),
+    ("access.bind", "api.listen=10.0.0.1:1 api.ip-allowlist=10.0.0.0/8", Pass),
+    ("access.bind", "api.listen=10.0.0.1:1", Warn),
+    ("access.bind", "api.listen=10.0.0.1:1 api.ip-allowlist=0.0.0.0/0", Warn),
+    ("access.bind", "api.listen=[::]:1 api.ip-allowlist=10.0.0.0/8", Warn),
+    ("access.bind", "api.listen=0.0.0.0:1", Fail),
+    ("access.bind", "api.listen=[::]:1 api.ip-allowlist=10.0.0.0/8,::/0", Fail),
+    ("access.hosts", "api.host-allowlist=*", Fail),
+    ("access.hosts", "metrics.host-allowlist=All", Fail),
+    ("access.hosts", "api.host-allowlist=signer.example,10.0.0.1", Pass),
+    ("access.hosts", "api.host-allowlist=none", Pass),
+    ("access.clients", "api.clients=vc-1", Pass),
+    ("access.clients", "api.clients=*", Fail),
+    ("access.admin-ca", "", Warn),
+    ("access.keymanager", "", Pass),
+    ("access.keymanager", "keymanager.enabled=true keymanager.token-file=t", Warn),
+    ("access.limits", "", Warn),
+    ("access.limits", "limits.identity.per-second=5 token-door.listen=127.0.0.1:1", Pass),
+    ("access.limits", "limits.identity.per-second=5 limits.failed-credentials.free=0", Pass),
+    ("access.limits", "token-door.listen=127.0.0.1:1 limits.failed-credentials.free=0", Fail),
+    ("access.audit", "", Pass),
+    ("access.audit", "audit.enabled=false", Fail),
+    ("tls.mutual", "", Pass),
+    ("tls.mutual", "admin.listen=127.0.0.1:1 admin.tls.client-certificate=optional", Warn),
+    ("tls.mutual", "token-door.listen=127.0.0.1:1", Warn),
+    ("tls.mutual", "metrics.listen=10.0.0.1:1", Warn),
+    ("tls.versions", "api.tls.min-version=1.3", Pass),
+    ("tls.versions", "peer.tls.min-version=1.2", Warn),
+    ("tls.files", "", Fail),
+    ("tls.revocation", "api.tls.client-ca=c", Warn),
+    ("tls.revocation", "api.tls.known-clients=k", Pass),
+    ("tls.revocation", "api.tls.client-ca=c api.tls.crl=r", Pass),
+    ("tls.key-services", "keys.sealer.aws-kms.endpoint=https://kms.example", Pass),
+    ("tls.key-services", "keys.source.vault-kv.address=http://127.0.0.1:8200", Warn),
+    ("tls.archive", "", Skip),
+    ("archive.kept", "", Pass),
+    ("archive.kept", "archive.retention-days=1", Warn),
+    ("keys.sealer", "keys.sealer.local.passphrase-file=p", Warn),
+    ("keys.sealer", "keys.sealer.use=vault-transit", Pass),
+    ("keys.at-rest", "", Skip),
+    ("keys.at-rest", "node.data-dir=c keys.sealer.local.key-file=c/k", Fail),
+    ("keys.at-rest", "node.data-dir=c keys.sealer.local.key-file=c2/k", Pass),
+    ("keys.development", "", Pass),
+    ("keys.development", "keys.import.interop-count=64", Warn),
+    ("keys.development", "keys.import.interop-count=64 api.listen=10.0.0.1:1", Fail),
+    ("keys.development", "keys.import.raw-keys-file=k", Fail),
+    ("keys.generation", "", Skip),
+    ("keys.generation", "keys.import.interop-count=1", Warn),
+    ("keys.rotation", "keys.sealer.local.key-file=k", Skip),
+    ("keys.rotation", "keys.sealer.local.key-file=k keys.sealer.local.previous-key-files=old", Warn),
+    ("keys.rotation", "keys.sealer.use=aws-kms", Skip),
+    ("keys.credentials", "keys.source.vault-kv.address=https://v", Pass),
+    ("keys.credentials", "keys.source.vault-kv.address=https://v keys.source.vault-kv.auth=approle", Pass),
+    ("keys.credentials", "keys.source.vault-kv.address=https://v keys.source.vault-kv.token-file=t", Warn),
+    ("keys.credentials", "keys.sealer.aws-kms.key-id=k", Pass),
+    ("keys.credentials", "keys.sealer.aws-kms.key-id=k keys.sealer.aws-kms.profile=prod", Warn),
+    ("keys.credentials", "oauth.jwks-url=https://user:hunter2@idp.example", Fail),
+    ("keys.credentials", "oauth.jwks-url=https://hunter2@idp.example/v1?x=a@b", Fail),
+    ("keys.credentials", "oauth.jwks-url=https://idp.example/a@b oauth.issuer=ops@example.org", Pass),
+    ("keys.credentials", "archive.postgres.url=postgres://writer@db/archive", Pass),
+    ("keys.credentials", "archive.postgres.url=postgres://writer:hunter2@db/archive", Fail),
+];
+
+#[test]
+fn each_setting_gets_its_status() {
+    for (id, words, expected) in CASES {
+        assert_eq!(status(id, words, None), *expected, "{id}: {words}");
+    }
+}
+
+#[test]
+fn an_applied_policy_names_clients_and_sets_rates() {
+    assert_eq!(status("access.clients", "api.clients=*", Some(0)), Fail);
+    assert_eq!(status("access.clients", "api.clients=*", Some(3)), Pass);
+    assert_eq!(status("access.limits", "", Some(3)), Pass);
+}
+
+#[test]
+fn each_missing_protection_of_the_key_manager_counts() {
+    for (words, expected) in [
+        ("keymanager.token-file=t", Pass),
+        ("keymanager.token-file=t keymanager.tls.client-certificate=optional", Pass),
+        ("keymanager.token-file=t keymanager.listen=10.0.0.1:1", Warn),
+        ("keymanager.token-file=t keymanager.rate.per-second=0", Warn),
+        ("keymanager.token-file=t audit.enabled=false", Fail),
+        ("", Warn),
+        ("keymanager.tls.client-certificate=optional", Fail),
+    ] {
+        let words = format!("keymanager.enabled=true keymanager.listen=127.0.0.1:1 {words}");
+        assert_eq!(status("access.keymanager", &words, None), expected, "{words}");
+    }
+}
+
+#[test]
+fn weaker_connections_to_the_database_count() {
+    for (words, expected) in [
+        ("url=postgres://w@db/a ca=c cert=c key=k password-file=p", Pass),
+        ("url=postgres://w@db/a insecure-no-tls=true", Fail),
+        ("url=postgres://w@db/a ca=c password-file=p", Warn),
+        ("url=postgres://w@db/a ca=c cert=c key=k password-file=p channel-binding=prefer", Warn),
+        ("url=postgres://w@db/a ca=c cert=c key=k channel-binding=prefer", Pass),
+    ] {
+        let words: String = words.split(' ').map(|word| format!("archive.postgres.{word} ")).collect();
+        assert_eq!(status("tls.archive", &words, None), expected, "{words}");
+        assert_eq!(status("archive.kept", &words, None), Pass, "{words}");
+    }
+}
+
+#[test]
+fn modes_and_ages_of_files_count() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("key");
+    let file = File::create(&key).unwrap();
+    let sealer = format!("keys.sealer.local.key-file={}", key.display());
+    for (mode, expected) in [(0o600, Pass), (0o400, Pass), (0o640, Fail), (0o604, Fail)] {
+        file.set_permissions(Permissions::from_mode(mode)).unwrap();
+        assert_eq!(status("files.secrets", &sealer, None), expected, "{mode:o}");
+    }
+    assert_eq!(status("files.secrets", &format!("{sealer}-gone"), None), Fail);
+    for (days, expected) in [(3, Pass), (366, Warn)] {
+        file.set_modified(SystemTime::now() - Duration::from_secs(days * 86_400)).unwrap();
+        assert_eq!(status("keys.rotation", &sealer, None), expected, "{days}");
+    }
+    for (mode, expected) in [(0o700, Pass), (0o755, Warn), (0o777, Fail)] {
+        std::fs::set_permissions(&dir, Permissions::from_mode(mode)).unwrap();
+        assert_eq!(
+            status("files.data", &format!("node.data-dir={}", dir.path().display()), None),
+            expected,
+            "{mode:o}"
+        );
+    }
+}

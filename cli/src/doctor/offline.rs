@@ -1,0 +1,55 @@
+//! Every point that one configuration and its files show, and the check that decides it.
+
+use super::checks::{access, archive, certificates, credentials, files, keys, listeners};
+use super::finding::{Finding, Verdict};
+use super::points::*;
+use super::subject::Subject;
+
+/// `policy` is the version that the cluster has applied, if it was asked.
+pub fn examine(node: &Subject, policy: Option<u64>) -> Vec<Finding> {
+    let config = &node.config;
+    let (tls_files, lifetimes) = certificates::files_and_lifetimes(config);
+    let source_files = files::SourceFiles::of(&config.keys.source);
+    let verdicts = [
+        (CONFIG_VALID, valid(node)),
+        (GENERATION, keys::generation(config)),
+        (ROTATION, keys::rotation(&config.keys.sealer)),
+        (SEALER, keys::sealer(&config.keys.sealer)),
+        (AT_REST, keys::at_rest(node)),
+        (CREDENTIALS, credentials::logins(node)),
+        (DEVELOPMENT_KEYS, keys::development(config)),
+        (ENCLAVE, Verdict::skip("keys are decrypted in the memory of the node; enclaves are not supported")),
+        (MUTUAL_TLS, listeners::mutual_tls(config)),
+        (TLS_VERSIONS, listeners::versions(config)),
+        (KEY_SERVICES, credentials::services(&node.settings)),
+        (TLS_FILES, tls_files),
+        (LIFETIMES, lifetimes),
+        (NAMES, certificates::names(config)),
+        (SEPARATE_CAS, certificates::separate_cas(config)),
+        (REVOCATION, certificates::revocation(config)),
+        (ARCHIVE, archive::connection(config.archive.postgres.as_ref())),
+        (ARCHIVE_KEPT, archive::kept(&config.archive)),
+        (BIND, listeners::bind(node)),
+        (HOSTS, listeners::hosts(node)),
+        (CLIENTS, access::clients(&config.api, policy)),
+        (ADMIN_CA, certificates::admin_ca(config)),
+        (KEY_MANAGER, access::key_manager(config)),
+        (LIMITS, access::limits(config, policy)),
+        (AUDIT, access::audit(config)),
+        (CONFIG_FILE, files::configuration(node)),
+        (SECRET_FILES, files::secrets(node)),
+        (KEY_SOURCES, files::sources(node, &source_files)),
+        (DATA_DIR, files::data_dir(node)),
+        (OWNERS, files::owners(node, &source_files)),
+    ];
+    verdicts.into_iter().map(|(point, verdict)| verdict.on(&point, &node.name)).collect()
+}
+
+fn valid(node: &Subject) -> Verdict {
+    let fix = "`consigner config check` says the same";
+    let verdicts: Vec<Verdict> = match &node.start {
+        Ok(warnings) => warnings.iter().map(|warning| Verdict::warn(warning, fix)).collect(),
+        Err(error) => error.0.iter().map(|problem| Verdict::fail(problem.to_string(), fix)).collect(),
+    };
+    Verdict::worst(verdicts, format!("`consigner run` would accept it, as user {}", node.user.name()))
+}

@@ -1,0 +1,71 @@
+//! A TLS handshake without a client certificate, over which nothing is ever sent.
+
+use consigner_net::tls::CertificateInfo;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, SupportedProtocolVersion};
+
+/// How far a handshake got.
+pub struct Handshake {
+    /// The server's certificate, if it speaks the version.
+    pub certificate: Option<CertificateInfo>,
+    /// Whether the server finished it. In TLS 1.3 it does so before it has seen the client's certificate.
+    pub completed: bool,
+}
+
+/// Offers one version of TLS.
+pub async fn anonymous(
+    address: &str,
+    host: &str,
+    version: &'static SupportedProtocolVersion,
+    deadline: Duration,
+) -> Handshake {
+    let recorder = Arc::new(Recorder::default());
+    let handshake = async {
+        let builder = ClientConfig::builder_with_provider(default_provider().into()).with_protocol_versions(&[version]);
+        let config = builder.ok()?.dangerous().with_custom_certificate_verifier(recorder.clone()).with_no_client_auth();
+        let stream = TcpStream::connect(address).await.ok()?;
+        let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr().ok()?.ip().into());
+        TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()
+    };
+    let completed = matches!(tokio::time::timeout(deadline, handshake).await, Ok(Some(_)));
+    Handshake { certificate: recorder.0.get().cloned(), completed }
+}
+
+/// Records the server's certificate and accepts it unverified: the probe does not know the peers' CA, and trusts the
+/// connection with nothing.
+#[derive(Debug, Default)]
+struct Recorder(OnceLock<CertificateInfo>);
+
+type Signature = Result<HandshakeSignatureValid, Error>;
+
+impl ServerCertVerifier for Recorder {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.0.get_or_init(|| CertificateInfo::parse(leaf).unwrap_or_default());
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signature {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signature {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        default_provider().signature_verification_algorithms.supported_schemes()
+    }
+}
