@@ -7,7 +7,6 @@ use consigner_keys::LocalSealer;
 use consigner_net::HostAllowlist;
 use consigner_node::certs::{CertificateDir, Names};
 use consigner_node::config::keys::{self, KEYS};
-use consigner_node::config::settings::Target;
 use consigner_node::config::tree::Tree;
 use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{self, Origin, Settings, values};
@@ -132,7 +131,7 @@ fn random_id() -> Result<String, getrandom::Error> {
 fn tree(settings: &Settings) -> Tree {
     let mut tree = Tree::map();
     for key in KEYS.iter().filter(|key| settings.is_set(key.path)) {
-        let texts = settings.get(key).map(|setting| setting.texts).unwrap_or_default();
+        let texts = settings.texts(key.path);
         tree.set(key.path, if key.form.is_list() { Tree::list(texts) } else { Tree::text(texts.concat()) });
     }
     tree
@@ -177,7 +176,8 @@ impl Node {
         if !node.has_keystore() {
             node.fill_certificate("api");
         }
-        let is_served = HostAllowlist::parse(&node.hosts()).is_ok_and(|hosts| hosts.allows(&api.to_string()));
+        let is_served = HostAllowlist::parse(&node.settings.texts("api.host-allowlist"))
+            .is_ok_and(|hosts| hosts.allows(&api.to_string()));
         if node.has_keystore() || !is_served {
             node.admin = free.next().unwrap_or(api);
             node.fill("admin.listen", &node.admin.to_string());
@@ -192,7 +192,7 @@ impl Node {
     /// Sets a key unless Web3Signer's options did.
     fn fill(&mut self, path: &str, text: &str) {
         if let Some(key) = keys::find(path).filter(|_| !self.settings.is_set(path)) {
-            self.settings.set(Target::Key(key), text, Origin::COMMAND_LINE);
+            self.settings.set(key, text, Origin::COMMAND_LINE);
         }
     }
 
@@ -207,11 +207,6 @@ impl Node {
 
     fn has_key_files(&self) -> bool {
         ["keys.source.key-config-path", "keys.source.keystores-path"].iter().any(|key| self.settings.is_set(key))
-    }
-
-    fn hosts(&self) -> Vec<String> {
-        let setting = keys::find("api.host-allowlist").and_then(|key| self.settings.get(key));
-        setting.map(|setting| setting.texts).unwrap_or_default()
     }
 
     /// What has no counterpart, what is different, and the next steps.
@@ -302,7 +297,7 @@ impl Node {
         let certs = dir.join(CERTS);
         if !certs.exists() {
             let making = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
-            let mut hosts = self.hosts();
+            let mut hosts = self.settings.texts("api.host-allowlist");
             hosts.retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
             hosts.push(self.api.ip().to_string());
             let names = Names { authority: "Consigner CA", client: CLIENT, admin: ADMIN, hosts: &hosts };

@@ -46,25 +46,16 @@ pub enum PrivateFileError {
 
 /// Opens a file that nobody but this process's user may read or change, by the rule of [`Reader::foreign_bits`]. The
 /// checks are made on the open file, so nobody can exchange it between check and use.
-///
-/// # Errors
-/// See [`PrivateFileError`].
 pub fn open_private(path: &Path) -> Result<File, PrivateFileError> {
     open_secret(path, LooseFiles::Refuse).map(|(file, _)| file)
 }
 
 /// As [`open_private`]; what others may read is opened, too, with a warning, if `loose` says so.
-///
-/// # Errors
-/// See [`PrivateFileError`].
 pub fn open_secret(path: &Path, loose: LooseFiles) -> Result<(File, Option<Warning>), PrivateFileError> {
     open_secret_for(&Reader::this_process(), path, loose)
 }
 
 /// As [`open_secret`], by the rule for another user: root may look at a file for the user of a node.
-///
-/// # Errors
-/// See [`PrivateFileError`].
 pub fn open_secret_for(
     reader: &Reader,
     path: &Path,
@@ -79,9 +70,6 @@ pub fn open_secret_for(
 }
 
 /// Opens a file that has permission bits for its owner only, whoever that is: so the sealer's files are read.
-///
-/// # Errors
-/// See [`PrivateFileError`].
 pub fn open_owners_alone(path: &Path) -> Result<File, PrivateFileError> {
     let (file, metadata) = open(path)?;
     loose_mode(None, &metadata).map_or(Ok(file), |mode| Err(PrivateFileError::Mode { path: path.to_owned(), mode }))
@@ -125,9 +113,6 @@ pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 }
 
 /// Writes a file that must not exist yet.
-///
-/// # Errors
-/// What the system said.
 pub fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     write(OpenOptions::new().write(true).create_new(true), path, content, mode)?;
     sync_directory(path)

@@ -1,6 +1,6 @@
 //! The user that a node runs as, and what that user may read and write: root checks a configuration on its behalf.
 
-use crate::config::Settings;
+use crate::config::settings::Settings;
 use consigner_keys::source::Reader;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -37,9 +37,6 @@ impl User {
     }
 
     /// Reads `--user`: a name, `UID` or `UID:GID`.
-    ///
-    /// # Errors
-    /// No such name.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (user, group) = text.split_once(':').map_or((text, None), |(user, group)| (user, Some(group)));
         let id = |file: &str, name: &str| {
@@ -197,7 +194,6 @@ fn allows(reader: &Reader, (mode, owner, group): (u32, u32, u32), acl: &[AclEntr
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! What is wrong with a configuration: where it stands, which key, and what would be allowed.
 
-use std::fmt;
 use std::path::PathBuf;
+use std::{fmt, io};
 
 /// Who set a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub enum Origin {
     File {
         /// The file as it was named.
         file: PathBuf,
-        /// Line, counted from 1; 0 when the trouble has no line.
+        /// Line, counted from 1; 0 for the file as a whole.
         line: usize,
     },
     /// An environment variable.
@@ -59,6 +59,11 @@ impl ConfigError {
     }
 }
 
+/// Whether a file could not be reached, which may change, rather than holding the wrong thing.
+pub(super) fn may_pass(error: &io::Error) -> bool {
+    !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge)
+}
+
 impl std::error::Error for ConfigError {}
 
 impl fmt::Display for Origin {
@@ -86,12 +91,6 @@ impl fmt::Display for Problem {
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (position, problem) in self.0.iter().enumerate() {
-            if position > 0 {
-                writeln!(out)?;
-            }
-            write!(out, "{problem}")?;
-        }
-        Ok(())
+        out.write_str(&self.0.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n"))
     }
 }

@@ -1,10 +1,9 @@
 //! Problems and warnings about a configuration, collected key by key.
 
-use super::error::{ConfigError, Problem};
+use super::error::{ConfigError, Problem, may_pass};
 use super::settings::Settings;
 use consigner_base::error::one_line;
 use std::error::Error;
-use std::io;
 
 /// What was found so far. Each entry names the line, variable or flag that set its key.
 #[derive(Debug)]
@@ -57,15 +56,7 @@ impl<'s> Findings<'s> {
     }
 
     /// The warnings.
-    ///
-    /// # Errors
-    /// The problems, if there are any.
     pub fn finish(self) -> Result<Vec<String>, ConfigError> {
         if self.problems.is_empty() { Ok(self.warnings) } else { Err(ConfigError(self.problems)) }
     }
-}
-
-/// Whether the trouble is with reaching a file, not with what it holds.
-pub(super) fn may_pass(error: &io::Error) -> bool {
-    !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge)
 }

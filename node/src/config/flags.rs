@@ -1,7 +1,7 @@
 //! The flags of `consigner run`: one per key, made from the table. Web3Signer's are in [`super::web3signer`].
 
 use super::keys::KEYS;
-use super::settings::{FlagValue, Target};
+use super::settings::FlagValue;
 use clap::{Arg, ArgMatches, Command};
 
 /// Adds all flags to a command.
@@ -23,7 +23,7 @@ pub fn augment(mut command: Command) -> Command {
 pub fn values(matches: &ArgMatches) -> Vec<FlagValue> {
     let given = KEYS.iter().filter_map(|key| {
         let text = matches.try_get_one::<String>(key.path).ok().flatten()?.clone();
-        Some(FlagValue { target: Target::Key(key), flag: format!("--{}", key.flag()), text })
+        Some(FlagValue { key, text })
     });
     given.collect()
 }

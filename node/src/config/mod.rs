@@ -42,12 +42,10 @@ pub use node::{Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogForma
 pub use sealer::SealerConfig;
 pub use settings::{FlagValue, Settings};
 pub use source::{DecryptConfig, SourceConfig};
+pub use tree::FILE_BYTES_MAX;
 
 use std::path::Path;
 use tree::Tree;
-
-/// A configuration is a few hundred lines long.
-pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A checked configuration, with remarks about its sources.
 #[derive(Debug, Clone, PartialEq)]
@@ -70,7 +68,7 @@ pub fn load(
 /// What file, environment and flags say, mistakes included. The file is read once: it may be a pipe.
 pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String)>, flags: &[FlagValue]) -> Settings {
     let mut settings = Settings::default();
-    settings.take_read(file, web3signer::unless_theirs(file, read_tree(file)));
+    settings.take_read(file, web3signer::unless_theirs(file, Tree::read(file)));
     settings.take_environment(environment);
     settings.take_flags(flags);
     settings
@@ -95,16 +93,4 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, _)| name != "CONSIGNER_CONFIG")
-}
-
-fn read_tree(file: &Path) -> Result<Tree, Problem> {
-    let whole_file = |line, what, may_pass| Problem {
-        may_pass,
-        ..Problem::new(Origin::File { file: file.to_owned(), line }, "", what)
-    };
-    let text = consigner_base::text::read(file, FILE_BYTES_MAX)
-        .map_err(|error| whole_file(0, format!("cannot be read: {error}"), findings::may_pass(&error)))?;
-    Tree::parse(&text).map_err(|error| {
-        whole_file(error.line, error.what + &crate::report::no_break_space_hint(&text), text.is_empty())
-    })
 }

@@ -2,7 +2,7 @@
 
 use super::error::{Origin, Problem};
 use super::keys::nearest;
-use super::tree::{Tree, Value};
+use super::tree::{FILE_BYTES_MAX, Tree, Value};
 use std::path::{Path, PathBuf};
 
 /// Variables of the command line. A node passes over them.
@@ -44,7 +44,8 @@ impl Profile {
     /// The first value that cannot be used, with where it stands.
     pub fn complete(mut self, named: Option<&Path>, use_default: bool, env: Environment<'_>) -> Result<Self, Problem> {
         let flag = |name: &str| Origin::Flag(format!("--{name}"));
-        self.endpoints = endpoints(&self.endpoints.join(",")).map_err(|what| problem(flag("endpoint"), "", what))?;
+        self.endpoints =
+            endpoints(&self.endpoints.join(",")).map_err(|what| Problem::new(flag("endpoint"), "", what))?;
         // The environment may be another cluster's.
         if named.is_none() {
             self.fill_from_environment(env)?;
@@ -71,7 +72,7 @@ impl Profile {
     }
 
     fn fill_from_environment(&mut self, env: Environment<'_>) -> Result<(), Problem> {
-        let wrong = |name: &str, what| problem(Origin::Variable(name.to_owned()), "", what);
+        let wrong = |name: &str, what| Problem::new(Origin::Variable(name.to_owned()), "", what);
         if let Some(text) = variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
             self.endpoints = endpoints(&text).map_err(|what| wrong(ENDPOINT, what))?;
         }
@@ -85,16 +86,20 @@ impl Profile {
 
     fn read(file: &Path, env: Environment<'_>) -> Result<Self, Problem> {
         let at = |line| Origin::File { file: file.to_owned(), line };
-        let text = consigner_base::text::read(file, super::FILE_BYTES_MAX)
-            .map_err(|why| problem(at(0), "", format!("the profile cannot be read: {why}")))?;
-        let tree = Tree::parse(&text).map_err(|error| problem(at(error.line), "", error.what))?;
+        let text = consigner_base::text::read(file, FILE_BYTES_MAX)
+            .map_err(|why| Problem::new(at(0), "", format!("the profile cannot be read: {why}")))?;
+        let tree = Tree::parse(&text).map_err(|error| Problem::new(at(error.line), "", error.what))?;
         let Value::Map(entries) = tree.value else {
-            return Err(problem(at(tree.line), "", format!("a profile is YAML with the keys {}", KEYS.join(", "))));
+            return Err(Problem::new(
+                at(tree.line),
+                "",
+                format!("a profile is YAML with the keys {}", KEYS.join(", ")),
+            ));
         };
         let base = file.parent().unwrap_or(Path::new(""));
         let mut profile = Self::default();
         for (key, entry) in entries {
-            profile.set(&key, &entry.value, base, env).map_err(|what| problem(at(entry.line), &key, what))?;
+            profile.set(&key, &entry.value, base, env).map_err(|what| Problem::new(at(entry.line), &key, what))?;
         }
         Ok(profile)
     }
@@ -121,10 +126,6 @@ impl Profile {
         };
         Ok(())
     }
-}
-
-fn problem(origin: Origin, key: &str, what: String) -> Problem {
-    Problem { origin, key: key.to_owned(), what, may_pass: false }
 }
 
 /// An empty variable counts as unset. Environment files of containers keep quotes and carriage returns.

@@ -16,11 +16,11 @@ pub struct Setting {
     pub origin: Origin,
 }
 
-/// All values, and all complaints so far.
+/// All values, and the problems found so far.
 #[derive(Debug, Default, Clone)]
 pub struct Settings {
     by_path: BTreeMap<&'static str, Setting>,
-    /// The file, for complaints about keys that nobody set.
+    /// The file, for problems with keys that nobody set.
     pub file: PathBuf,
     /// Why the file gave no values at all.
     pub unread: Option<Problem>,
@@ -43,28 +43,13 @@ pub struct Logins {
     pub azure: Option<SecretText>,
 }
 
-/// A flag of the command line: the key it sets, the flag as written, its value.
+/// A flag of `consigner run` that sets a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FlagValue {
-    /// What it sets.
-    pub target: Target,
-    /// With its dashes, for messages.
-    pub flag: String,
-    /// Its text; lists are separated by commas.
+    /// The key that it sets.
+    pub key: &'static Key,
+    /// Its value; lists are separated by commas.
     pub text: String,
-}
-
-/// What a flag sets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Target {
-    /// The whole value of a key.
-    Key(&'static Key),
-    /// The address before the last colon of a [`keys::Form::Listen`].
-    ListenHost(&'static Key),
-    /// The port behind it.
-    ListenPort(&'static Key),
-    /// A whole number of seconds for a [`keys::Form::Duration`].
-    Seconds(&'static Key),
 }
 
 impl Settings {
@@ -118,15 +103,9 @@ impl Settings {
     pub(super) fn take_read(&mut self, file: &Path, read: Result<Tree, Problem>) {
         file.clone_into(&mut self.file);
         match read {
-            Ok(tree) => self.take_file(file, &tree),
+            Ok(tree) => self.take_tree(file, "", &tree),
             Err(problem) => self.unread = Some(problem),
         }
-    }
-
-    /// Takes every value of the file.
-    pub fn take_file(&mut self, file: &Path, tree: &Tree) {
-        file.clone_into(&mut self.file);
-        self.take_tree(file, "", tree);
     }
 
     fn take_tree(&mut self, file: &Path, path: &str, tree: &Tree) {
@@ -166,7 +145,7 @@ impl Settings {
     pub fn take_environment(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
         for (name, text) in variables.into_iter().filter(|(name, _)| name.starts_with(VARIABLE_PREFIX)) {
             if let Some(key) = KEYS.iter().find(|key| key.variable() == name) {
-                self.by_path.insert(key.path, Setting { texts: split(key, &text), origin: Origin::Variable(name) });
+                self.set(key, &text, Origin::Variable(name));
                 continue;
             }
             if super::profile::VARIABLES.contains(&name.as_str()) {
@@ -183,26 +162,14 @@ impl Settings {
 
     /// Takes the flags, in their order.
     pub fn take_flags(&mut self, flags: &[FlagValue]) {
-        for FlagValue { target, flag, text } in flags {
-            self.set(*target, text, Origin::Flag(flag.clone()));
+        for FlagValue { key, text } in flags {
+            self.set(key, text, Origin::Flag(format!("--{}", key.flag())));
         }
     }
 
-    /// Sets a key, or a part of it.
-    pub fn set(&mut self, target: Target, text: &str, origin: Origin) {
-        let (key, texts) = match target {
-            Target::Key(key) => (key, split(key, text)),
-            Target::ListenHost(key) => (key, vec![format!("{}:{}", bracketed(text), self.listen(key).1)]),
-            Target::ListenPort(key) => (key, vec![format!("{}:{text}", self.listen(key).0)]),
-            Target::Seconds(key) => (key, vec![format!("{text}s")]),
-        };
-        self.by_path.insert(key.path, Setting { texts, origin });
-    }
-
-    /// Host and port of a listening address as they stand now.
-    fn listen(&self, key: &Key) -> (String, String) {
-        let text = self.get(key).and_then(|setting| setting.texts.into_iter().next()).unwrap_or_default();
-        text.rsplit_once(':').map_or_else(|| (text.clone(), String::new()), |(host, port)| (host.into(), port.into()))
+    /// Sets a key.
+    pub fn set(&mut self, key: &Key, text: &str, origin: Origin) {
+        self.by_path.insert(key.path, Setting { texts: split(key, text), origin });
     }
 
     fn complain(&mut self, file: &Path, line: usize, key: &str, what: String) {
@@ -228,15 +195,11 @@ fn split(key: &Key, text: &str) -> Vec<String> {
     }
 }
 
-fn bracketed(host: &str) -> String {
-    if host.contains(':') && !host.starts_with('[') { format!("[{host}]") } else { host.to_owned() }
-}
-
 fn allowed(key: &Key) -> String {
     format!("allowed is {}", key.form.allowed())
 }
 
-/// Names the nearest key: first among the siblings, where a slip of the pen lands, then among all paths.
+/// Names the nearest key: first among the siblings, where a typo lands, then among all paths.
 fn unknown(path: &str) -> String {
     let siblings = siblings(path);
     let near = keys::nearest(path, siblings.iter().map(String::as_str))

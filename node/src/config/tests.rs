@@ -2,9 +2,8 @@
 
 use super::error::Origin;
 use super::keys::{KEYS, Key, find, nearest};
-use super::settings::Target;
 use super::tree::{Tree, Value};
-use super::{Config, ConfigError, FlagValue, LogFormat, load};
+use super::{Config, ConfigError, FlagValue, LogFormat, load, web3signer};
 use consigner_api::FollowerRequests;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -102,11 +101,7 @@ fn whoever_names_interop_keys_has_a_development_cluster_but_for_copies_of_the_ex
 #[test]
 fn a_flag_wins_over_the_environment_and_that_over_the_file() {
     let text = format!("{MINIMAL}log: {{level: warn}}\n");
-    let flag = |level: &str| FlagValue {
-        target: Target::Key(find("log.level").unwrap()),
-        flag: "--log-level".into(),
-        text: level.into(),
-    };
+    let flag = |level: &str| FlagValue { key: find("log.level").unwrap(), text: level.into() };
     assert_eq!(loaded(&text, &[], &[]).unwrap().log.level, "warn");
     assert_eq!(loaded(&text, &[("CONSIGNER_LOG_LEVEL", "debug")], &[]).unwrap().log.level, "debug");
     let all = loaded(&text, &[("CONSIGNER_LOG_LEVEL", "debug")], &[flag("error")]).unwrap();
@@ -115,15 +110,16 @@ fn a_flag_wins_over_the_environment_and_that_over_the_file() {
 
 #[test]
 fn web3signer_flags_set_parts_of_an_address() {
-    let listen = find("api.listen").unwrap();
-    let flag = |target, text: &str| FlagValue { target, flag: "--x".into(), text: text.into() };
-    let config =
-        loaded(MINIMAL, &[], &[flag(Target::ListenHost(listen), "0.0.0.0"), flag(Target::ListenPort(listen), "9999")]);
-    assert_eq!(config.unwrap().api.listener.listen, "0.0.0.0:9999".parse().unwrap());
-    let config = loaded(MINIMAL, &[], &[flag(Target::ListenHost(listen), "::1")]).unwrap();
-    assert_eq!(config.api.listener.listen, "[::1]:9000".parse().unwrap());
-    let idle = flag(Target::Seconds(find("api.idle-timeout").unwrap()), "30");
-    assert_eq!(loaded(MINIMAL, &[], &[idle]).unwrap().api.idle_timeout, Duration::from_secs(30));
+    let api = |line: &str| {
+        let (_dir, file) = written(MINIMAL);
+        let words: Vec<_> = line.split(' ').map(Into::into).collect();
+        let (line, _) = web3signer::CommandLine::split(&words, |_| None);
+        super::resolve(&web3signer::gather(Some(&file), true, &[], &[], &line)).unwrap().config.api
+    };
+    let both = api("--http-listen-host=0.0.0.0 --http-listen-port=9999");
+    assert_eq!(both.listener.listen, "0.0.0.0:9999".parse().unwrap());
+    assert_eq!(api("--http-listen-host=::1").listener.listen, "[::1]:9000".parse().unwrap());
+    assert_eq!(api("--idle-connection-timeout-seconds=30").idle_timeout, Duration::from_secs(30));
 }
 
 #[test]
@@ -217,7 +213,7 @@ fn a_wrong_variable_or_flag_is_named_as_such() {
         error.to_string(),
         "environment variable CONSIGNER_NODE_ID: node.id: \"0\" does not fit; allowed is a whole number from 1 up"
     );
-    let flag = FlagValue { target: Target::Key(find("node.id").unwrap()), flag: "--node-id".into(), text: "x".into() };
+    let flag = FlagValue { key: find("node.id").unwrap(), text: "x".into() };
     assert!(loaded(MINIMAL, &[], &[flag]).unwrap_err().to_string().starts_with("flag --node-id: node.id"));
 }
 

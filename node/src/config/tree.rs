@@ -1,12 +1,14 @@
 //! YAML text as a tree that remembers lines.
 //!
-//! In: text. Out: a [`Tree`] whose scalars are still text, so that `cluster.id: 12345678901234567890123456789012` and
-//! `0x..` stay what the operator wrote and are parsed once, by the key's own form. Deliberately absent: anchors,
-//! aliases, tags and several documents; a configuration that needs them is refused.
+//! Scalars stay text, so that `cluster.id: 12345678901234567890123456789012` is never taken for a number. Anchors,
+//! aliases, tags and further documents are refused.
 #![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
 
-use serde::ser::{Serialize, SerializeMap as _, SerializeSeq as _, Serializer};
+use super::error::{Origin, Problem, may_pass};
+use crate::report::no_break_space_hint;
+use serde::{Serialize, Serializer};
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span};
+use std::path::Path;
 
 /// A node of the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,10 +42,25 @@ pub struct TreeError {
     pub what: String,
 }
 
+/// A configuration is a few hundred lines long.
+pub const FILE_BYTES_MAX: u64 = 1 << 20;
+
 /// Deeper than any key; bounds the recursion over a hostile file.
 const DEPTH_MAX: usize = 16;
 
 impl Tree {
+    /// Reads a file that holds one document.
+    pub(super) fn read(file: &Path) -> Result<Self, Problem> {
+        let problem = |line, what, may_pass| Problem {
+            may_pass,
+            ..Problem::new(Origin::File { file: file.to_owned(), line }, "", what)
+        };
+        let text = consigner_base::text::read(file, FILE_BYTES_MAX)
+            .map_err(|error| problem(0, format!("cannot be read: {error}"), may_pass(&error)))?;
+        Self::parse(&text)
+            .map_err(|error| problem(error.line, error.what + &no_break_space_hint(&text), text.is_empty()))
+    }
+
     /// Reads one document. An empty document is an empty mapping.
     ///
     /// # Errors
@@ -203,20 +220,8 @@ impl Serialize for Tree {
         match &self.value {
             Value::Null => serializer.serialize_unit(),
             Value::Text(text) => serializer.serialize_str(text),
-            Value::List(items) => {
-                let mut list = serializer.serialize_seq(Some(items.len()))?;
-                for item in items {
-                    list.serialize_element(item)?;
-                }
-                list.end()
-            }
-            Value::Map(entries) => {
-                let mut map = serializer.serialize_map(Some(entries.len()))?;
-                for (name, value) in entries {
-                    map.serialize_entry(name, value)?;
-                }
-                map.end()
-            }
+            Value::List(items) => serializer.collect_seq(items),
+            Value::Map(entries) => serializer.collect_map(entries.iter().map(|(name, value)| (name, value))),
         }
     }
 }

@@ -3,7 +3,6 @@
 use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
 use crate::doctor::offline::examine;
 use crate::doctor::subject::Subject;
-use consigner_node::config::settings::Target;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
 use std::fs::{File, Permissions};
@@ -14,7 +13,7 @@ use std::time::{Duration, SystemTime};
 fn status(id: &str, words: &str, policy: Option<u64>) -> Status {
     let mut settings = Settings::default();
     for (key, value) in words.split_whitespace().map(|word| word.split_once('=').unwrap()) {
-        settings.set(Target::Key(keys::find(key).unwrap()), value, Origin::COMMAND_LINE);
+        settings.set(keys::find(key).unwrap(), value, Origin::COMMAND_LINE);
     }
     let config = Config::with_problems(&settings).0;
     let node = Subject { name: "node1".into(), settings, config, user: User::this_process(), start: Ok(Vec::new()) };

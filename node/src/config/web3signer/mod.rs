@@ -132,7 +132,7 @@ pub fn convert(
 }
 
 fn read(file: PathBuf) -> File {
-    let tree = super::read_tree(&file);
+    let tree = Tree::read(&file);
     (file, tree)
 }
 

@@ -4,7 +4,7 @@ use super::given::{self, Given};
 use super::options::{Login, Meaning, Part, Shape};
 use crate::config::error::{Origin, Problem};
 use crate::config::keys::{self, Form, Key};
-use crate::config::settings::{Settings, Target};
+use crate::config::settings::Settings;
 use consigner_keys::remote::SecretText;
 use std::path::Path;
 
@@ -95,18 +95,22 @@ impl<'s> Translation<'s> {
                 "a relative path starts at the directory in which this command runs: check it in the file",
             );
         }
-        let (target, text) = match part {
-            Part::Whole => (Target::Key(key), self.located(key, text)),
-            Part::Host => (Target::ListenHost(key), text),
-            Part::Port => (Target::ListenPort(key), text),
-            Part::Seconds => (Target::Seconds(key), if text == "0" { DAY_IN_SECONDS.to_owned() } else { text }),
+        let is_overridden = self.own.is_set(path) && !matches!(given.origin, Origin::Flag(_));
+        let address = if is_overridden { &self.own } else { &*self.settings }.text(path).unwrap_or_default();
+        let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
+        let text = match part {
+            Part::Whole => self.located(key, text),
+            Part::Host if text.contains(':') && !text.starts_with('[') => format!("[{text}]:{port}"),
+            Part::Host => format!("{text}:{port}"),
+            Part::Port => format!("{host}:{text}"),
+            Part::Seconds => format!("{}s", if text == "0" { DAY_IN_SECONDS } else { &text }),
         };
-        if matches!(given.origin, Origin::Flag(_)) || !self.own.is_set(path) {
-            return self.settings.set(target, &text, given.origin.clone());
+        if !is_overridden {
+            return self.settings.set(key, &text, given.origin.clone());
         }
-        let mut overridden = self.own.clone();
-        overridden.set(target, &text, given.origin.clone());
-        if overridden.get(key).map(|setting| setting.texts) != self.own.get(key).map(|setting| setting.texts) {
+        let mut theirs = Settings::default();
+        theirs.set(key, &text, given.origin.clone());
+        if theirs.texts(path) != self.own.texts(path) {
             self.note(given, &format!("not used, because {} sets {path}", self.own.origin(path)));
         }
     }
@@ -241,7 +245,7 @@ impl<'s> Translation<'s> {
     }
 }
 
-/// A line of a file is told with its key.
+/// A problem in a file names its key.
 fn problem(given: &Given, what: &str) -> Problem {
     let key = given.option.file_keys().next().filter(|_| matches!(given.origin, Origin::File { .. }));
     Problem::new(given.origin.clone(), &key.unwrap_or_default(), what.to_owned())

@@ -79,9 +79,6 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
 }
 
 /// [`load`] for callers that start nothing, inside a runtime or not. Returns the warnings.
-///
-/// # Errors
-/// As [`load`].
 pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigError> {
     let loading = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
