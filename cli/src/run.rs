@@ -2,44 +2,73 @@
 
 use super::{Exit, fail, output};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use consigner_node::config::keys::{KEYS, Key};
 use consigner_node::config::web3signer::{self, CommandLine};
-use consigner_node::config::{self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings, flags};
+use consigner_node::config::{self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings};
 use consigner_node::serve::{self, preflight};
 use consigner_node::user::User;
 use futures::FutureExt as _;
 use std::path::{Path, PathBuf};
 use tokio::signal::unix::SignalKind;
 
-/// `consigner run`. Written by hand because its flags come from the table of configuration keys.
-#[derive(Debug)]
+/// `consigner run`.
+#[derive(Debug, Args)]
+#[command(after_help = format!("{EXAMPLES}\n\n{WEB3SIGNER}{}", web3signer::help()))]
 pub struct RunArgs {
+    /// Configuration file; --config-file takes ours or Web3Signer's
+    #[arg(long, value_name = "FILE", env = "CONSIGNER_CONFIG", required = true)]
     config: Option<PathBuf>,
-    /// Whether `--config` names the file, and not its variable.
-    is_config_flag: bool,
+    /// Check the configuration and the files it names, then stop
+    #[arg(long)]
     dry_run: bool,
+    /// Stop when standard input ends; a supervisor holds the other end
+    #[arg(long, hide = true)]
     stop_with_stdin: bool,
+    /// Go on after "state differs from the proposer's": this node's state is right up to there
+    #[arg(long, value_name = "LOG_INDEX")]
     accept_digest: Option<u64>,
-    flags: Vec<FlagValue>,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[arg(skip)]
     pub(super) web3signer: CommandLine,
 }
 
-impl FromArgMatches for RunArgs {
+/// One flag for each key of the configuration.
+#[derive(Debug)]
+struct Overrides {
+    flags: Vec<FlagValue>,
+    /// Whether `--config` names the file, and not its variable.
+    is_config_flag: bool,
+}
+
+impl FromArgMatches for Overrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self {
-            config: matches.get_one::<PathBuf>("config").cloned(),
-            is_config_flag: matches.value_source("config") == Some(ValueSource::CommandLine),
-            dry_run: matches.get_flag("dry-run"),
-            stop_with_stdin: matches.get_flag("stop-with-stdin"),
-            accept_digest: matches.get_one("accept-digest").copied(),
-            flags: flags::values(matches),
-            web3signer: CommandLine::default(),
-        })
+        let given = |key: &'static Key| Some(FlagValue { key, text: matches.get_one::<String>(key.path)?.clone() });
+        let is_config_flag = matches.value_source("config") == Some(ValueSource::CommandLine);
+        Ok(Self { flags: KEYS.iter().filter_map(given).collect(), is_config_flag })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
+    }
+}
+
+impl Args for Overrides {
+    fn augment_args(command: Command) -> Command {
+        command.args(KEYS.iter().map(|key| {
+            let help = match key.default {
+                Some("") | None => format!("{} [{}]", key.help, key.variable()),
+                Some(default) => format!("{} [{}; default {default}]", key.help, key.variable()),
+            };
+            let arg = Arg::new(key.path).long(key.flag()).value_name("VALUE").help(help);
+            arg.help_heading("Configuration (overrides file and environment)")
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
     }
 }
 
@@ -57,47 +86,6 @@ const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or withou
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
 not listed here are taken with a note or refused with the reason (docs/MIGRATION.md):";
-
-impl Args for RunArgs {
-    fn augment_args(command: Command) -> Command {
-        let command = command
-            .after_help(format!("{EXAMPLES}\n\n{WEB3SIGNER}{}", web3signer::help()))
-            .arg(
-                Arg::new("config")
-                    .long("config")
-                    .value_name("FILE")
-                    .env("CONSIGNER_CONFIG")
-                    .required(true)
-                    .value_parser(value_parser!(PathBuf))
-                    .help("Configuration file; --config-file takes ours or Web3Signer's"),
-            )
-            .arg(
-                Arg::new("dry-run")
-                    .long("dry-run")
-                    .action(ArgAction::SetTrue)
-                    .help("Check the configuration and the files it names, then stop"),
-            )
-            .arg(
-                Arg::new("stop-with-stdin")
-                    .long("stop-with-stdin")
-                    .action(ArgAction::SetTrue)
-                    .hide(true)
-                    .help("Stop when standard input ends; a supervisor holds the other end"),
-            );
-        let command = command.arg(
-            Arg::new("accept-digest")
-                .long("accept-digest")
-                .value_name("LOG_INDEX")
-                .value_parser(value_parser!(u64))
-                .help("Go on after \"state differs from the proposer's\": this node's state is right up to there"),
-        );
-        flags::augment(command)
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-}
 
 /// Loads a configuration with the environment and flags laid over it, for commands that start no node.
 ///
@@ -139,7 +127,8 @@ pub fn main(args: &RunArgs) -> Exit {
     }
     let settings = {
         let environment: Vec<_> = config::environment().collect();
-        web3signer::gather(args.config.as_deref(), args.is_config_flag, &environment, &args.flags, &args.web3signer)
+        let Overrides { flags, is_config_flag } = &args.overrides;
+        web3signer::gather(args.config.as_deref(), *is_config_flag, &environment, flags, &args.web3signer)
     };
     let user = User::this_process();
     if args.dry_run {

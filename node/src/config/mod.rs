@@ -12,7 +12,6 @@ mod archive_tests;
 pub mod error;
 pub mod files;
 mod findings;
-pub mod flags;
 mod form;
 #[cfg(test)]
 mod key_tests;
