@@ -286,7 +286,8 @@ impl Node {
         ]
     }
 
-    /// Makes what is missing. The configuration comes last, so that it is never there without what it names.
+    /// Makes what is missing, each file whole or not at all. The configuration comes last, so that it is never there
+    /// without what it names.
     fn make_files(&self, dir: &Path, text: &str) -> Result<(), Failure> {
         let master_key = dir.join(MASTER_KEY);
         if !master_key.exists() && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some()) {
@@ -306,7 +307,11 @@ impl Node {
             std::fs::rename(&making, &certs).map_err(|error| failed(&certs, &error))?;
         }
         if !master_key.exists() {
-            LocalSealer::create_key_file(&master_key).map_err(|error| failed(&master_key, &error))?;
+            let making = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
+            LocalSealer::create_key_file(&making).map_err(|error| failed(&master_key, &error))?;
+            // A link never replaces a master key that has appeared meanwhile.
+            let placed = std::fs::hard_link(&making, &master_key).and(std::fs::remove_file(&making));
+            placed.and_then(|()| std::fs::File::open(dir)?.sync_all()).map_err(|error| failed(&master_key, &error))?;
         }
         let endpoint = self.admin;
         let profile = format!(
@@ -314,7 +319,7 @@ impl Node {
         );
         for (file, content) in [(dir.join(PROFILE), profile.as_str()), (dir.join(CONFIG), text)] {
             if !file.exists() {
-                files::create(&file, content.as_bytes(), files::PUBLIC).map_err(|error| failed(&file, &error))?;
+                files::replace(&file, content.as_bytes(), files::PUBLIC).map_err(|error| failed(&file, &error))?;
             }
         }
         Ok(())
