@@ -1,8 +1,8 @@
-//! `consigner doctor`: a configuration or a live cluster beside the security guidelines.
+//! `consigner doctor`: arguments, output and exit code.
 
 use crate::access::AccessArgs;
 use crate::doctor::host::Host;
-use crate::doctor::{self, Report};
+use crate::doctor::{self, report::DoctorReport};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
@@ -34,7 +34,7 @@ const EXAMPLES: &str = "Examples:
   consigner doctor --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem
   consigner doctor --config consigner.yaml --json --strict
 
-Each point is PASS, WARN, FAIL or SKIP (not looked at, with the reason). Nothing is changed.
+Each check is PASS, WARN, FAIL or SKIP (not looked at, with the reason). Nothing is changed.
 Exit codes: 0 no FAIL (with --strict: no WARN either), 1 otherwise, 2 usage.";
 
 /// Runs the command.
@@ -49,7 +49,7 @@ pub async fn main(args: DoctorArgs) -> Exit {
     if report.is_good(args.strict) { Exit::Done } else { Exit::Failed }
 }
 
-async fn examine(args: &DoctorArgs) -> Result<Report, Exit> {
+async fn examine(args: &DoctorArgs) -> Result<DoctorReport, Exit> {
     let host = Host::this();
     let usage = |error: &(dyn std::error::Error + 'static)| {
         output::complain(&one_line(error));

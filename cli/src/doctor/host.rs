@@ -1,8 +1,8 @@
-//! Reads of the machine what [`super::checks`] judge: `/proc`, `/sys`, and what keeps the clock.
+//! Reads facts about the machine from `/proc`, `/sys` and the time service.
 //!
-//! Every path is below a root, so that tests have machines of their own.
+//! Every path is below a root, so that tests can fake a machine.
 
-use super::checks::machine::{Sync, Volume};
+use super::checks::machine::{ClockSync, Volume};
 use super::checks::process::{self, Process};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
@@ -55,7 +55,7 @@ impl Host {
         let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
         let status = self.text(&format!("proc/{pid}/status"))?;
         let mut process = process::parse(&limits, &status);
-        // The kernel gives the directory of a process that may not be dumped to root. Of root's own nothing is seen.
+        // The kernel gives the directory of a process that may not be dumped to root. This tells nothing about root's.
         let owner = std::fs::metadata(self.at(&format!("proc/{pid}"))).ok().map(|metadata| metadata.uid());
         process.undumpable = match (owner, process.uid) {
             (Some(0), Some(uid)) if uid != 0 => Some(true),
@@ -123,33 +123,33 @@ impl Host {
         uuids
     }
 
-    /// Asks whoever keeps the clock.
-    pub async fn clock(&self) -> Sync {
+    /// Asks the time service whether the clock is synchronised.
+    pub async fn clock(&self) -> ClockSync {
         if self.at("run/systemd/timesync/synchronized").exists() {
-            return Sync::Yes("systemd-timesyncd".to_owned());
+            return ClockSync::Yes("systemd-timesyncd".to_owned());
         }
         if let Some(text) = run("chronyc", &["-n", "tracking"]).await {
             return chrony(&text);
         }
         let asked = run("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).await;
         match asked.as_deref().map(str::trim) {
-            Some("yes") => Sync::Yes("timedatectl".to_owned()),
-            Some("no") => Sync::No("timedatectl".to_owned()),
-            Some(_) | None => Sync::Unknown,
+            Some("yes") => ClockSync::Yes("timedatectl".to_owned()),
+            Some("no") => ClockSync::No("timedatectl".to_owned()),
+            Some(_) | None => ClockSync::Unknown,
         }
     }
 }
 
-fn chrony(text: &str) -> Sync {
+fn chrony(text: &str) -> ClockSync {
     let leap = text.lines().find_map(|line| line.strip_prefix("Leap status")).unwrap_or_default();
     match leap.trim_start_matches([' ', ':']).trim() {
-        "" => Sync::Unknown,
-        "Not synchronised" => Sync::No("chrony".to_owned()),
-        _ => Sync::Yes("chrony".to_owned()),
+        "" => ClockSync::Unknown,
+        "Not synchronised" => ClockSync::No("chrony".to_owned()),
+        _ => ClockSync::Yes("chrony".to_owned()),
     }
 }
 
-/// The output of a program that is there and ended well.
+/// The output of a program that exists and succeeds.
 async fn run(program: &str, arguments: &[&str]) -> Option<String> {
     let mut command = tokio::process::Command::new(program);
     command.args(arguments).stdin(std::process::Stdio::null()).kill_on_drop(true);
@@ -249,9 +249,9 @@ mod tests {
     #[test]
     fn the_words_of_chrony() {
         for (text, sync) in [
-            ("Stratum : 2\nLeap status     : Normal\n", Sync::Yes("chrony".into())),
-            ("Leap status     : Not synchronised\n", Sync::No("chrony".into())),
-            ("506 Cannot talk to daemon\n", Sync::Unknown),
+            ("Stratum : 2\nLeap status     : Normal\n", ClockSync::Yes("chrony".into())),
+            ("Leap status     : Not synchronised\n", ClockSync::No("chrony".into())),
+            ("506 Cannot talk to daemon\n", ClockSync::Unknown),
         ] {
             assert_eq!(chrony(text), sync, "{text}");
         }

@@ -1,11 +1,11 @@
 //! Examines a running cluster: asks it as an operator, and probes its listeners as a stranger.
 
+use super::catalog;
 use super::checks::access::{self, Token};
 use super::checks::cluster::{self, ClockOffset};
 use super::checks::{archive, certificates, keys};
-use super::finding::{Finding, Verdict};
-use super::points;
 use super::probe::{self, judge};
+use super::report::{Finding, Verdict};
 use consigner_api::client::{CallError, ClusterClient, LOOK, admin};
 use consigner_api::wire::{ClusterStatus, DataKeys, SealerEntry};
 use consigner_base::error::one_line;
@@ -22,10 +22,10 @@ const UPCHECK: &str = "/upcheck";
 /// Scope of what is about all nodes together.
 pub const CLUSTER: &str = "cluster";
 
-/// What a cluster says of itself, as far as other points need it.
+/// The findings about a cluster, and its policy version, which other checks need.
 #[derive(Debug, Default)]
-pub struct Asked {
-    /// Version of the applied policy, 0 if there is none; `None`: it was not to be had.
+pub struct ClusterFindings {
+    /// Version of the applied policy, 0 if there is none; `None`: it could not be read.
     pub policy: Option<u64>,
     /// Findings.
     pub findings: Vec<Finding>,
@@ -41,7 +41,7 @@ struct Target {
 }
 
 /// Asks the cluster and looks at its listeners.
-pub async fn examine(client: &ClusterClient) -> Asked {
+pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     let mut findings = Vec::new();
     let status = match admin::status(client).await {
         Ok(status) => status,
@@ -50,40 +50,40 @@ pub async fn examine(client: &ClusterClient) -> Asked {
                 one_line(&error),
                 "name endpoints of running nodes, with a certificate that may administrate",
             );
-            return Asked { policy: None, findings: vec![verdict.on(&points::REACHED, CLUSTER)] };
+            return ClusterFindings { policy: None, findings: vec![verdict.on(&catalog::REACHED, CLUSTER)] };
         }
     };
     findings.extend(members(&status));
-    findings.push(cluster::one(&admin::endpoints(client).await).on(&points::ONE_CLUSTER, CLUSTER));
+    findings.push(cluster::one(&admin::endpoints(client).await).on(&catalog::ONE_CLUSTER, CLUSTER));
     let policy = policy(client).await;
     findings.push(match &policy {
-        Ok(version) => access::policy(*version).on(&points::POLICY, CLUSTER),
-        Err(why) => Verdict::skip(why.clone()).on(&points::POLICY, CLUSTER),
+        Ok(version) => access::policy(*version).on(&catalog::POLICY, CLUSTER),
+        Err(why) => Verdict::skip(why.clone()).on(&catalog::POLICY, CLUSTER),
     });
-    findings.push(tokens(client).await.on(&points::TOKENS, CLUSTER));
-    findings.push(data_keys(client).await.on(&points::ROTATION, CLUSTER));
-    findings.push(clocks(client, &status).await.on(&points::CLOCKS, CLUSTER));
+    findings.push(tokens(client).await.on(&catalog::TOKENS, CLUSTER));
+    findings.push(data_keys(client).await.on(&catalog::ROTATION, CLUSTER));
+    findings.push(clocks(client, &status).await.on(&catalog::CLOCKS, CLUSTER));
     findings.extend(archives(client, &status).await);
     for listener in targets(client, &status) {
         findings.extend(look(&listener).await);
     }
-    Asked { policy: policy.ok(), findings }
+    ClusterFindings { policy: policy.ok(), findings }
 }
 
 fn members(status: &ClusterStatus) -> Vec<Finding> {
     let known: Vec<_> = status.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
     let voters = known.iter().find(|node| node.id == status.node).map_or(0, |node| node.voters.len());
     let versions = known.iter().map(|node| (node.member.name.clone(), node.version.clone())).collect();
-    let reached = format!("{} of {} nodes tell their status", known.len(), status.nodes.len());
+    let reached = format!("{} of {} nodes report their status", known.len(), status.nodes.len());
     let fix = "the same program on all: old and new rules in one cluster could judge differently";
     vec![
-        Verdict::pass(reached).on(&points::REACHED, CLUSTER),
-        cluster::size(voters, known.len()).on(&points::SIZE, CLUSTER),
-        cluster::ready(&status.nodes).on(&points::READY, CLUSTER),
-        keys::opening(&known).on(&points::OPENING, CLUSTER),
-        keys::master_key(&known).on(&points::MASTER_KEY, CLUSTER),
-        cluster::equal("version", &versions, fix).on(&points::VERSIONS, CLUSTER),
-        cluster::state(&status.nodes).on(&points::STATE, CLUSTER),
+        Verdict::pass(reached).on(&catalog::REACHED, CLUSTER),
+        cluster::size(voters, known.len()).on(&catalog::SIZE, CLUSTER),
+        cluster::ready(&status.nodes).on(&catalog::READY, CLUSTER),
+        keys::opening(&known).on(&catalog::OPENING, CLUSTER),
+        keys::master_key(&known).on(&catalog::MASTER_KEY, CLUSTER),
+        cluster::equal("version", &versions, fix).on(&catalog::VERSIONS, CLUSTER),
+        cluster::state(&status.nodes).on(&catalog::STATE, CLUSTER),
     ]
 }
 
@@ -146,8 +146,8 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
     }
     let fix = "the same archive.postgres.url on all nodes: whoever leads writes";
     [
-        cluster::equal("archive", &places, fix).on(&points::ARCHIVE_EQUAL, CLUSTER),
-        archive::keeps_up(&views).on(&points::ARCHIVE_LAG, CLUSTER),
+        cluster::equal("archive", &places, fix).on(&catalog::ARCHIVE_EQUAL, CLUSTER),
+        archive::keeps_up(&views).on(&catalog::ARCHIVE_LAG, CLUSTER),
     ]
 }
 
@@ -206,16 +206,16 @@ async fn look(target: &Target) -> Vec<Finding> {
         Ok(seen) => seen,
         Err(error) => {
             let verdict = Verdict::skip(format!("{name}: {address} cannot be reached from here: {error}"));
-            return vec![verdict.on(&points::MUTUAL_TLS, node)];
+            return vec![verdict.on(&catalog::MUTUAL_TLS, node)];
         }
     };
     let mut findings = vec![
-        judge::mutual_tls(&name, &seen).on(&points::MUTUAL_TLS, node),
-        judge::versions(&name, &seen).on(&points::TLS_VERSIONS, node),
-        judge::plain_http(&name, &seen).on(&points::PLAIN_HTTP, node),
+        judge::mutual_tls(&name, &seen).on(&catalog::MUTUAL_TLS, node),
+        judge::versions(&name, &seen).on(&catalog::TLS_VERSIONS, node),
+        judge::plain_http(&name, &seen).on(&catalog::PLAIN_HTTP, node),
     ];
     if let Some(certificate) = &seen.certificate {
-        findings.push(certificates::presented(&name, certificate).on(&points::LIFETIMES, node));
+        findings.push(certificates::presented(&name, certificate).on(&catalog::LIFETIMES, node));
     }
     findings
 }

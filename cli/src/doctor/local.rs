@@ -1,10 +1,10 @@
 //! Examines the machine that a node runs on, or shall run on, and the node's process.
 
+use super::catalog;
 use super::checks::{machine, process};
-use super::finding::{Finding, Verdict};
 use super::host::Host;
-use super::points;
-use super::subject::Subject;
+use super::report::{Finding, Verdict};
+use super::setup::NodeSetup;
 use consigner_node::serve::preflight::is_in_memory;
 
 /// Scope of what is about the machine.
@@ -13,13 +13,13 @@ pub const MACHINE: &str = "machine";
 /// Swap and clock: the same for all nodes of a machine.
 pub async fn machine_of(host: &Host) -> Vec<Finding> {
     vec![
-        machine::swap(host.swaps().as_deref(), |area| host.is_encrypted(area)).on(&points::SWAP, MACHINE),
-        machine::clock(&host.clock().await).on(&points::CLOCK, MACHINE),
+        machine::swap(host.swaps().as_deref(), |area| host.is_encrypted(area)).on(&catalog::SWAP, MACHINE),
+        machine::clock(&host.clock().await).on(&catalog::CLOCK, MACHINE),
     ]
 }
 
 /// The volume of a node's data directory, and its process.
-pub fn node_on(host: &Host, node: &Subject, pid: Option<u32>) -> Vec<Finding> {
+pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> {
     let volume = match node.data_dir() {
         Some(dir) if is_in_memory(dir) => Verdict::fail(
             format!("{} lies in memory (tmpfs or ramfs): a restart forgets what was signed", dir.display()),
@@ -29,7 +29,7 @@ pub fn node_on(host: &Host, node: &Subject, pid: Option<u32>) -> Vec<Finding> {
         None => Verdict::skip("node.data-dir is not set"),
     };
     let mut findings = process_of(host, &node.name, pid);
-    findings.push(volume.on(&points::VOLUME, &node.name));
+    findings.push(volume.on(&catalog::VOLUME, &node.name));
     findings
 }
 
@@ -40,18 +40,18 @@ fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
     let pattern = host.core_pattern();
     match (seen, pid) {
         (Some(seen), _) => vec![
-            process::core_dumps(seen, pattern.as_deref()).on(&points::CORE_DUMPS, node),
-            process::memory_lock(seen, true).on(&points::MEMORY_LOCK, node),
+            process::core_dumps(seen, pattern.as_deref()).on(&catalog::CORE_DUMPS, node),
+            process::memory_lock(seen, true).on(&catalog::MEMORY_LOCK, node),
         ],
         (None, Some(pid)) => {
             let why = format!("process {pid} of {node} is not running");
-            [&points::CORE_DUMPS, &points::MEMORY_LOCK].map(|point| Verdict::skip(why.clone()).on(point, node)).into()
+            [&catalog::CORE_DUMPS, &catalog::MEMORY_LOCK].map(|check| Verdict::skip(why.clone()).on(check, node)).into()
         }
         (None, None) => {
             let why = "no process is named; a node sets its core limit to 0 and makes itself undumpable at its start";
             vec![
-                Verdict::skip(why).on(&points::CORE_DUMPS, node),
-                process::memory_lock(host.own_limits(), false).on(&points::MEMORY_LOCK, node),
+                Verdict::skip(why).on(&catalog::CORE_DUMPS, node),
+                process::memory_lock(host.own_limits(), false).on(&catalog::MEMORY_LOCK, node),
             ]
         }
     }

@@ -1,30 +1,30 @@
-//! `consigner doctor`: compares a configuration or a running cluster with the security guidelines, point by point.
+//! `consigner doctor`: compares a configuration or a running cluster with the security guidelines, check by check.
 //!
-//! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A point that cannot be examined is
+//! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A check that cannot be made is
 //! reported as SKIP with the reason, never as a pass. Nothing is changed.
 
+mod catalog;
 mod checks;
 pub mod command;
-mod finding;
 mod host;
 mod live;
 mod local;
 mod offline;
-mod points;
 mod probe;
 mod render;
-mod subject;
+mod report;
+mod setup;
 
+use catalog::{CHECKS, Group};
 use checks::{access, cluster};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
 use consigner_node::config::ConfigError;
 use consigner_node::user::User;
-use finding::{Finding, Report, Status, Verdict};
 use host::Host;
-use points::{Group, POINTS};
+use report::{DoctorReport, Finding, Status, Verdict};
+use setup::NodeSetup;
 use std::path::Path;
-use subject::Subject;
 
 /// Name of a node's configuration beside its data, as `consigner dev` lays it out.
 const DEV_CONFIG: &str = "config.yaml";
@@ -35,28 +35,28 @@ async fn configuration(
     variables: &[(String, String)],
     user: Option<User>,
     host: &Host,
-) -> Result<Report, ConfigError> {
-    let node = Subject::read(file, variables, user)?;
+) -> Result<DoctorReport, ConfigError> {
+    let node = NodeSetup::read(file, variables, user)?;
     let pid =
         node.config.node.pid_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
     let mut findings = offline::examine(&node, None);
     findings.extend(local::node_on(host, &node, pid));
     findings.extend(local::machine_of(host).await);
     findings.push(lease(std::slice::from_ref(&node)));
-    findings.push(access::audit_log(&node.config, None).await.on(&points::AUDIT_VERIFIED, &node.name));
+    findings.push(access::audit_log(&node.config, None).await.on(&catalog::AUDIT_VERIFIED, &node.name));
     let why = "the policy is stored in the cluster: ask it with --dir or --endpoint";
-    findings.extend([points::POLICY, points::TOKENS].map(|point| Verdict::skip(why).on(&point, &node.name)));
+    findings.extend([catalog::POLICY, catalog::TOKENS].map(|check| Verdict::skip(why).on(&check, &node.name)));
     let why = "one configuration shows no cluster: ask it with --endpoint or --dir";
     skip_unseen(&mut findings, |group| group == Group::Cluster, why);
-    Ok(Report::new(file.display().to_string(), findings))
+    Ok(DoctorReport::new(file.display().to_string(), findings))
 }
 
 /// Examines a running cluster through its endpoints alone.
-async fn endpoints(client: &ClusterClient) -> Report {
+async fn endpoints(client: &ClusterClient) -> DoctorReport {
     let mut findings = live::examine(client).await.findings;
     let why = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
     skip_unseen(&mut findings, |_| true, why);
-    Report::new(client.endpoints().join(","), findings)
+    DoctorReport::new(client.endpoints().join(","), findings)
 }
 
 /// Examines a cluster of `consigner dev`: configurations, machine, processes, and the running nodes.
@@ -65,39 +65,39 @@ async fn directory(
     deployment: &Deployment,
     client: &ClusterClient,
     host: &Host,
-) -> Result<Report, ConfigError> {
-    let live::Asked { policy, mut findings } = live::examine(client).await;
+) -> Result<DoctorReport, ConfigError> {
+    let live::ClusterFindings { policy, mut findings } = live::examine(client).await;
     // The files behind the doors show more of certificates than the doors.
-    findings.retain(|finding| finding.id != points::LIFETIMES.id);
+    findings.retain(|finding| finding.id != catalog::LIFETIMES.id);
     let anchors = crate::audit::anchors::anchors(client).await.ok().map(|found| found.anchors);
     let mut nodes = Vec::new();
     for entry in &deployment.nodes {
-        let node = Subject::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)?;
+        let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)?;
         findings.extend(offline::examine(&node, policy));
         findings.extend(local::node_on(host, &node, Some(entry.pid)));
-        findings.push(access::audit_log(&node.config, anchors.clone()).await.on(&points::AUDIT_VERIFIED, &node.name));
+        findings.push(access::audit_log(&node.config, anchors.clone()).await.on(&catalog::AUDIT_VERIFIED, &node.name));
         nodes.push(node);
     }
     findings.extend(local::machine_of(host).await);
     findings.push(lease(&nodes));
-    Ok(Report::new(dir.display().to_string(), findings))
+    Ok(DoctorReport::new(dir.display().to_string(), findings))
 }
 
-/// Adds a SKIP for each point of these groups that has no finding.
+/// Adds a SKIP for each check of these groups that has no finding.
 fn skip_unseen(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, why: &str) {
-    for point in POINTS.iter().filter(|point| is_wanted(point.group)) {
-        if findings.iter().all(|finding| finding.id != point.id) {
-            findings.push(Verdict::skip(why).on(point, live::CLUSTER));
+    for check in CHECKS.iter().filter(|check| is_wanted(check.group)) {
+        if findings.iter().all(|finding| finding.id != check.id) {
+            findings.push(Verdict::skip(why).on(check, live::CLUSTER));
         }
     }
 }
 
 /// Whether `raft.lease` is the same on all nodes: a deletion or a policy change waits for the longest.
-fn lease(nodes: &[Subject]) -> Finding {
+fn lease(nodes: &[NodeSetup]) -> Finding {
     let leases = nodes.iter().map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease))).collect();
     let mut verdict = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
     if verdict.status == Status::Pass && nodes.len() < 2 {
         verdict = Verdict::skip(format!("{} here; it must be the same on all nodes", verdict.reason));
     }
-    verdict.on(&points::LEASE, live::CLUSTER)
+    verdict.on(&catalog::LEASE, live::CLUSTER)
 }

@@ -1,12 +1,12 @@
-//! Every point that one configuration and its files show, and the check that decides it.
+//! Runs the checks that need only one configuration and its files.
 
+use super::catalog::*;
 use super::checks::{access, archive, certificates, credentials, files, keys, listeners};
-use super::finding::{Finding, Verdict};
-use super::points::*;
-use super::subject::Subject;
+use super::report::{Finding, Verdict};
+use super::setup::NodeSetup;
 
 /// `policy` is the version that the cluster has applied, if it was asked.
-pub fn examine(node: &Subject, policy: Option<u64>) -> Vec<Finding> {
+pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
     let config = &node.config;
     let (tls_files, lifetimes) = certificates::files_and_lifetimes(config);
     let source_files = files::SourceFiles::of(&config.keys.source);
@@ -42,10 +42,10 @@ pub fn examine(node: &Subject, policy: Option<u64>) -> Vec<Finding> {
         (DATA_DIR, files::data_dir(node)),
         (OWNERS, files::owners(node, &source_files)),
     ];
-    verdicts.into_iter().map(|(point, verdict)| verdict.on(&point, &node.name)).collect()
+    verdicts.into_iter().map(|(check, verdict)| verdict.on(&check, &node.name)).collect()
 }
 
-fn valid(node: &Subject) -> Verdict {
+fn valid(node: &NodeSetup) -> Verdict {
     let fix = "`consigner config check` says the same";
     let verdicts: Vec<Verdict> = match &node.start {
         Ok(warnings) => warnings.iter().map(|warning| Verdict::warn(warning, fix)).collect(),

@@ -1,7 +1,7 @@
-//! The report for people: grouped, one line per finding, the cure below it.
+//! The report for people: grouped, one line per finding, the fix below it.
 
-use super::finding::{Finding, Report, Status};
-use super::points::Group;
+use super::catalog::Group;
+use super::report::{DoctorReport, Finding, Status};
 
 /// Columns of a line; longer texts are broken at spaces.
 const WIDTH: usize = 116;
@@ -10,7 +10,7 @@ const WIDTH: usize = 116;
 const INDENT: usize = 6;
 
 /// The whole report.
-pub fn text(report: &Report, colour: bool) -> String {
+pub fn text(report: &DoctorReport, colour: bool) -> String {
     let mut lines = Vec::new();
     let mut group: Option<Group> = None;
     for (finding, scopes) in merged(&report.findings) {
@@ -29,7 +29,7 @@ pub fn text(report: &Report, colour: bool) -> String {
     lines.join("\n").trim_start().to_owned()
 }
 
-/// Findings that say the same of several nodes are one line.
+/// Merges findings that differ only in their node.
 fn merged(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
     for finding in findings {
@@ -81,17 +81,17 @@ const fn code(status: Status) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::points;
+    use super::super::catalog;
     use super::*;
-    use crate::doctor::finding::Verdict;
+    use crate::doctor::report::Verdict;
 
-    fn report() -> Report {
+    fn report() -> DoctorReport {
         let findings = vec![
-            Verdict::warn("swap on /dev/sda2", "swapoff").on(&points::SWAP, "machine"),
-            Verdict::pass("off").on(&points::KEY_MANAGER, "node1"),
-            Verdict::pass("off").on(&points::KEY_MANAGER, "node2"),
+            Verdict::warn("swap on /dev/sda2", "swapoff").on(&catalog::SWAP, "machine"),
+            Verdict::pass("off").on(&catalog::KEY_MANAGER, "node1"),
+            Verdict::pass("off").on(&catalog::KEY_MANAGER, "node2"),
         ];
-        Report::new("c.yaml".into(), findings)
+        DoctorReport::new("c.yaml".into(), findings)
     }
 
     #[test]

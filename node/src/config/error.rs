@@ -29,18 +29,18 @@ impl Origin {
 /// One thing that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// Where it was said.
+    /// Where the value was set.
     pub origin: Origin,
     /// Dotted path of the key; empty when the whole file is meant.
     pub key: String,
     /// What is wrong, in words.
     pub what: String,
-    /// Whether it can become right with nobody's help: a file comes later, the clock is set, a certificate is renewed.
+    /// Whether it may go away by itself: a file arrives, the clock is set, a certificate is renewed.
     pub may_pass: bool,
 }
 
 impl Problem {
-    /// One that stays until somebody mends it.
+    /// A problem that stays until somebody fixes it.
     #[must_use]
     pub fn new(origin: Origin, key: &str, what: String) -> Self {
         Self { origin, key: key.to_owned(), what, may_pass: false }

@@ -16,7 +16,7 @@ pub struct Findings<'s> {
 }
 
 impl<'s> Findings<'s> {
-    /// Ends a warning about what may well be right.
+    /// The suffix of a warning that may be a false alarm.
     pub const NOT_STRICT: &'static str = " (--strict lets this pass)";
 
     /// Nothing yet.
@@ -25,7 +25,7 @@ impl<'s> Findings<'s> {
         Self { settings, problems: Vec::new(), warnings: Vec::new() }
     }
 
-    /// The node starts all the same.
+    /// Adds a warning; the node still starts.
     pub fn warn(&mut self, key: &str, what: impl Into<String>) {
         let warning = Problem::new(self.settings.origin(key), key, what.into()).to_string();
         if !self.warnings.contains(&warning) {
@@ -55,7 +55,7 @@ impl<'s> Findings<'s> {
         }
     }
 
-    /// The warnings.
+    /// The warnings, or the problems if there are any.
     pub fn finish(self) -> Result<Vec<String>, ConfigError> {
         if self.problems.is_empty() { Ok(self.warnings) } else { Err(ConfigError(self.problems)) }
     }

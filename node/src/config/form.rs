@@ -1,4 +1,4 @@
-//! What the value of a configuration key may look like, and how that is told to people.
+//! What the value of a configuration key may look like, and how error messages describe that.
 
 /// The networks that are built in.
 pub const NETWORKS: &[&str] = consigner_rules::Network::NAMES;

@@ -1,4 +1,4 @@
-//! From the text of one value to its type. The error says what was found; the caller adds what is allowed.
+//! Parsers for the text of one value.
 
 use consigner_net::HostAllowlist;
 use std::net::{IpAddr, SocketAddr};
@@ -61,7 +61,7 @@ pub fn service_url(text: &str) -> Option<String> {
     loopback.then(|| url.to_owned())
 }
 
-/// `https://HOST[:PORT]/PATH`; without TLS only on this machine, because whoever changes the answer makes the rules.
+/// `https://HOST[:PORT]/PATH`; without TLS only on this machine, because the answer decides who gets in.
 pub fn link(text: &str) -> Option<String> {
     let (scheme, rest) = text.split_once("://")?;
     let (authority, path) = rest.split_once('/').map_or((rest, ""), |(authority, path)| (authority, path));
@@ -133,7 +133,7 @@ pub fn duration(text: &str) -> Option<Duration> {
     (duration > Duration::ZERO && duration <= DURATION_MAX).then_some(duration)
 }
 
-/// No timer of a node is longer than a day; more is a slip of the finger, and sums of timers must not overflow.
+/// No timer of a node is longer than a day; more is a typo, and sums of timers must not overflow.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// One of the words of a form, in any case, and the spellings of Web3Signer that mean the same.

@@ -1,7 +1,7 @@
 //! Who may ask what.
 
 use super::listeners::allows_anybody;
-use crate::doctor::finding::Verdict;
+use crate::doctor::report::Verdict;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config};
 use consigner_storage::audit::{Anchor, Expect, VerifyError, VerifyReport, verify};
@@ -122,7 +122,7 @@ pub fn audit(config: &Config) -> Verdict {
 /// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if it was asked.
 pub async fn audit_log(config: &Config, anchors: Option<Vec<Anchor>>) -> Verdict {
     let Some(audit) = config.audit.clone() else { return Verdict::skip("no audit log is kept") };
-    let was_asked = anchors.is_some();
+    let has_anchors = anchors.is_some();
     let expect = Expect {
         anchors,
         // Zero stands in for an id that is missing or wrong.
@@ -132,16 +132,16 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<Anchor>>) -> Verdict
         ..Expect::default()
     };
     match tokio::task::spawn_blocking(move || verify(&audit.dir, &expect, &mut |_, _| ())).await {
-        Ok(verified) => record(&verified, was_asked),
+        Ok(verified) => record(&verified, has_anchors),
         Err(error) => Verdict::skip(format!("reading was interrupted: {error}")),
     }
 }
 
-/// What became of the verification of a record; `was_asked` says whether the cluster's anchors were compared.
-pub fn record(verified: &Result<VerifyReport, VerifyError>, was_asked: bool) -> Verdict {
+/// What became of the verification of a record; `has_anchors` says whether the cluster's anchors were compared.
+pub fn record(verified: &Result<VerifyReport, VerifyError>, has_anchors: bool) -> Verdict {
     match verified {
         // A chain that is consistent in itself proves nothing against somebody who has the node's key.
-        Ok(VerifyReport { lines, .. }) if !was_asked => Verdict::warn(
+        Ok(VerifyReport { lines, .. }) if !has_anchors => Verdict::warn(
             format!("{lines} lines hold; not compared with the cluster's anchors"),
             "`consigner audit verify --config FILE --endpoint URL,URL`, with other nodes' URLs",
         ),

@@ -1,5 +1,5 @@
 use super::*;
-use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
+use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use std::time::Duration;
 
 #[test]

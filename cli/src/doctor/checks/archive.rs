@@ -1,6 +1,6 @@
 //! The archive: how the database is spoken to, whether records are kept, whether the export keeps up.
 
-use crate::doctor::finding::Verdict;
+use crate::doctor::report::Verdict;
 use consigner_api::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
 use consigner_raft::OutboxLevel;
@@ -107,7 +107,7 @@ fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Status;
+    use crate::doctor::report::Status;
     use consigner_api::{ArchiveTrouble, ExporterStatus};
     use consigner_raft::OutboxStatus;
 

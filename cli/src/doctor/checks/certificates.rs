@@ -1,6 +1,6 @@
 //! Certificates, CAs and revocation lists.
 
-use crate::doctor::finding::Verdict;
+use crate::doctor::report::Verdict;
 use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
@@ -207,7 +207,7 @@ pub fn revocation(config: &Config) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Status::{Fail, Pass, Warn};
+    use crate::doctor::report::Status::{Fail, Pass, Warn};
 
     const NOW: i64 = 1_800_000_000;
 

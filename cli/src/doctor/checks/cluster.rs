@@ -1,6 +1,6 @@
-//! The nodes together.
+//! Checks across the nodes of a cluster.
 
-use crate::doctor::finding::Verdict;
+use crate::doctor::report::Verdict;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::wire::MemberStatus;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,7 +124,7 @@ impl ClockOffset {
 /// The surest difference between any two clocks, the asking one included.
 pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
     if offsets.is_empty() {
-        return Verdict::skip("no node told its time");
+        return Verdict::skip("no node reported its time");
     }
     let here = [("this machine".to_owned(), ClockOffset { low: 0.0, high: 0.0 })];
     let all: Vec<(String, ClockOffset)> =
@@ -152,7 +152,7 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
+    use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
     use consigner_raft::{Member, NodeStatus, Role};
 
     fn node(id: u64, applied: Option<u64>, digest: &str, not_ready: Option<&str>) -> MemberStatus {

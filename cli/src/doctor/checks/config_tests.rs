@@ -1,22 +1,22 @@
 //! What the checks of a configuration say about each setting.
 
-use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
 use crate::doctor::offline::examine;
-use crate::doctor::subject::Subject;
+use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
+use crate::doctor::setup::NodeSetup;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, SystemTime};
 
-/// The status of a point for a configuration of `KEY=VALUE` words.
+/// The status of a check for a configuration of `KEY=VALUE` words.
 fn status(id: &str, words: &str, policy: Option<u64>) -> Status {
     let mut settings = Settings::default();
     for (key, value) in words.split_whitespace().map(|word| word.split_once('=').unwrap()) {
         settings.set(keys::find(key).unwrap(), value, Origin::COMMAND_LINE);
     }
     let config = Config::with_problems(&settings).0;
-    let node = Subject { name: "node1".into(), settings, config, user: User::this_process(), start: Ok(Vec::new()) };
+    let node = NodeSetup { name: "node1".into(), settings, config, user: User::this_process(), start: Ok(Vec::new()) };
     let finding = examine(&node, policy).into_iter().find(|finding| finding.id == id).unwrap();
     assert!(!finding.reason.contains("hunter2"), "{finding:?}");
     finding.status

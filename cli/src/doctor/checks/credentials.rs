@@ -1,7 +1,7 @@
 //! How a node logs in to vaults and key services, and how it reaches them.
 
-use crate::doctor::finding::Verdict;
-use crate::doctor::subject::Subject;
+use crate::doctor::report::Verdict;
+use crate::doctor::setup::NodeSetup;
 use consigner_base::error::one_line;
 use consigner_keys::remote::ClientSecret;
 use consigner_keys::source::{KeyConfigSource, Material, RemoteSecret, SourceError, VaultSecretAuth};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Long-lived credentials in files, in URLs and in key configuration documents.
-pub fn logins(node: &Subject) -> Verdict {
+pub fn logins(node: &NodeSetup) -> Verdict {
     let KeysConfig { sealer, source, .. } = &node.config.keys;
     let written = |key: &str| node.settings.text(key).unwrap_or_default();
     let vault = |section: &str, auth: &VaultAuth| {

@@ -1,7 +1,7 @@
 //! Permissions and owners of the configuration, the secrets, the key sources and the data directory.
 
-use crate::doctor::finding::Verdict;
-use crate::doctor::subject::Subject;
+use crate::doctor::report::Verdict;
+use crate::doctor::setup::NodeSetup;
 use consigner_keys::source::{Passwords, Reader};
 use consigner_node::config::SourceConfig;
 use consigner_node::files::{FOREIGN_MODE_BITS, loose_mode};
@@ -22,7 +22,7 @@ const FILES_MAX: usize = 2 * consigner_keys::source::KEYSTORES_MAX;
 const DEPTH_MAX: usize = 4;
 
 /// The node's user. If nobody was named or found, that is the owner of the data directory.
-fn node_user(node: &Subject) -> Reader {
+fn node_user(node: &NodeSetup) -> Reader {
     match node.data_dir().and_then(|dir| dir.metadata().ok()) {
         Some(dir) if node.user.found_by.is_none() && dir.uid() != node.user.reader.uid => {
             Reader { uid: dir.uid(), groups: vec![dir.gid()] }
@@ -32,7 +32,7 @@ fn node_user(node: &Subject) -> Reader {
 }
 
 /// Judges a file that is there and that the node's user can read. `judge` also gets "WHAT: PATH has mode MODE".
-fn inspect(node: &Subject, what: &str, path: &Path, judge: impl FnOnce(&Metadata, String) -> Verdict) -> Verdict {
+fn inspect(node: &NodeSetup, what: &str, path: &Path, judge: impl FnOnce(&Metadata, String) -> Verdict) -> Verdict {
     let named = format!("{what}: {}", path.display());
     match (path.metadata(), node.user.obstacle(path, user::READ)) {
         (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => {
@@ -45,7 +45,7 @@ fn inspect(node: &Subject, what: &str, path: &Path, judge: impl FnOnce(&Metadata
 }
 
 /// Judges a secret by the rule of a start, see [`loose_mode`].
-fn secret(node: &Subject, what: &str, path: &Path, reader: Option<&Reader>) -> Verdict {
+fn secret(node: &NodeSetup, what: &str, path: &Path, reader: Option<&Reader>) -> Verdict {
     inspect(node, what, path, |metadata, mode| match loose_mode(reader, metadata) {
         Some(_) => {
             Verdict::fail(format!("{mode}; others can read or change it"), format!("chmod 600 {}", path.display()))
@@ -55,7 +55,7 @@ fn secret(node: &Subject, what: &str, path: &Path, reader: Option<&Reader>) -> V
 }
 
 /// Whether others can change the configuration file.
-pub fn configuration(node: &Subject) -> Verdict {
+pub fn configuration(node: &NodeSetup) -> Verdict {
     let path = &node.settings.file;
     inspect(node, "configuration", path, |metadata, mode| match metadata.mode() & FOREIGN_WRITE_BITS {
         0 => Verdict::pass("others cannot change it"),
@@ -64,7 +64,7 @@ pub fn configuration(node: &Subject) -> Verdict {
 }
 
 /// Private keys, key files, tokens and passwords.
-pub fn secrets(node: &Subject) -> Verdict {
+pub fn secrets(node: &NodeSetup) -> Verdict {
     let reader = node_user(node);
     let files = node.config.secret_files();
     let verdicts =
@@ -73,7 +73,7 @@ pub fn secrets(node: &Subject) -> Verdict {
 }
 
 /// Keystores, their passwords and key configuration files.
-pub fn sources(node: &Subject, sources: &SourceFiles) -> Verdict {
+pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     let reader = node_user(node);
     let verdicts = sources.files.iter().map(|path| secret(node, "key source", path, Some(&reader)));
     let good = match sources.files.len() {
@@ -84,7 +84,7 @@ pub fn sources(node: &Subject, sources: &SourceFiles) -> Verdict {
 }
 
 /// Whether others can look into the data directory, or change it.
-pub fn data_dir(node: &Subject) -> Verdict {
+pub fn data_dir(node: &NodeSetup) -> Verdict {
     let Some(dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
     if !dir.exists() {
         return Verdict::skip(format!("{} is not there yet", dir.display()));
@@ -98,7 +98,7 @@ pub fn data_dir(node: &Subject) -> Verdict {
 }
 
 /// Whether all files belong to the node's user or to root: any other owner could replace them.
-pub fn owners(node: &Subject, sources: &SourceFiles) -> Verdict {
+pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     let uid = node_user(node).uid;
     let mut paths: Vec<&Path> = node.config.secret_files().iter().map(|file| file.path).collect();
     paths.extend(sources.files.iter().map(PathBuf::as_path).chain(node.data_dir()).chain([&*node.settings.file]));

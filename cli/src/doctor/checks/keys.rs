@@ -1,7 +1,7 @@
 //! Validator keys and what seals them.
 
-use crate::doctor::finding::Verdict;
-use crate::doctor::subject::Subject;
+use crate::doctor::report::Verdict;
+use crate::doctor::setup::NodeSetup;
 use consigner_api::wire::DataKeyEntry;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
 use consigner_node::config::{Config, SealerConfig};
@@ -32,7 +32,7 @@ pub fn sealer(sealer: &SealerConfig) -> Verdict {
 }
 
 /// Whether a copy of the data directory would hold the key that opens it.
-pub fn at_rest(node: &Subject) -> Verdict {
+pub fn at_rest(node: &NodeSetup) -> Verdict {
     let Some(data_dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
     let secrets = node.config.secret_files();
     if let Some(file) = secrets.iter().find(|file| file.is_master_key && file.path.starts_with(data_dir)) {
@@ -161,7 +161,7 @@ pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Status::{self, Fail, Pass, Warn};
+    use crate::doctor::report::Status::{self, Fail, Pass, Warn};
 
     #[test]
     fn data_keys_that_are_closed_or_left_behind() {

@@ -1,7 +1,7 @@
 //! Listeners: addresses, host allowlists, client certificates, TLS versions.
 
-use crate::doctor::finding::Verdict;
-use crate::doctor::subject::Subject;
+use crate::doctor::report::Verdict;
+use crate::doctor::setup::NodeSetup;
 use consigner_net::door::IpAllowlist;
 use consigner_net::tls::{CipherSuites, ClientAuth, TlsVersion};
 use consigner_node::config::{Config, Listener};
@@ -15,7 +15,7 @@ pub fn allows_anybody(list: &IpAllowlist) -> bool {
 }
 
 /// Where the node listens, and who may connect.
-pub fn bind(node: &Subject) -> Verdict {
+pub fn bind(node: &NodeSetup) -> Verdict {
     let judge = |section: &str, listen: SocketAddr, allowlist: &IpAllowlist| {
         let fix = format!("{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it");
         let list = node.settings.texts(&format!("{section}.ip-allowlist")).join(", ");
@@ -36,7 +36,7 @@ pub fn bind(node: &Subject) -> Verdict {
 }
 
 /// Which Host headers are served.
-pub fn hosts(node: &Subject) -> Verdict {
+pub fn hosts(node: &NodeSetup) -> Verdict {
     let listeners = node.config.client_listeners().into_iter().map(|one| (one.section, &one.host_allowlist));
     let metrics = node.config.metrics.iter().map(|metrics| ("metrics", &metrics.host_allowlist));
     Verdict::all(listeners.chain(metrics).map(|(section, allowlist)| {

@@ -1,6 +1,6 @@
 //! The machine: volumes, swap, clock.
 
-use crate::doctor::finding::Verdict;
+use crate::doctor::report::Verdict;
 
 /// What lies below a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Volume {
 pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
     let fix = "dm-crypt (LUKS) below the data directory, or a volume that its provider encrypts";
     let Some(Volume { file_system, source, dm_uuids }) = volume else {
-        return Verdict::warn(format!("what lies below {directory} is not to be seen"), fix);
+        return Verdict::warn(format!("what lies below {directory} cannot be determined"), fix);
     };
     if dm_uuids.iter().any(|uuid| uuid.starts_with("CRYPT-")) {
         return Verdict::pass(format!("{directory} lies on dm-crypt ({source})"));
@@ -30,41 +30,41 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
 
 /// Swap areas of `/proc/swaps`; `encrypted` says of a device whether it is.
 pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
-    let Some(swaps) = swaps else { return Verdict::skip("/proc/swaps is not to be read") };
+    let Some(swaps) = swaps else { return Verdict::skip("/proc/swaps cannot be read") };
     let areas = swaps.lines().skip(1).filter_map(|line| line.split_whitespace().next());
     let open: Vec<&str> = areas.filter(|area| !area.starts_with("/dev/zram") && !encrypted(area)).collect();
     if open.is_empty() {
-        return Verdict::pass("no swap on an open disk");
+        return Verdict::pass("no swap on an unencrypted disk");
     }
     let reason = format!("swap on {}: what is not locked in memory may be written there", open.join(", "));
     Verdict::warn(reason, "swapoff, zram, or swap on dm-crypt")
 }
 
-/// Whether something keeps the clock right.
+/// Whether the clock is synchronised.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Sync {
-    /// It says so.
+pub enum ClockSync {
+    /// The named service says that it is.
     Yes(String),
-    /// It says that it does not.
+    /// The named service says that it is not.
     No(String),
-    /// Nobody can be asked.
+    /// No service answers.
     Unknown,
 }
 
 /// Clock synchronisation. No slashable signature depends on a clock; certificates, tokens and `future-slots` do.
-pub fn clock(sync: &Sync) -> Verdict {
+pub fn clock(sync: &ClockSync) -> Verdict {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
-        Sync::Yes(who) => Verdict::pass(format!("synchronised, says {who}")),
-        Sync::No(who) => Verdict::fail(format!("not synchronised, says {who}"), fix),
-        Sync::Unknown => Verdict::warn("neither chrony nor systemd says whether the clock is synchronised", fix),
+        ClockSync::Yes(who) => Verdict::pass(format!("synchronised, says {who}")),
+        ClockSync::No(who) => Verdict::fail(format!("not synchronised, says {who}"), fix),
+        ClockSync::Unknown => Verdict::warn("neither chrony nor systemd says whether the clock is synchronised", fix),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Status::{Fail, Pass, Skip, Warn};
+    use crate::doctor::report::Status::{Fail, Pass, Skip, Warn};
 
     #[test]
     fn volumes() {
@@ -100,9 +100,11 @@ mod tests {
 
     #[test]
     fn clocks() {
-        for (sync, status) in
-            [(Sync::Yes("chrony".into()), Pass), (Sync::No("systemd".into()), Fail), (Sync::Unknown, Warn)]
-        {
+        for (sync, status) in [
+            (ClockSync::Yes("chrony".into()), Pass),
+            (ClockSync::No("systemd".into()), Fail),
+            (ClockSync::Unknown, Warn),
+        ] {
             assert_eq!(clock(&sync).status, status, "{sync:?}");
         }
     }

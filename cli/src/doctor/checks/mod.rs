@@ -1,4 +1,4 @@
-//! The checks: each judges one point.
+//! The checks, by topic.
 
 pub mod access;
 pub mod archive;

@@ -1,6 +1,6 @@
 //! The running process: what the kernel says of it below `/proc/PID`.
 
-use crate::doctor::finding::Verdict;
+use crate::doctor::report::Verdict;
 
 /// Locked pages of a node with one key; a node that locks nothing has none.
 const LOCKED_KIB_MIN: u64 = 1;
@@ -60,14 +60,14 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
         ),
         (Some(0), _) => Verdict::pass("the limit is 0"),
         (Some(_), _) => Verdict::fail("a crash would write keys into a core file", fix),
-        (None, _) => Verdict::skip("/proc/PID/limits is not to be read"),
+        (None, _) => Verdict::skip("/proc/PID/limits cannot be read"),
     }
 }
 
 /// Locked memory of a process that has keys.
 pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
-    let Some(limit) = process.memlock_max else { return Verdict::skip("/proc/PID/limits is not to be read") };
+    let Some(limit) = process.memlock_max else { return Verdict::skip("/proc/PID/limits cannot be read") };
     match process.locked_kib {
         Some(locked) if locked >= LOCKED_KIB_MIN => Verdict::pass(format!("{locked} KiB are locked")),
         Some(_) if holds_keys => Verdict::fail("no memory is locked: keys may be written to swap", fix),
@@ -79,7 +79,7 @@ pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::finding::Status::{Fail, Pass, Skip, Warn};
+    use crate::doctor::report::Status::{Fail, Pass, Skip, Warn};
 
     const LIMITS: &str = "Limit                     Soft Limit           Hard Limit           Units
 Max core file size        0                    unlimited            bytes

@@ -1,13 +1,13 @@
 //! Judges what a probe saw.
 
-use super::Seen;
-use crate::doctor::finding::Verdict;
+use super::ProbeResult;
+use crate::doctor::report::Verdict;
 
 const NOT_OURS: &str = "something other than this program answers there, or stands in front of it";
 const USE_TLS: &str = "TLS on every listener but metrics";
 
 /// Whether a caller without a certificate gets in.
-pub fn mutual_tls(listener: &str, seen: &Seen) -> Verdict {
+pub fn mutual_tls(listener: &str, seen: &ProbeResult) -> Verdict {
     match seen.certificate {
         _ if seen.accepts_anonymous => Verdict::fail(
             format!("{listener}: a handshake without a certificate succeeds"),
@@ -22,7 +22,7 @@ pub fn mutual_tls(listener: &str, seen: &Seen) -> Verdict {
 }
 
 /// Which versions and suites are accepted.
-pub fn versions(listener: &str, seen: &Seen) -> Verdict {
+pub fn versions(listener: &str, seen: &ProbeResult) -> Verdict {
     match (seen.certificate.is_some(), seen.tls13) {
         _ if !seen.weak.is_empty() => Verdict::fail(format!("{listener} accepts {}", seen.weak.join(", ")), NOT_OURS),
         (true, true) => Verdict::pass(format!("{listener}: TLS 1.2 and 1.3; 1.0, 1.1 and weak suites are refused")),
@@ -33,7 +33,7 @@ pub fn versions(listener: &str, seen: &Seen) -> Verdict {
 }
 
 /// Whether plain HTTP is answered.
-pub fn plain_http(listener: &str, seen: &Seen) -> Verdict {
+pub fn plain_http(listener: &str, seen: &ProbeResult) -> Verdict {
     match &seen.plain_http {
         None => Verdict::pass(format!("{listener} does not answer plain HTTP")),
         // What some proxies say before they close.

@@ -22,7 +22,7 @@ const WEAK_OFFERS: [(&str, u16); 3] = [("TLS 1.0", 0x0301), ("TLS 1.1", 0x0302),
 
 /// What a stranger sees of a listener.
 #[derive(Debug, Clone, Default)]
-pub struct Seen {
+pub struct ProbeResult {
     /// Whether it speaks TLS 1.3.
     pub tls13: bool,
     /// The certificate that it presents over TLS 1.2, if it speaks that.
@@ -36,7 +36,7 @@ pub struct Seen {
 }
 
 /// Probes one listener; fails if nothing listens there.
-pub async fn look(address: &str, host: &str) -> io::Result<Seen> {
+pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
     timeout(DEADLINE, TcpStream::connect(address)).await??;
     let tls12 = handshake::anonymous(address, host, &TLS12, DEADLINE).await;
     let tls13 = handshake::anonymous(address, host, &TLS13, DEADLINE).await;
@@ -50,7 +50,7 @@ pub async fn look(address: &str, host: &str) -> io::Result<Seen> {
     let request = format!("GET /upcheck HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
     let answer = exchange(address, request.as_bytes(), 1024).await.unwrap_or_default();
     let first_line = String::from_utf8_lossy(&answer).lines().next().map(str::to_owned);
-    Ok(Seen {
+    Ok(ProbeResult {
         tls13: tls13.certificate.is_some(),
         certificate: tls12.certificate,
         accepts_anonymous: tls12.completed,

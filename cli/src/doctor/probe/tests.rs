@@ -1,5 +1,5 @@
 use super::*;
-use crate::doctor::finding::Status::{self, Fail, Pass, Skip, Warn};
+use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use consigner_net::ReloadableTls;
 use consigner_net::ServerTls;
 use consigner_net::door::{Door, DoorConfig, DoorLimits};
@@ -8,8 +8,8 @@ use consigner_node::certs::CertificateDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// A door of `net` that serves nothing; its address. It ends with the token.
-async fn door(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop: &CancellationToken) -> String {
+/// A listener of `net` that serves nothing; its address. It ends with the token.
+async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop: &CancellationToken) -> String {
     let certificates = CertificateDir::new(dir.to_owned());
     certificates.ensure(std::iter::once("node1")).unwrap();
     let (cert, key, client_ca) = (certificates.cert("node1"), certificates.key("node1"), certificates.cert("ca"));
@@ -33,7 +33,7 @@ async fn door(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop: &C
 }
 
 #[tokio::test]
-async fn a_strict_door_is_seen_to_be_strict_and_a_lax_one_lax() {
+async fn a_strict_listener_is_seen_to_be_strict_and_a_lax_one_lax() {
     let (dir, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
     type Change = fn(&mut DoorTls);
     let cases: [(Change, Status, Status); 3] = [
@@ -42,7 +42,7 @@ async fn a_strict_door_is_seen_to_be_strict_and_a_lax_one_lax() {
         (|tls| tls.versions.min = TlsVersion::Tls13, Skip, Pass),
     ];
     for (number, (change, certificate, versions)) in cases.into_iter().enumerate() {
-        let address = door(dir.path(), change, &stop).await;
+        let address = listener(dir.path(), change, &stop).await;
         let seen = look(&address, "localhost").await.unwrap();
         assert_eq!(judge::mutual_tls("d", &seen).status, certificate, "{number}: {seen:?}");
         assert_eq!(judge::versions("d", &seen).status, versions, "{number}: {seen:?}");
@@ -122,13 +122,13 @@ async fn where_nobody_listens_is_an_error() {
 
 #[test]
 fn what_is_said_of_what_was_seen() {
-    let good = Seen { tls13: true, certificate: Some(CertificateInfo::default()), ..Seen::default() };
+    let good = ProbeResult { tls13: true, certificate: Some(CertificateInfo::default()), ..ProbeResult::default() };
     for (seen, versions) in [
         (good.clone(), Pass),
-        (Seen { certificate: None, ..good.clone() }, Pass),
-        (Seen { tls13: false, ..good.clone() }, Warn),
-        (Seen::default(), Fail),
-        (Seen { weak: vec!["a weak cipher suite"], ..good.clone() }, Fail),
+        (ProbeResult { certificate: None, ..good.clone() }, Pass),
+        (ProbeResult { tls13: false, ..good.clone() }, Warn),
+        (ProbeResult::default(), Fail),
+        (ProbeResult { weak: vec!["a weak cipher suite"], ..good.clone() }, Fail),
     ] {
         assert_eq!(judge::versions("d", &seen).status, versions, "{seen:?}");
     }

@@ -1,4 +1,4 @@
-//! Turns what a loader logs into warnings: it logs because it runs at every reload, too, and a check has no log.
+//! Turns the log lines of a loader into warnings. Loaders log because they also run on reload; a check has no log.
 
 use crate::config::Findings;
 use std::fmt::{Debug, Write as _};
@@ -11,7 +11,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 /// Runs `load`; each line that it logs at WARN or ERROR becomes a warning about `key`.
 pub(super) fn as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl FnOnce() -> T) -> T {
     let (sender, lines) = channel();
-    let loaded = tracing::subscriber::with_default(tracing_subscriber::registry().with(Lines(sender)), load);
+    let loaded = tracing::subscriber::with_default(tracing_subscriber::registry().with(WarningCollector(sender)), load);
     lines.try_iter().for_each(|line| findings.warn(key, line));
     loaded
 }
@@ -19,14 +19,14 @@ pub(super) fn as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl 
 /// [`as_warnings`] for a loader that waits.
 pub(super) async fn awaited_as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl Future<Output = T>) -> T {
     let (sender, lines) = channel();
-    let loaded = load.with_subscriber(tracing_subscriber::registry().with(Lines(sender))).await;
+    let loaded = load.with_subscriber(tracing_subscriber::registry().with(WarningCollector(sender))).await;
     lines.try_iter().for_each(|line| findings.warn(key, line));
     loaded
 }
 
-struct Lines(Sender<String>);
+struct WarningCollector(Sender<String>);
 
-impl<S: Subscriber> Layer<S> for Lines {
+impl<S: Subscriber> Layer<S> for WarningCollector {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         if *event.metadata().level() > Level::WARN {
             return;

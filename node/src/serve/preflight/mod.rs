@@ -1,7 +1,7 @@
 //! Everything of a start that comes before sockets and the lock on the data directory.
 //!
-//! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw the result away, so what
-//! they pass, starts. What a node can work with is a warning; so is every line that a loader logs at WARN.
+//! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw the result away, so a
+//! configuration that they accept also starts. What a node can live with is a warning, as is every line that a loader logs.
 
 mod allowlists;
 mod certificates;
@@ -35,7 +35,7 @@ pub struct Prepared {
     pub(super) secrets: Secrets,
 }
 
-/// What a node proves itself with, and checks others by.
+/// The node's own credentials, and what it verifies others with.
 pub(super) struct Secrets {
     pub(super) certificates: Certificates,
     pub(super) sealers: Sealers,
@@ -89,7 +89,7 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
     std::thread::scope(|scope| scope.spawn(loading).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// What does not keep a node from starting, but from doing all of its work.
+/// Warns of what lets a node start, but keeps it from doing all of its work.
 fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
     // It need not be there: it comes before the node joins, and goes afterwards.
     if let Some(file) = config.node.join_token_file.as_deref().filter(|file| file.try_exists().unwrap_or(true)) {

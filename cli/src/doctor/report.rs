@@ -1,17 +1,17 @@
 //! What a check says, and the report of all of them with its stable JSON form.
 
-use super::points::{Group, POINTS, Point};
+use super::catalog::{CHECKS, Check, Group};
 use serde::Serialize;
 
-/// How a point stands.
+/// The outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Status {
     /// As the guidelines ask.
     Pass,
-    /// It could not be looked at; the reason says why. Never a silent pass.
+    /// The check could not be made; the reason says why.
     Skip,
-    /// Allowed, but weaker than it could be, or not to be seen from here.
+    /// Allowed but weaker than it could be, or not visible from here.
     Warn,
     /// Against the guidelines.
     Fail,
@@ -32,11 +32,11 @@ impl Status {
 /// What one check says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    /// How it stands.
+    /// The outcome.
     pub status: Status,
     /// What was seen.
     pub reason: String,
-    /// What to do about it; there for WARN and FAIL.
+    /// What to do about it; set for WARN and FAIL.
     pub fix: Option<String>,
 }
 
@@ -51,17 +51,17 @@ impl Verdict {
         Self { status: Status::Skip, reason: reason.into(), fix: None }
     }
 
-    /// Weaker than it could be, and the cure.
+    /// Weaker than it could be, and how to fix it.
     pub fn warn(reason: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { status: Status::Warn, reason: reason.into(), fix: Some(fix.into()) }
     }
 
-    /// Against the guidelines, and the cure.
+    /// Against the guidelines, and how to fix it.
     pub fn fail(reason: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { status: Status::Fail, reason: reason.into(), fix: Some(fix.into()) }
     }
 
-    /// Several looks at one point: the worst ones with all that they say, or `good` when there is nothing to say.
+    /// Joins the verdicts that have the worst status; if all pass, the reason is `good`.
     pub fn worst(verdicts: impl IntoIterator<Item = Self>, good: impl Into<String>) -> Self {
         let verdicts: Vec<Self> = verdicts.into_iter().collect();
         let status = verdicts.iter().map(|verdict| verdict.status).max().unwrap_or(Status::Pass);
@@ -87,10 +87,10 @@ impl Verdict {
         Self::worst(verdicts, good)
     }
 
-    /// The verdict as a finding about a point.
-    pub fn on(self, point: &Point, scope: impl Into<String>) -> Finding {
+    /// The verdict as a finding about a check.
+    pub fn on(self, check: &Check, scope: impl Into<String>) -> Finding {
         let Self { status, reason, fix } = self;
-        let Point { id, group, title } = *point;
+        let Check { id, group, title } = *check;
         Finding { id, group, title, scope: scope.into(), status, reason, fix }
     }
 }
@@ -98,15 +98,15 @@ impl Verdict {
 /// One line of the report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Stable name of the point.
+    /// Stable name of the check.
     pub id: &'static str,
     /// Which part of the guidelines.
     pub group: Group,
-    /// The point, for people.
+    /// The check, for people.
     pub title: &'static str,
     /// What it is about: a node's name, `cluster`, `machine`.
     pub scope: String,
-    /// How it stands.
+    /// The outcome.
     pub status: Status,
     /// What was seen.
     pub reason: String,
@@ -117,14 +117,14 @@ pub struct Finding {
 
 /// All findings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Report {
+pub struct DoctorReport {
     /// What was examined: a file, a directory, endpoints.
     pub subject: String,
     /// Version of the program that looked.
     pub version: &'static str,
     /// How many there are of each status.
     pub summary: Summary,
-    /// In the order of the points.
+    /// In the order of the checks.
     pub findings: Vec<Finding>,
 }
 
@@ -141,10 +141,10 @@ pub struct Summary {
     pub skip: usize,
 }
 
-impl Report {
-    /// Sorts the findings by their point; those of one point keep their order.
+impl DoctorReport {
+    /// Sorts the findings by their check; those of one check keep their order.
     pub fn new(subject: String, mut findings: Vec<Finding>) -> Self {
-        findings.sort_by_key(|finding| (finding.group, POINTS.iter().position(|point| point.id == finding.id)));
+        findings.sort_by_key(|finding| (finding.group, CHECKS.iter().position(|check| check.id == finding.id)));
         let count = |status| findings.iter().filter(|finding| finding.status == status).count();
         let summary = Summary {
             pass: count(Status::Pass),
@@ -155,7 +155,7 @@ impl Report {
         Self { subject, version: env!("CARGO_PKG_VERSION"), summary, findings }
     }
 
-    /// Whether the command may end well: no FAIL, and with `strict` no WARN either.
+    /// Whether the exit code is 0: no FAIL, and with `strict` no WARN either.
     pub const fn is_good(&self, strict: bool) -> bool {
         self.summary.fail == 0 && !(strict && self.summary.warn > 0)
     }
@@ -163,7 +163,7 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use super::super::points;
+    use super::super::catalog;
     use super::*;
 
     #[test]
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn only_fail_makes_it_bad_and_strict_takes_warn_for_it() {
-        let report = |verdict: Verdict| Report::new("x".into(), vec![verdict.on(&points::SWAP, "machine")]);
+        let report = |verdict: Verdict| DoctorReport::new("x".into(), vec![verdict.on(&catalog::SWAP, "machine")]);
         for (verdict, plain, strict) in [
             (Verdict::pass(""), true, true),
             (Verdict::skip(""), true, true),
@@ -196,18 +196,18 @@ mod tests {
     #[test]
     fn the_json_form_is_stable() {
         let findings = vec![
-            Verdict::fail("r", "f").on(&points::SWAP, "machine"),
-            Verdict::pass("fine").on(&points::SEALER, "node1"),
+            Verdict::fail("r", "f").on(&catalog::SWAP, "machine"),
+            Verdict::pass("fine").on(&catalog::SEALER, "node1"),
         ];
-        let json = serde_json::to_value(Report::new("consigner.yaml".into(), findings)).unwrap();
+        let json = serde_json::to_value(DoctorReport::new("consigner.yaml".into(), findings)).unwrap();
         let expected = serde_json::json!({
             "subject": "consigner.yaml",
             "version": env!("CARGO_PKG_VERSION"),
             "summary": {"pass": 1, "warn": 0, "fail": 1, "skip": 0},
             "findings": [
-                {"id": "keys.sealer", "group": "keys", "title": points::SEALER.title, "scope": "node1",
+                {"id": "keys.sealer", "group": "keys", "title": catalog::SEALER.title, "scope": "node1",
                  "status": "PASS", "reason": "fine"},
-                {"id": "host.swap", "group": "host", "title": points::SWAP.title, "scope": "machine",
+                {"id": "host.swap", "group": "host", "title": catalog::SWAP.title, "scope": "machine",
                  "status": "FAIL", "reason": "r", "fix": "f"},
             ],
         });

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// One node's configuration, which may have mistakes.
 #[derive(Debug)]
-pub struct Subject {
+pub struct NodeSetup {
     /// The node's name, or the name of the file.
     pub name: String,
     /// The values as they were written, to quote them.
@@ -20,7 +20,7 @@ pub struct Subject {
     pub start: Result<Vec<String>, ConfigError>,
 }
 
-impl Subject {
+impl NodeSetup {
     /// Fails only if the file cannot be read at all; mistakes in it end up in [`Self::start`].
     pub fn read(file: &Path, variables: &[(String, String)], user: Option<User>) -> Result<Self, ConfigError> {
         let settings = config::gather(file, variables.iter().cloned(), &[]);
