@@ -7,7 +7,7 @@ use consigner_keys::DecryptPool;
 use consigner_keys::development::interop_secret;
 use consigner_keys::generate::Mnemonic;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
-use consigner_keys::source::{Candidate, Material, Outcome, load_all};
+use consigner_keys::source::{Candidate, Loading, Material, Outcome};
 use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 use std::time::Instant;
@@ -41,10 +41,11 @@ async fn import(name: &str, kdf: Kdf, count: u64, threads: NonZeroUsize) {
     };
     let pool = DecryptPool::new(threads, GIBIBYTE);
     let (cpu, start) = (cpu_s(), Instant::now());
-    let loaded = load_all((0..count).map(candidate).collect(), pool, None, |_| false, |_, _| {}).await;
+    let mut loading = Loading::new((0..count).map(candidate).collect(), pool, None, |_| false);
+    while let Some(loaded) = loading.next().await {
+        assert!(!matches!(loaded.outcome, Outcome::Failed(_)), "{loaded:?}");
+    }
     let (cpu, wall) = (cpu_s() - cpu, start.elapsed().as_secs_f64());
-    let failed = loaded.iter().filter(|loaded| matches!(loaded.outcome, Outcome::Failed(_))).count();
-    assert_eq!(failed, 0);
     let (count, memory) = (count as f64, made.memory_bytes() >> 20);
     println!(
         "{name}, {memory} MiB, {threads} threads: {:.2} keystores/s, {:.3} CPU s each, {:.2} keystores per CPU s",

@@ -39,6 +39,7 @@ pub mod backup;
 pub mod bls;
 pub mod custody;
 pub mod development;
+mod file;
 pub mod generate;
 pub mod keyring;
 pub mod keystore;

@@ -85,7 +85,10 @@ fn a_key_that_was_saved_again_as_a_number_is_the_same_key_or_refused() {
     ] {
         assert!(error(&raw(rounded)).starts_with("privateKey: a program saved it as a rounded number"), "{rounded}");
     }
-    assert_eq!(error(&raw(&format!("{decimal}1"))), "the secret is not usable");
+    assert_eq!(
+        error(&raw(&format!("{decimal}1"))),
+        format!("the secret is not usable: {}", consigner_keys::BadSecret::TooLarge)
+    );
 }
 
 #[test]
@@ -169,7 +172,7 @@ fn vault_secrets_have_web3signers_defaults() {
     assert_eq!((spec.key_path.as_str(), spec.key_name.as_str()), ("/v1/secret/data/key", "value"));
     assert_eq!((spec.timeout, spec.tls_enabled), (Duration::from_secs(10), false));
     assert_eq!(spec.tls_known_servers_path, None);
-    assert!(matches!(&spec.auth, VaultSecretAuth::Token(token) if token.as_str() == "s.abc"));
+    assert!(matches!(&spec.auth, VaultSecretAuth::Token(token) if token.expose() == "s.abc"));
     assert!(!format!("{spec:?} {:?}", spec.auth).contains("s.abc"));
 
     let spec = vault(&format!(
@@ -191,8 +194,8 @@ fn aws_secrets_have_both_kinds_of_credentials() {
     let RemoteSecret::Aws(spec) = remote(&text) else { panic!() };
     assert_eq!((spec.region.as_str(), spec.secret_name.as_str()), ("eu-central-1", "validators/1"));
     let credentials = spec.credentials.as_ref().unwrap();
-    assert_eq!((credentials.access_key_id.as_str(), credentials.secret_access_key.as_str()), ("AKIA", "hidden+value"));
-    assert!(!format!("{spec:?} {credentials:?}").contains("hidden"));
+    assert_eq!((credentials.access_key_id.as_str(), credentials.secret_access_key.expose()), ("AKIA", "hidden+value"));
+    assert!(!format!("{spec:?} {credentials:?}").contains("hidden+value"));
     let text = format!("{base}authenticationMode: ENVIRONMENT\nendpointOverride: http://localhost:4566\n");
     let RemoteSecret::Aws(spec) = remote(&text) else { panic!() };
     assert!(spec.credentials.is_none());

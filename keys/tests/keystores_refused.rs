@@ -22,22 +22,21 @@ fn scrypt_document() -> Value {
 fn what_is_no_keystore_says_where() {
     let text = keystore(0, "password").to_json();
     let cut = &text.as_bytes()[..text.len() / 2];
-    let truncated = KeystoreError::Truncated { line: 1, column: cut.len() };
-    assert_eq!(Keystore::parse(cut).unwrap_err(), truncated);
+    let refusal = |bytes: &[u8]| Keystore::parse(bytes).unwrap_err().to_string();
+    assert_eq!(refusal(cut), format!("the keystore is truncated: its JSON ends at line 1 column {}", cut.len()));
     for (bytes, error) in [
-        (&b""[..], KeystoreError::Empty),
-        (b" \n", KeystoreError::Empty),
-        (b"{\n  nonsense", KeystoreError::NotJson { line: 2, column: 3 }),
-        (b"[]", KeystoreError::Field { field: "the keystore".to_owned(), expected: "an object" }),
-        (b"\"text\"", KeystoreError::Field { field: "the keystore".to_owned(), expected: "an object" }),
-        (b"\xff\xfe", KeystoreError::Empty),
-        (b"{\n\xff", KeystoreError::NotText(consigner_base::text::NotText { line: 2 })),
+        (&b""[..], "the keystore is empty"),
+        (b" \n", "the keystore is empty"),
+        (b"{\n  nonsense", "not JSON: line 2 column 3"),
+        (b"[]", "the keystore is not an object"),
+        (b"\"text\"", "the keystore is not an object"),
+        (b"\xff\xfe", "the keystore is empty"),
+        (b"{\n\xff", &consigner_base::text::NotText { line: 2 }.to_string()),
     ] {
-        assert_eq!(Keystore::parse(bytes).unwrap_err(), error, "{bytes:?}");
+        assert_eq!(refusal(bytes), error, "{bytes:?}");
     }
     let large = vec![b' '; KEYSTORE_BYTES_MAX + 1];
-    let (bytes, bytes_max) = (KEYSTORE_BYTES_MAX as u64 + 1, KEYSTORE_BYTES_MAX as u64);
-    assert_eq!(Keystore::parse(&large).unwrap_err(), KeystoreError::TooLarge { bytes, bytes_max });
+    assert_eq!(refusal(&large), "65537 bytes are too many for a keystore; at most 65536 are read");
 }
 
 #[test]
@@ -149,18 +148,18 @@ fn another_validators_key_is_refused_with_both_names() {
     let (held, named) = (interop_secret(0).public_key(), interop_secret(1).public_key());
     document["pubkey"] = json!(hex::encode(named.as_bytes()));
     let error = parse(&document).unwrap().decrypt(&Password::new("password")).unwrap_err();
-    assert_eq!(error, KeystoreError::WrongPublicKey { named, held });
     assert_eq!(error.to_string(), format!("the keystore names {named} but holds the key of {held}"));
     // The initialisation vector is not part of EIP-2335's checksum; the public key notices what the checksum cannot.
     let mut altered = self::document();
     altered["crypto"]["cipher"]["params"]["iv"] = json!("00000000000000000000000000000000");
     let error = parse(&altered).unwrap().decrypt(&Password::new("password")).unwrap_err();
-    assert!(matches!(error, KeystoreError::WrongPublicKey { .. } | KeystoreError::BadSecret(_)), "{error}");
+    let text = error.to_string();
+    assert!(text.contains("but holds the key of") || text.contains("is no secret key"), "{text}");
 }
 
 #[test]
 fn parameters_that_could_not_be_read_are_not_written() {
     let kdf = Kdf::Scrypt { log_n: 40, r: 8, p: 1 };
     let error = Keystore::encrypt(&interop_secret(0), &Password::new("p"), "", kdf).unwrap_err();
-    assert!(matches!(error, KeystoreError::Cost { .. }), "{error}");
+    assert!(error.to_string().contains("is out of bounds"), "{error}");
 }

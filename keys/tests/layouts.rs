@@ -4,9 +4,7 @@
 mod support;
 
 use consigner_keys::keystore::DecryptPool;
-use consigner_keys::source::{
-    Candidate, DirectorySource, Material, Outcome, Passwords, SourceError, Warning, load_all,
-};
+use consigner_keys::source::{Candidate, DirectorySource, Material, Outcome, Passwords, SourceError, Warning};
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -15,7 +13,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
-use support::{keystore, name, utf16, vectors, write};
+use support::{keystore, load_all, name, utf16, vectors, write};
 
 fn source(keystores: impl Into<PathBuf>, passwords: Passwords) -> DirectorySource {
     DirectorySource { keystores: keystores.into(), passwords }
@@ -294,7 +292,7 @@ fn files_that_others_can_read_are_reported() {
     let candidates = read(root, Passwords::File(open_file.clone()));
     assert_eq!(candidates.iter().map(|candidate| candidate.warnings.len()).collect::<Vec<_>>(), [1, 0]);
     write(&open_file, "\n");
-    let blank = Warning::BlankPassword { path: open_file };
+    let blank = Warning::Other(format!("the password file {} is blank", open_file.display()));
     assert_eq!(read(root, Passwords::Beside)[0].warnings, [blank]);
 }
 
@@ -307,7 +305,7 @@ async fn the_folder_of_a_key_is_a_claim_that_is_checked() {
     write(&root.join(name(2)).join("voting-keystore.json"), document.to_string());
     write(&root.join("secrets").join(name(2)), "p");
     let loaded = load_all(read(root, Passwords::Beside), DecryptPool::default(), None, |_| false, |_, _| {}).await;
-    let Outcome::Failed(error @ SourceError::WrongPublicKey { .. }) = &loaded[0].outcome else {
+    let Outcome::Failed(error @ SourceError::Invalid(_)) = &loaded[0].outcome else {
         panic!("{loaded:?}");
     };
     assert_eq!(error.to_string(), format!("the source names {} but holds the key of {}", name(2), name(1)));
@@ -405,8 +403,7 @@ fn definitions_that_cannot_be_read_are_an_error_of_the_source() {
         write(&definitions, text);
         let error = source(root, Passwords::Beside).read().unwrap_err();
         assert!(error.to_string().starts_with(&format!("cannot use {}", definitions.display())), "{error}");
-        let cause = std::error::Error::source(&error).unwrap().to_string();
-        assert!(cause.starts_with(reason), "{cause}");
+        assert!(error.to_string().contains(&format!("are disabled: {reason}")), "{error}");
     }
     for text in ["", "---\n", "--- []\n", "# none yet\n"] {
         write(&definitions, text);

@@ -6,14 +6,14 @@ mod support;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{DecryptPool, Keystore, Password};
 use consigner_keys::source::{
-    AwsSecretSpec, Candidate, Fetch, Loaded, Loading, Material, Outcome, Progress, RemoteSecret, SourceError, load_all,
+    AwsSecretSpec, Candidate, Fetch, Loaded, Loading, Material, Outcome, Progress, RemoteSecret, SourceError,
 };
 use consigner_rules::PublicKey;
 use futures::FutureExt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
-use support::keystore;
+use support::{keystore, load_all};
 
 fn candidate(origin: &str, index: u64, password: &str) -> Candidate {
     let keystore = Box::new(keystore(index, "right"));
@@ -92,7 +92,7 @@ async fn a_second_file_of_the_same_key_is_tried_when_the_first_does_not_open() {
 
 #[tokio::test]
 async fn failures_are_reported_and_do_not_stop_the_others() {
-    let failed = Candidate::failed("a", None, SourceError::Unsupported("no such thing".to_owned()));
+    let failed = Candidate::failed("a", None, SourceError::Invalid("no such thing".to_owned()));
     let raw = Candidate::raw("c", interop_secret(3));
     let mut lying = Candidate::raw("d", interop_secret(4));
     lying.public_key = Some(public_key(5));

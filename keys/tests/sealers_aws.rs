@@ -335,8 +335,8 @@ fn choosy_kms(access_key: &'static str) -> (Fake, std::sync::Arc<std::sync::Mute
 async fn tries(sealer: &AwsKmsSealer) -> Result<(), String> {
     sealer.generate(&CLUSTER).await.map(drop).map_err(|error| {
         let SealerError::Call(error) = error else { panic!("{error}") };
-        assert_eq!(error.failure, Failure::Unauthenticated, "{}", error.chain());
-        error.chain()
+        assert_eq!(error.failure, Failure::Unauthenticated, "{error}");
+        error.to_string()
     })
 }
 

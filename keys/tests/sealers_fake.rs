@@ -90,8 +90,8 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
         let text = error.to_string();
         assert!(text.starts_with(&format!("kms:GenerateDataKey for {ARN} was refused")), "{text}");
         assert!(text.contains(hint), "{text}");
-        assert!(error.chain().contains(&format!("{code}: said by the server")), "{}", error.chain());
-        assert_eq!(error.may_pass(), expected != Failure::Refused, "{code}");
+        assert!(error.to_string().contains(&format!("{code}: said by the server")), "{error}");
+        assert_eq!(error.failure.may_pass(), expected != Failure::Refused, "{code}");
         assert_eq!(server.requests().len(), 1, "{code} is not tried again");
     }
 }
@@ -155,7 +155,7 @@ async fn a_kms_that_fails_opens_the_circuit() {
     let third = failure(sealer.generate(&CLUSTER).await);
     assert!(matches!(third.failure, Failure::CircuitOpen(_)), "{third}");
     assert!(third.to_string().contains("last failure: kms:GenerateDataKey"), "{third}");
-    assert!(third.may_pass());
+    assert!(third.failure.may_pass());
     assert_eq!(server.requests().len(), 5, "nothing was sent");
 }
 
@@ -186,7 +186,7 @@ async fn an_unreachable_kms_is_named() {
     let aws = AwsConfig { region: Some("eu-central-1".into()), endpoint: Some(address.clone()), profile: None };
     let sealer = AwsKmsSealer::connect(AwsKmsConfig { key_id: ARN.into(), aws }).await.unwrap();
     let error = failure(sealer.generate(&CLUSTER).await);
-    assert_eq!(error.failure, Failure::Unreachable, "{}", error.chain());
+    assert_eq!(error.failure, Failure::Unreachable, "{error}");
     assert!(error.to_string().contains(&format!("is {address} up, and reachable from this node?")), "{error}");
 }
 
@@ -208,7 +208,7 @@ async fn answers_of_kms_that_make_no_sense_are_not_trusted() {
         let server = Fake::start(move |_, _| Reply::Json(200, said.clone()));
         let error = failure(kms(&server).await.generate(&CLUSTER).await);
         assert_eq!(error.failure, Failure::Malformed, "{reply}");
-        let everything = format!("{error} {error:?} {}", error.chain());
+        let everything = format!("{error} {error:?}");
         assert!(!everything.contains(&PLAINTEXT[..12]), "an error shows a secret: {everything}");
     }
 }
@@ -255,7 +255,7 @@ async fn vault_refusals_name_call_key_and_cure() {
         let said = error.to_string();
         assert!(said.starts_with("vault:transit/encrypt for transit/test "), "{said}");
         assert!(said.contains(hint), "{said}");
-        assert!(error.chain().contains(text), "{}", error.chain());
+        assert!(error.to_string().contains(text), "{error}");
         let calls = server.requests().iter().filter(|request| request.path.contains("encrypt")).count();
         assert_eq!(calls, if expected.retry_helps() { 4 } else { 1 }, "{text}");
     }
@@ -305,7 +305,7 @@ async fn answers_of_vault_that_make_no_sense_are_not_trusted() {
         let server = vault_server(move |_| Reply::Json(200, said.clone()));
         let error = failure(vault(&server).generate(&CLUSTER).await);
         assert_eq!(error.failure, Failure::Malformed, "{answer}");
-        let everything = format!("{error} {error:?} {}", error.chain());
+        let everything = format!("{error} {error:?}");
         assert!(!everything.contains(&secret[..16]), "an error shows what was answered: {everything}");
     }
 }
@@ -342,7 +342,7 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
     let sealers: [Box<dyn Sealer>; 2] = [Box::new(kms(&aws).await), Box::new(vault(&bao))];
     for sealer in sealers {
         let error = failure(sealer.generate(&CLUSTER).await);
-        assert!(error.chain().contains("is throttled; raise the") && error.may_pass(), "{}", error.chain());
+        assert!(error.to_string().contains("is throttled; raise the") && error.failure.may_pass(), "{error}");
         for _ in 0..10 {
             let error = failure(sealer.generate(&CLUSTER).await);
             assert!(error.failure == Failure::Throttled && error.hint.contains("asks for a pause"), "{error}");

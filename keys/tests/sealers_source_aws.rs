@@ -9,15 +9,12 @@ use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::primitives::Blob;
 use aws_sdk_secretsmanager::types::Tag;
 use consigner_keys::remote::AwsConfig;
-use consigner_keys::source::{
-    AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, RemoteSecret, fetch_aws_secret, fetcher,
-};
+use consigner_keys::source::{AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, RemoteSecret, fetcher};
 use consigner_keys::{Candidate, Material, SecretKey, SourceError};
 use consigner_rules::PublicKey;
 use sealers_support::fake::{Fake, Reply};
 use sealers_support::{Component, component, free_port, in_child};
 use std::collections::BTreeSet;
-use zeroize::Zeroizing;
 
 const REGION: &str = "us-east-1";
 const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node")];
@@ -106,7 +103,10 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
     assert_eq!(found(&read(&["validators/"], &[("team", "b")]).await), [public_key(2)].into());
     assert!(read(&["nothing/"], &[]).await.is_empty());
     let failed = errors(read(&[], &[]).await);
-    assert!(matches!(&failed[..], [(origin, SourceError::Secret(_))] if origin == "unrelated"), "{failed:?}");
+    assert!(
+        matches!(&failed[..], [(origin, SourceError::Invalid(why))] if origin == "unrelated" && why.starts_with("the secret is not usable")),
+        "{failed:?}"
+    );
 }
 
 #[tokio::test]
@@ -142,18 +142,17 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
         secret_name: name.into(),
         credentials: credentials.then(|| AwsSecretCredentials {
             access_key_id: "AKIA".into(),
-            secret_access_key: Zeroizing::new("secret access key".to_owned()),
+            secret_access_key: "secret access key".to_owned().into(),
         }),
         endpoint_override: Some(moto.address.clone()),
     };
-    assert_eq!(found(&fetch_aws_secret(&spec("mine", true)).await), [public_key(7)].into());
     let fetch = fetcher();
     for _ in 0..2 {
         assert_eq!(found(&fetch(RemoteSecret::Aws(Box::new(spec("mine", true)))).await), [public_key(7)].into());
     }
     let failed = errors(fetch(RemoteSecret::Aws(Box::new(spec("missing", true)))).await);
-    let [(origin, SourceError::Remote { call, may_pass, .. })] = &failed[..] else { panic!("{failed:?}") };
-    assert_eq!((origin.as_str(), call.as_str()), ("missing", "secretsmanager:GetSecretValue for missing"));
+    let [(origin, SourceError::Remote { error, may_pass })] = &failed[..] else { panic!("{failed:?}") };
+    assert_eq!([origin, &error.call, &error.key], ["missing", "secretsmanager:GetSecretValue", "missing"]);
     assert!(may_pass);
     let failed = errors(fetch(RemoteSecret::Aws(Box::new(spec("mine", false)))).await);
     let [(_, error @ SourceError::Remote { .. })] = &failed[..] else { panic!("{failed:?}") };

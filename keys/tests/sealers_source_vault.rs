@@ -5,9 +5,7 @@
 mod sealers_support;
 
 use consigner_keys::remote::{VaultAuth, VaultConfig};
-use consigner_keys::source::{
-    RemoteSecret, VaultKvSource, VaultSecretAuth, VaultSecretSpec, fetch_vault_secret, fetcher,
-};
+use consigner_keys::source::{RemoteSecret, VaultKvSource, VaultSecretAuth, VaultSecretSpec, fetcher};
 use consigner_keys::{Candidate, Material, SecretKey, SourceError};
 use consigner_rules::PublicKey;
 use sealers_support::bao::Bao;
@@ -110,8 +108,12 @@ async fn bad_secrets_do_not_stop_the_others_and_say_why() {
     assert!(error.to_string().contains("path \"secret/metadata/w\" { capabilities = [\"list\"] }"), "{error}");
     for path in ["..", "a/../b", "a//b"] {
         let error = source(&bao, "root", path).read().await.unwrap_err();
-        assert!(matches!(error, SourceError::Unsupported(_)), "{error}");
+        assert!(matches!(error, SourceError::Invalid(_)), "{error}");
     }
+}
+
+async fn fetch_vault_secret(spec: &VaultSecretSpec) -> Vec<Candidate> {
+    fetcher()(RemoteSecret::Vault(Box::new(spec.clone()))).await
 }
 
 fn spec(bao: &Bao, key_path: &str, key_name: &str, token: &str) -> VaultSecretSpec {
@@ -123,7 +125,7 @@ fn spec(bao: &Bao, key_path: &str, key_name: &str, token: &str) -> VaultSecretSp
         timeout: Duration::from_secs(10),
         tls_enabled: false,
         tls_known_servers_path: None,
-        auth: VaultSecretAuth::Token(Zeroizing::new(token.to_owned())),
+        auth: VaultSecretAuth::Token(token.to_owned().into()),
     }
 }
 
@@ -171,7 +173,10 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
     assert!(error.to_string().contains("is not reachable"), "{error}");
     std::fs::write(&file, "another:8200 00").unwrap();
     let failed = errors(fetch_vault_secret(&spec).await);
-    assert!(matches!(&failed[..], [(_, SourceError::Remote { may_pass: false, .. })]), "{failed:?}");
+    assert!(
+        matches!(&failed[..], [(_, SourceError::Invalid(why))] if why.contains("file of known servers")),
+        "{failed:?}"
+    );
     // Without known servers the system's authorities count, and they do not know this server.
     let spec = VaultSecretSpec { tls_known_servers_path: None, ..spec };
     let failed = errors(fetch_vault_secret(&spec).await);

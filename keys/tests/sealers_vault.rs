@@ -58,7 +58,7 @@ fn record_error(error: SealerError) -> UnwrapError {
     assert!(!error.may_pass(), "{error}");
     match error {
         SealerError::Record(error) => error,
-        SealerError::Call(error) => panic!("{}", error.chain()),
+        SealerError::Call(error) => panic!("{error}"),
         SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
     }
 }
@@ -322,7 +322,7 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
         let config = VaultTransitConfig { vault, mount: "transit".into(), key: "signer".into() };
         let error = VaultTransitSealer::connect(config).unwrap().generate(&CLUSTER).await.unwrap_err();
         let SealerError::Call(error) = error else { panic!("{error}") };
-        assert!(matches!(error.failure, Failure::Unreachable | Failure::CircuitOpen(_)), "{}", error.chain());
+        assert!(matches!(error.failure, Failure::Unreachable | Failure::CircuitOpen(_)), "{error}");
         assert!(error.to_string().contains("its certificate of the right CA?"), "{error}");
     }
 }

@@ -1,12 +1,7 @@
-//! Reads every source that is set up, for a node's own sources and for `consigner keys import` alike.
-//!
-//! In: [`SourceConfig`]. Out: candidates, and the sources that could not be read. One source that fails does not keep
-//! the others from being read. Deliberately absent: decryption and whatever becomes of the keys, and the audit of reads:
-//! [`Gathered::reads`] tells what there is to tell.
+//! Reads every configured source, for a node and for `consigner keys import`. One that fails does not stop the others.
 
 use crate::config::SourceConfig;
 use consigner_base::error::one_line;
-use consigner_keys::remote::ConfigError;
 use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LooseFiles, Material, SourceError};
 
 /// What the sources offer.
@@ -54,7 +49,7 @@ impl SourceFailure {
     /// Whether reading it later may succeed without anybody's doing.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
-        matches!(self.error, SourceError::Remote { may_pass: true, .. } | SourceError::Read { .. })
+        matches!(self.error, SourceError::Remote { may_pass: true, .. } | SourceError::Read(..))
     }
 }
 
@@ -116,13 +111,13 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
 #[must_use]
 #[cfg_attr(not(any(feature = "azure", feature = "gcp")), expect(unused_variables, reason = "no such source"))]
 pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
-    let checks: [(_, Option<Result<(), ConfigError>>); _] = [
+    let checks: [(_, Option<consigner_base::error::Result<()>>); _] = [
         #[cfg(feature = "azure")]
         ("keys.source.azure-vault.enabled", config.azure_vault.as_ref().map(|source| source.check())),
         #[cfg(feature = "gcp")]
         ("keys.source.gcp-secrets.enabled", config.gcp_secrets.as_ref().map(|source| source.check())),
     ];
-    let flaw = |error: ConfigError| format!("{}; no key of this source is imported", one_line(&error));
+    let flaw = |error| format!("{error}; no key of this source is imported");
     checks.into_iter().filter_map(|(key, check)| Some((key, flaw(check?.err()?)))).collect()
 }
 
@@ -142,7 +137,7 @@ impl Gathered {
 
 fn refused_as_loose(candidate: &Candidate) -> Option<String> {
     match &candidate.material {
-        Material::Failed(error @ SourceError::OpenToOthers { .. }) => Some(error.to_string()),
+        Material::Failed(error @ SourceError::OpenToOthers(..)) => Some(error.to_string()),
         Material::Failed(_)
         | Material::Keystore { .. }
         | Material::Wallet { .. }
@@ -155,5 +150,5 @@ async fn blocking(
     read: impl FnOnce() -> Result<Vec<Candidate>, SourceError> + Send + 'static,
 ) -> Result<Vec<Candidate>, SourceError> {
     let read = tokio::task::spawn_blocking(read).await;
-    read.unwrap_or_else(|error| Err(SourceError::Unsupported(format!("reading was interrupted: {error}"))))
+    read.unwrap_or_else(|error| Err(SourceError::Invalid(format!("reading was interrupted: {error}"))))
 }

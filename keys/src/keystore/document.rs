@@ -1,6 +1,4 @@
-//! Reads the JSON of a keystore field by field, so that every refusal names the field.
-//!
-//! In: a parsed JSON value. Out: checked texts, numbers, bytes. Deliberately absent: what the fields mean.
+//! Reads the JSON of a keystore field by field, so that every error names the field.
 
 use super::error::KeystoreError;
 use consigner_base::text;
@@ -18,15 +16,18 @@ pub(super) struct Field<'v> {
 /// [`KeystoreError`] for a text that is too large, empty, truncated or no JSON.
 pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError> {
     if json.len() > bytes_max {
-        return Err(KeystoreError::TooLarge { bytes: json.len() as u64, bytes_max: bytes_max as u64 });
+        let bytes = json.len();
+        return Err(KeystoreError::Other(format!(
+            "{bytes} bytes are too many for a keystore; at most {bytes_max} are read"
+        )));
     }
-    let json = text::decode(json)?;
+    let json = text::decode(json).map_err(KeystoreError::other)?;
     if json.trim_ascii().is_empty() {
-        return Err(KeystoreError::Empty);
+        return Err(KeystoreError::other("the keystore is empty"));
     }
     serde_json::from_str(&json).map_err(|error| {
-        let (line, column) = (error.line(), error.column());
-        if error.is_eof() { KeystoreError::Truncated { line, column } } else { KeystoreError::NotJson { line, column } }
+        let problem = if error.is_eof() { "the keystore is truncated: its JSON ends at" } else { "not JSON:" };
+        KeystoreError::Other(format!("{problem} line {} column {}", error.line(), error.column()))
     })
 }
 
@@ -39,7 +40,7 @@ impl<'v> Field<'v> {
 
     /// A member that must be there.
     pub(super) fn field(&self, name: &str) -> Result<Self, KeystoreError> {
-        self.optional(name).ok_or_else(|| KeystoreError::Missing { field: self.path_of(name) })
+        self.optional(name).ok_or_else(|| KeystoreError::Structure(format!("{} is missing", self.path_of(name))))
     }
 
     /// A member that may be absent or null.
@@ -82,18 +83,18 @@ impl<'v> Field<'v> {
 
     /// The refusal of a function or parameter.
     pub(super) fn unsupported(&self, supported: &'static str) -> KeystoreError {
-        KeystoreError::Unsupported { field: self.path.clone(), found: self.shown(), supported }
+        KeystoreError::Other(format!("{} \"{}\" is not supported; supported: {supported}", self.path, self.shown()))
     }
 
     /// The refusal of a value's form.
     pub(super) fn is_not(&self, expected: &'static str) -> KeystoreError {
-        let field = if self.path.is_empty() { "the keystore".to_owned() } else { self.path.clone() };
-        KeystoreError::Field { field, expected }
+        let field = if self.path.is_empty() { "the keystore" } else { &self.path };
+        KeystoreError::Structure(format!("{field} is not {expected}"))
     }
 
     /// The refusal of a cost parameter.
-    pub(super) fn out_of_bounds(&self, found: u64, bound: String) -> KeystoreError {
-        KeystoreError::Cost { field: self.path.clone(), found, bound }
+    pub(super) fn out_of_bounds(&self, found: u64, bound: &str) -> KeystoreError {
+        KeystoreError::out_of_bounds(&self.path, found, bound)
     }
 
     /// The value as far as it fits into a message: names of functions and numbers, never a message or salt.

@@ -1,6 +1,4 @@
-//! The two key derivations of EIP-2335, and what they may cost.
-//!
-//! In: a password, a salt, cost parameters. Out: 32 bytes of key material. Deliberately absent: threads (see `pool`).
+//! The two key derivations of EIP-2335, and the limits of their cost.
 
 use super::document::Field;
 use super::error::KeystoreError;
@@ -112,30 +110,34 @@ impl Kdf {
 
     fn out_of_bounds(self) -> KeystoreError {
         let bound = format!("at most {KDF_MEMORY_BYTES_MAX} bytes of memory");
-        KeystoreError::Cost { field: "crypto.kdf.params".to_owned(), found: self.memory_bytes(), bound }
+        KeystoreError::out_of_bounds("crypto.kdf.params", self.memory_bytes(), &bound)
     }
 }
 
 fn read_scrypt(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
-    let (n, r, p) = (params.field("n")?, params.field("r")?, params.field("p")?);
-    let (cost, block, repeat) = (n.number()?, r.number()?, p.number()?);
+    let n = params.field("n")?;
+    let r = params.field("r")?;
+    let p = params.field("p")?;
+    let cost = n.number()?;
+    let block = r.number()?;
+    let repeat = p.number()?;
     //= RFC 7914 section 2: N "must be larger than 1, a power of 2"
     if cost < 2 || !cost.is_power_of_two() {
-        return Err(n.out_of_bounds(cost, "a power of two, at least 2".to_owned()));
+        return Err(n.out_of_bounds(cost, "a power of two, at least 2"));
     }
     if repeat == 0 || repeat > SCRYPT_PARALLELISM_MAX {
-        return Err(p.out_of_bounds(repeat, format!("1 to {SCRYPT_PARALLELISM_MAX}")));
+        return Err(p.out_of_bounds(repeat, &format!("1 to {SCRYPT_PARALLELISM_MAX}")));
     }
     if block == 0 {
-        return Err(r.out_of_bounds(block, "at least 1".to_owned()));
+        return Err(r.out_of_bounds(block, "at least 1"));
     }
     let memory = cost.max(repeat).saturating_mul(block.saturating_mul(128));
     let (Ok(log_n), Ok(r), Ok(p)) = (u8::try_from(cost.trailing_zeros()), u32::try_from(block), u32::try_from(repeat))
     else {
-        return Err(r.out_of_bounds(block, memory_bound(memory)));
+        return Err(r.out_of_bounds(block, &memory_bound(memory)));
     };
     if memory > KDF_MEMORY_BYTES_MAX {
-        return Err(n.out_of_bounds(cost, memory_bound(memory)));
+        return Err(n.out_of_bounds(cost, &memory_bound(memory)));
     }
     Ok(Kdf::Scrypt { log_n, r, p })
 }
@@ -149,7 +151,7 @@ fn read_pbkdf2(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
     params.field("prf")?.must_be("hmac-sha256")?;
     let field = params.field("c")?;
     let rounds = field.number()?;
-    let bound = || field.out_of_bounds(rounds, format!("1 to {PBKDF2_ROUNDS_MAX} rounds"));
+    let bound = || field.out_of_bounds(rounds, &format!("1 to {PBKDF2_ROUNDS_MAX} rounds"));
     if rounds == 0 || rounds > PBKDF2_ROUNDS_MAX {
         return Err(bound());
     }

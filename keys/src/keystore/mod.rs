@@ -144,12 +144,16 @@ impl Keystore {
     fn open(&self, password: &Password) -> Result<(SecretKey, Reading), KeystoreError> {
         let (payload, reading) = self.decrypt_payload(password)?;
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
-        let bytes = bytes.map_err(|_| KeystoreError::NotOneKey { bytes: payload.len() })?;
-        let secret = SecretKey::from_bytes(bytes).map_err(KeystoreError::BadSecret)?;
+        let bytes = bytes.map_err(|_| {
+            KeystoreError::Other(format!("it decrypts to {} bytes; a validator's secret key has 32", payload.len()))
+        })?;
+        let secret = SecretKey::from_bytes(bytes)
+            .map_err(|why| KeystoreError::Other(format!("it decrypts to something that is no secret key: {why}")))?;
         match self.public_key {
-            Some(named) if named != secret.public_key() => {
-                Err(KeystoreError::WrongPublicKey { named, held: secret.public_key() })
-            }
+            Some(named) if named != secret.public_key() => Err(KeystoreError::Other(format!(
+                "the keystore names {named} but holds the key of {}",
+                secret.public_key()
+            ))),
             Some(_) | None => Ok((secret, reading)),
         }
     }
@@ -238,8 +242,13 @@ fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
     // Some scripts write it as a text.
     match version.number().or_else(|error| version.shown().parse().map_err(|_| error)) {
         Ok(VERSION) => Ok(()),
-        Ok(WEB3_SECRET_STORAGE_VERSION) => Err(KeystoreError::Web3SecretStorage),
-        Ok(_) | Err(_) => Err(KeystoreError::Version { found: version.shown() }),
+        Ok(WEB3_SECRET_STORAGE_VERSION) => Err(KeystoreError::other(
+            "version 3 is a Web3 secret storage file of an execution-layer account, not an EIP-2335 keystore (version 4)",
+        )),
+        Ok(_) | Err(_) => Err(KeystoreError::Other(format!(
+            "keystore version {} is not supported; EIP-2335 is version 4",
+            version.shown()
+        ))),
     }
 }
 
@@ -274,6 +283,6 @@ fn checksum(key: &[u8; DERIVED_BYTES], ciphertext: &[u8]) -> [u8; CHECKSUM_BYTES
 
 fn random<const N: usize>() -> Result<[u8; N], KeystoreError> {
     let mut bytes = [0_u8; N];
-    getrandom::fill(&mut bytes).map_err(|_| KeystoreError::Randomness)?;
+    getrandom::fill(&mut bytes).map_err(|_| KeystoreError::other("the operating system gives no random bytes"))?;
     Ok(bytes)
 }

@@ -116,16 +116,20 @@ impl DecryptPool {
             result
         });
         // The runtime that should have done the work is going down.
-        done.await.unwrap_or(Err(KeystoreError::Stopped))
+        done.await.map_err(stopped)?
     }
 
     /// Waits for a thread first, so that memory is never held idle by somebody who waits for a thread.
     async fn admit(&self, bytes: u64) -> Result<[OwnedSemaphorePermit; 2], KeystoreError> {
         let units = bytes.div_ceil(MEMORY_UNIT_BYTES);
-        let allowed = u64::from(self.memory_units_max) * MEMORY_UNIT_BYTES;
         let units = u32::try_from(units).ok().filter(|units| *units <= self.memory_units_max);
-        let units = units.ok_or(KeystoreError::Memory { needed: bytes, allowed })?;
-        let stopped = |_| KeystoreError::Stopped;
+        let units = units.ok_or_else(|| {
+            KeystoreError::Other(format!(
+                "decrypting takes {} MiB of memory, more than the {} MiB allowed for all decryption at once",
+                bytes >> 20,
+                self.memory_units_max
+            ))
+        })?;
         let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(stopped)?;
         let memory = Arc::clone(&self.memory).acquire_many_owned(units).await.map_err(stopped)?;
         Ok([thread, memory])
@@ -154,6 +158,10 @@ impl DecryptPool {
         }
         Ok(Running { all: self.running.clone(), bytes })
     }
+}
+
+fn stopped<E>(_: E) -> KeystoreError {
+    KeystoreError::other("decryption was stopped before it was done")
 }
 
 /// What the last decryption freed counts as in use until the allocator releases it, which it does when it next frees a

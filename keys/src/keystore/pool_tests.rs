@@ -120,7 +120,10 @@ async fn memory_is_counted() {
 async fn a_keystore_beyond_the_bound_is_refused_at_once() {
     let keystore = keystore(Kdf::SCRYPT);
     let error = pool(1, 255).decrypt(keystore, Password::new("p")).await.unwrap_err();
-    assert_eq!(error, KeystoreError::Memory { needed: 256 << 20, allowed: 255 << 20 });
+    assert_eq!(
+        error.to_string(),
+        "decrypting takes 256 MiB of memory, more than the 255 MiB allowed for all decryption at once"
+    );
     let shown = "decrypting takes 256 MiB of memory, more than the 255 MiB allowed for all decryption at once";
     assert_eq!(error.to_string(), shown);
 }

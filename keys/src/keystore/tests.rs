@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::{Kdf, Keystore, KeystoreError, Lines, Password};
+use super::{Kdf, Keystore, Lines, Password};
 use crate::development::interop_secret;
 use crate::secret_file::{Reading, SecretFile};
 
@@ -8,9 +8,15 @@ use crate::secret_file::{Reading, SecretFile};
 fn a_payload_of_another_length_is_not_one_key() {
     let password = Password::new("p");
     let keystore = Keystore::encrypt_payload(b"{\"private_keys\":[]}", &password, Kdf::Pbkdf2 { c: 1 }).unwrap();
-    assert_eq!(keystore.decrypt(&password).unwrap_err(), KeystoreError::NotOneKey { bytes: 19 });
+    assert_eq!(
+        keystore.decrypt(&password).unwrap_err().to_string(),
+        "it decrypts to 19 bytes; a validator's secret key has 32"
+    );
     let zero = Keystore::encrypt_payload(&[0; 32], &password, Kdf::Pbkdf2 { c: 1 }).unwrap();
-    assert_eq!(zero.decrypt(&password).unwrap_err(), KeystoreError::BadSecret(crate::BadSecret::Zero));
+    assert_eq!(
+        zero.decrypt(&password).unwrap_err().to_string(),
+        format!("it decrypts to something that is no secret key: {}", crate::BadSecret::Zero)
+    );
 }
 
 #[test]

@@ -1,8 +1,5 @@
-//! Why a call to a service failed, in words that name the call, the key and what the operator can do.
-//!
-//! In: what the client library says. Out: [`CallError`]. Deliberately absent: repeating calls (the guard).
+//! Why a call to a key service failed, and what the operator can do.
 
-use std::error::Error;
 use std::time::Duration;
 
 /// What went wrong with a call.
@@ -85,26 +82,13 @@ impl Failure {
     /// Whether the same call can succeed later, perhaps after somebody restored the service or the access to it.
     #[must_use]
     pub const fn may_pass(self) -> bool {
-        match self {
-            Self::Unreachable
-            | Self::TimedOut(_)
-            | Self::Throttled
-            | Self::Service
-            | Self::Lagging
-            | Self::Sealed
-            | Self::Unauthenticated
-            | Self::Denied
-            | Self::Disabled
-            | Self::NotFound
-            | Self::CircuitOpen(_) => true,
-            Self::Refused | Self::Malformed => false,
-        }
+        !matches!(self, Self::Refused | Self::Malformed)
     }
 }
 
-/// A failed call. Never holds a secret: neither request nor response bodies, nor headers.
-#[derive(Debug, thiserror::Error)]
-#[error("{call} for {key} {failure}{}", Self::cure(hint))]
+/// A failed call. It holds no bodies or headers, and so no secret.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{call} for {key} {failure}{}{}", suffix("; ", hint), suffix(": ", cause.as_deref().unwrap_or_default()))]
 pub struct CallError {
     /// The exact call, e.g. `kms:Decrypt`.
     pub call: String,
@@ -117,33 +101,16 @@ pub struct CallError {
     /// How long the service asks us to wait.
     pub retry_after: Option<Duration>,
     /// What the client library or the service says.
-    #[source]
-    pub cause: Option<Box<dyn Error + Send + Sync>>,
+    pub cause: Option<String>,
 }
 
-impl CallError {
-    /// As [`Failure::may_pass`].
-    #[must_use]
-    pub const fn may_pass(&self) -> bool {
-        self.failure.may_pass()
-    }
-
-    /// The error and its cause on one line.
-    #[must_use]
-    pub fn chain(&self) -> String {
-        self.cause.as_ref().map_or_else(|| self.to_string(), |cause| format!("{self}: {cause}"))
-    }
-
-    fn cure(hint: &str) -> String {
-        if hint.is_empty() { String::new() } else { format!("; {hint}") }
-    }
+fn suffix(separator: &str, text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("{separator}{text}") }
 }
 
-/// An error and its first causes, on one line.
-#[cfg(any(feature = "azure", feature = "gcp", feature = "vault"))]
-pub(super) fn causes(error: &(dyn Error + 'static)) -> String {
-    const CAUSES_MAX: usize = 6;
-    // Through both references: `&dyn Error` is an error too, with a shorter life.
-    let chain = std::iter::successors(Some(error), |error| (**error).source()).take(CAUSES_MAX);
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+/// A service's message as one bounded line without control characters.
+#[cfg(feature = "services")]
+pub(super) fn printable(text: &str, characters_max: usize) -> String {
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ").chars().take(characters_max).collect()
 }

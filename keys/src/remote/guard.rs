@@ -1,27 +1,21 @@
-//! What stands between this program and a service that may be slow, busy or away.
+//! Deadlines, retries, the circuit breaker and metrics around every call to a key service.
 //!
-//! ```text
-//! call --breaker--> attempt (deadline) --failed, and a retry helps--> backoff (full jitter) --> attempt ..
-//! ```
-//! A service that throttles is up: it opens no circuit, and nobody calls it before the time it names.
-//!
-//! In: a call as a closure that can be made again. Out: its result within a bounded time, and metrics. Deliberately
-//! absent: what the call does, and repeating it for long: whoever needs the answer asks again later.
+//! Throttling does not open the circuit: the service is up, and is left alone for as long as it asks.
 
 use super::breaker::Breaker;
 use super::failure::{CallError, Failure};
+use consigner_base::backoff::Backoff;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 /// One attempt, connecting and logging in included. KMS and Vault answer within tens of milliseconds.
+#[cfg(any(test, feature = "aws", feature = "vault"))]
 pub(crate) const ATTEMPT_DEADLINE: Duration = Duration::from_secs(5);
 /// Attempts of one call, the first included; throttled ones do not count.
 pub(super) const ATTEMPTS_MAX: u32 = 4;
-/// The longest first pause; the pause is random below it (full jitter), so that nodes do not come back in step.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-/// The longest pause.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Upper bounds of the pauses, which are random below them so that nodes do not retry in step.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// The longest `Retry-After` that is obeyed: a wrong header must not keep a node from its keys for hours.
 pub(super) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// How long a throttled call is repeated: quotas count per second unless they say otherwise.
@@ -43,7 +37,6 @@ pub(crate) struct Call<'a> {
 impl Call<'_> {
     /// This call, failed.
     pub(crate) fn failed(&self, failure: Failure, hint: impl Into<String>, cause: Option<String>) -> CallError {
-        let cause = cause.map(Into::into);
         let call = self.name.to_owned();
         let key = self.key.to_owned();
         CallError { call, key, failure, hint: hint.into(), retry_after: None, cause }
@@ -54,6 +47,7 @@ impl Call<'_> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
     /// Somebody waits for this one answer and asks again if it fails.
+    #[cfg(any(test, feature = "aws", feature = "vault"))]
     Single,
     /// Many secrets are read: waiting out a quota or an election beats failing all the rest.
     Bulk,
@@ -103,11 +97,6 @@ impl Guard {
         Self { service, endpoint: endpoint.into(), deadline, workload, state: Mutex::new(state) }
     }
 
-    /// Where the service is, for people.
-    pub(crate) fn endpoint(&self) -> &str {
-        &self.endpoint
-    }
-
     /// Makes a call, again where that can help. Takes at most [`ATTEMPTS_MAX`] deadlines and the patience of its workload.
     ///
     /// # Errors
@@ -117,7 +106,7 @@ impl Guard {
         F: Future<Output = Result<T, CallError>>,
     {
         let began = Instant::now();
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         let mut attempts = 0;
         loop {
             let error = match self.attempt(call, &mut attempt).await {
@@ -127,12 +116,11 @@ impl Guard {
             if !matches!(error.failure, Failure::Throttled | Failure::CircuitOpen(_)) {
                 attempts += 1;
             }
-            let pause = told(&error).unwrap_or_default() + below(backoff);
+            let pause = told(&error).unwrap_or_default() + full_jitter(backoff.next_pause());
             if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, began, pause) {
                 return Err(error);
             }
             tokio::time::sleep(pause).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
@@ -163,7 +151,10 @@ impl Guard {
         let began = Instant::now();
         let result = match tokio::time::timeout(self.deadline, attempt()).await {
             Ok(result) => result,
-            Err(_) => Err(call.failed(Failure::TimedOut(self.deadline), self.unreachable_hint(), None)),
+            Err(_) => {
+                let hint = format!("is {} up, and reachable from this node?", self.endpoint);
+                Err(call.failed(Failure::TimedOut(self.deadline), hint, None))
+            }
         };
         metrics::histogram!("consigner_sealer_call_seconds", "sealer" => self.service, "call" => call.name)
             .record(began.elapsed().as_secs_f64());
@@ -198,14 +189,14 @@ impl Guard {
         state.stalled_since = outage.or(throttled).map(|_| state.stalled_since.unwrap_or(now));
         state.quiet_until = state.quiet_until.max(throttled.and_then(told).map(|pause| now + pause));
         if let Some(error) = outage {
-            state.last_failure = error.chain();
+            state.last_failure = error.to_string();
         }
         let first_throttled = throttled.filter(|_| !std::mem::replace(&mut state.has_throttled, true));
         drop(state);
         if let Some(error) = first_throttled {
             tracing::warn!(
                 service = self.service,
-                error = error.chain(),
+                %error,
                 "a key service throttles calls; slowing down"
             );
         }
@@ -222,11 +213,6 @@ impl Guard {
             "sealer" => self.service, "call" => call.name, "outcome" => outcome
         )
         .increment(1);
-    }
-
-    /// What to look at when there is no answer.
-    pub(crate) fn unreachable_hint(&self) -> String {
-        format!("is {} up, and reachable from this node?", self.endpoint)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -246,7 +232,7 @@ pub(crate) fn retry_after(header: &str) -> Option<Duration> {
 }
 
 /// A random part of a duration.
-pub(crate) fn below(limit: Duration) -> Duration {
+fn full_jitter(limit: Duration) -> Duration {
     let mut random = [0_u8; 4];
     // Without randomness the full pause is a fine pause.
     let share =

@@ -88,7 +88,7 @@ async fn a_service_that_keeps_failing_is_left_alone_and_probed() {
     let error = result.unwrap_err();
     assert_eq!((error.failure, attempts), (Failure::CircuitOpen(PAUSE_MIN), 0));
     assert!(error.to_string().contains("last failure: kms:Decrypt for alias/test failed on the side"), "{error}");
-    assert!(error.may_pass());
+    assert!(error.failure.may_pass());
 
     tokio::time::advance(PAUSE_MIN).await;
     assert_eq!(call(&guard, Failure::Service, u32::MAX).await.1, 1, "one probe, no retries");

@@ -1,26 +1,25 @@
-//! Calls to services that hold keys: AWS KMS, AWS Secrets Manager, Azure Key Vault, GCP Secret Manager, Vault.
-//!
-//! In: what is to be called, and for which key. Out: the answer, or an error that names call, key and cure. Deliberately
-//! absent: what the calls are for (sealers, sources).
+//! Clients of the key services: AWS KMS and Secrets Manager, Azure Key Vault, GCP Secret Manager, and Vault.
 
 #[cfg(feature = "aws")]
 pub(crate) mod aws;
 #[cfg(feature = "services")]
 mod breaker;
+#[cfg(feature = "cloud")]
 pub(crate) mod cloud;
+#[cfg(feature = "rest")]
 mod config;
 mod failure;
 #[cfg(feature = "services")]
 pub(crate) mod guard;
 #[cfg(all(test, feature = "services"))]
 mod guard_tests;
+#[cfg(feature = "rest")]
+pub(crate) mod http;
+mod settings;
 #[cfg(feature = "vault")]
 pub(crate) mod vault;
 
-#[cfg(feature = "aws")]
-pub use aws::AwsConfig;
-pub use cloud::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
-pub use config::ConfigError;
 pub use failure::{CallError, Failure};
-#[cfg(feature = "vault")]
-pub use vault::{VaultAuth, VaultConfig};
+pub use settings::{
+    AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText, VaultAuth, VaultConfig,
+};

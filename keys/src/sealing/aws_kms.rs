@@ -1,39 +1,31 @@
-//! The sealer of AWS KMS: data keys come from `GenerateDataKey` and are opened by `Decrypt`.
+//! The AWS KMS sealer: data keys come from `GenerateDataKey` and are opened by `Decrypt`.
 //!
-//! In: the id of a symmetric KMS key. Out: wrapped data keys for the replicated state, and opened ones. KMS binds each
-//! to the encryption context {`consigner:cluster-id`, `consigner:data-key-id`}, so a record that was moved to another
-//! cluster or another data key does not open, and a key policy can name the cluster. One data key seals the keys of
-//! many validators, so the public key is not part of that context: it is bound by the associated data of each sealed
-//! key. Deliberately absent: the rotation of key material inside KMS, which needs nothing from us.
+//! The encryption context {`consigner:cluster-id`, `consigner:data-key-id`} keeps a record from opening in another
+//! cluster or as another data key, and lets a key policy name the cluster.
 //!
-//! KMS is regional, so a key is asked for in the region of its ARN. A multi-Region key is one key in all its regions,
-//! and is asked for in this node's region first.
-//!
-//! Wrapped form, version 1: version (1), cluster id (16), length of the KMS key's ARN (2, big endian), the ARN as KMS
-//! gave it, ciphertext blob. ARN and cluster id stand in clear: the first says which key opens the record although the
-//! configuration names another by now, the second tells a foreign record from a damaged one.
+//! A key is called in the region of its ARN; a multi-Region key in this node's region first.
 
-use super::record::{self, UnwrapError};
+use super::record::{self, RemoteRecord, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, cipher};
-use crate::remote::aws::{self, AwsConfig, Connection, KeyArn};
+use crate::remote::aws::{self, Connection, KeyArn};
 use crate::remote::guard::{Call, Workload};
-use crate::remote::{CallError, ConfigError, Failure};
+use crate::remote::{AwsConfig, CallError, Failure};
 use aws_sdk_kms::Client;
 use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::DataKeySpec;
+use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zeroize::Zeroizing;
 
 /// Name of this sealer in [`DataKey::sealer`].
 pub const AWS_KMS_SEALER: &str = "aws-kms";
 
-const WRAPPED_VERSION: u8 = 1;
 const GENERATE: &str = "kms:GenerateDataKey";
 const DECRYPT: &str = "kms:Decrypt";
 
@@ -53,7 +45,7 @@ pub struct AwsKmsSealer {
     /// KMS in the region of `key_id`.
     home: Arc<Connection<Client>>,
     /// KMS in the other regions that data keys name.
-    abroad: Mutex<HashMap<String, Arc<Connection<Client>>>>,
+    other_regions: Mutex<HashMap<String, Arc<Connection<Client>>>>,
     /// The ARN behind `key_id`, as far as KMS told: an alias can be moved at any time.
     current: Mutex<Option<String>>,
 }
@@ -65,8 +57,8 @@ impl AwsKmsSealer {
     /// [`SealerError::Config`] without a region.
     pub async fn connect(config: AwsKmsConfig) -> Result<Self, SealerError> {
         if config.key_id.trim().is_empty() {
-            let problem = "empty; give the id, ARN or alias of a symmetric key".to_owned();
-            return Err(ConfigError::Value { what: "KMS key id", problem }.into());
+            let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";
+            return Err(SealerError::Config(Error::new(problem)));
         }
         let AwsKmsConfig { mut key_id, mut aws } = config;
         let region = match KeyArn::parse(&key_id) {
@@ -76,100 +68,85 @@ impl AwsKmsSealer {
                 region
             }
             Some(arn) => arn.region.to_owned(),
-            None => aws.find_region().await?,
+            None => aws.find_region().await.map_err(SealerError::Config)?,
         };
         aws.region.get_or_insert_with(|| region.clone());
         // An alias has an ARN too, which is not that of its key.
         let current = Mutex::new((key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()));
-        Ok(Self { home: connection(&aws, &region), abroad: Mutex::default(), aws, key_id, current })
+        Ok(Self { home: connection(&aws, &region), other_regions: Mutex::default(), aws, key_id, current })
     }
 
     fn kms_of(&self, region: &str) -> Arc<Connection<Client>> {
         if region == self.home.region() {
             return Arc::clone(&self.home);
         }
-        let mut abroad = self.abroad.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(abroad.entry(region.to_owned()).or_insert_with(|| connection(&self.aws, region)))
+        let mut other_regions = self.other_regions.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(other_regions.entry(region.to_owned()).or_insert_with(|| connection(&self.aws, region)))
     }
 
-    async fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealerError> {
-        let id: [u8; 16] = cipher::random().map_err(SealerError::NewDataKey)?;
-        let fresh = self.generate_under(&self.key_id, cluster_id, &id).await?;
-        let arn_length = u16::try_from(fresh.arn.len()).map_err(|_| self.malformed(GENERATE, "a key id too long"))?;
-        let header = [&[WRAPPED_VERSION], cluster_id.as_bytes().as_slice(), &arn_length.to_be_bytes()].concat();
-        let wrapped = [header.as_slice(), fresh.arn.as_bytes(), &fresh.blob].concat();
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(fresh.arn);
-        let data_key = DataKey { id, sealer: AWS_KMS_SEALER.to_owned(), wrapped };
-        Ok((data_key, PlainDataKey::new(id, *cluster_id, &fresh.secret)))
-    }
-
-    async fn generate_under(&self, key_id: &str, cluster: &ClusterId, id: &[u8; 16]) -> Result<Fresh, CallError> {
-        let call = Call { name: GENERATE, key: key_id };
-        let request = |client: Client| async move {
-            let request = client.generate_data_key().key_id(key_id).key_spec(DataKeySpec::Aes256);
-            let answer = request.set_encryption_context(Some(context(cluster, id))).send().await;
-            let answer = answer.map_err(|error| aws::failed(call, self.home.endpoint(), &error))?;
-            let secret = answer.plaintext.and_then(secret_of);
-            let (blob, arn) = (answer.ciphertext_blob.map(Blob::into_inner), answer.key_id);
-            match (secret, blob, arn) {
-                (Some(secret), Some(blob), Some(arn)) => Ok(Fresh { secret, blob, arn }),
-                _ => Err(self.malformed(GENERATE, "neither 32 bytes, a blob or a key id may be missing")),
-            }
+    /// Also learns which key is current.
+    async fn new_data_key(&self, cluster: &ClusterId, id: [u8; 16]) -> Result<(DataKey, PlainDataKey), CallError> {
+        let request = |client: Client| {
+            let request = client.generate_data_key().key_id(&self.key_id).key_spec(DataKeySpec::Aes256);
+            request.set_encryption_context(Some(context(cluster, &id))).send()
         };
-        self.home.call(call, request).await
+        let answer = self.home.call(Call { name: GENERATE, key: &self.key_id }, request).await?;
+        let secret = answer.plaintext.and_then(secret_of);
+        let (Some(secret), Some(blob), Some(arn)) = (secret, answer.ciphertext_blob, answer.key_id) else {
+            return Err(self.malformed(GENERATE, "the response lacks the 32-byte key, its ciphertext or the key id"));
+        };
+        let record = RemoteRecord { cluster_id: *cluster, master_key: &arn, ciphertext: blob.as_ref() };
+        let data_key = record.encode(id, AWS_KMS_SEALER);
+        let data_key = data_key.ok_or_else(|| self.malformed(GENERATE, "the key id is too long"))?;
+        *self.current() = Some(arn);
+        Ok((data_key, PlainDataKey::new(id, *cluster, &secret)))
     }
 
     async fn open(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, SealerError> {
-        let wrapped = Wrapped::parse(data_key)?;
+        let record = RemoteRecord::parse(data_key, AWS_KMS_SEALER)?;
+        record::check_cluster(data_key, record.cluster_id, *cluster_id)?;
         let id = data_key.id;
-        if wrapped.cluster_id != *cluster_id {
-            let (wrapped, cluster) = (wrapped.cluster_id, *cluster_id);
-            return Err(UnwrapError::OtherCluster { data_key: id, wrapped, cluster }.into());
-        }
-        let secret = match KeyArn::parse(wrapped.arn) {
+        let secret = match KeyArn::parse(record.master_key) {
             Some(arn) if arn.is_multi_region() && arn.region != self.home.region() => {
-                self.decrypt_with_replica(arn, &wrapped, &id).await?
+                self.decrypt_with_replica(arn, &record, &id).await?
             }
-            Some(arn) => self.decrypt(&self.kms_of(arn.region), wrapped.arn, &wrapped, &id).await?,
-            None => self.decrypt(&self.home, wrapped.arn, &wrapped, &id).await?,
+            Some(arn) => self.decrypt(&self.kms_of(arn.region), record.master_key, &record, &id).await?,
+            None => self.decrypt(&self.home, record.master_key, &record, &id).await?,
         };
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
     }
 
     /// Asks the replica in this node's region, and if that fails the region that made the data key.
-    async fn decrypt_with_replica(&self, arn: KeyArn<'_>, wrapped: &Wrapped<'_>, id: &[u8; 16]) -> Decrypted {
-        let here = match self.decrypt(&self.home, &arn.in_region(self.home.region()), wrapped, id).await {
+    async fn decrypt_with_replica(&self, arn: KeyArn<'_>, record: &RemoteRecord<'_>, id: &[u8; 16]) -> Decrypted {
+        let here = match self.decrypt(&self.home, &arn.in_region(self.home.region()), record, id).await {
             Ok(secret) => return Ok(secret),
             Err(error) => error,
         };
-        let there = self.decrypt(&self.kms_of(arn.region), wrapped.arn, wrapped, id).await;
+        let there = self.decrypt(&self.kms_of(arn.region), record.master_key, record, id).await;
         there.map_err(|there| if here.failure == Failure::NotFound { there } else { here })
     }
 
-    async fn decrypt(&self, kms: &Connection<Client>, arn: &str, wrapped: &Wrapped<'_>, id: &[u8; 16]) -> Decrypted {
-        let call = Call { name: DECRYPT, key: arn };
+    async fn decrypt(
+        &self,
+        kms: &Connection<Client>,
+        arn: &str,
+        record: &RemoteRecord<'_>,
+        id: &[u8; 16],
+    ) -> Decrypted {
         let request = |client: Client| async move {
-            let request = client.decrypt().key_id(arn).ciphertext_blob(Blob::new(wrapped.blob));
-            match request.set_encryption_context(Some(context(&wrapped.cluster_id, id))).send().await {
-                Ok(answer) => {
-                    let secret = answer.plaintext.and_then(secret_of);
-                    secret.map(Some).ok_or_else(|| self.malformed(DECRYPT, "the plaintext has not 32 bytes"))
-                }
-                // KMS answered: this blob is not of this key and this context. Nothing to try again.
+            let request = client.decrypt().key_id(arn).ciphertext_blob(Blob::new(record.ciphertext));
+            match request.set_encryption_context(Some(context(&record.cluster_id, id))).send().await {
                 Err(error) if is_foreign(aws::code(&error)) => Ok(None),
-                Err(error) => Err(aws::failed(call, kms.endpoint(), &error)),
+                result => result.map(|answer| Some(answer.plaintext.and_then(secret_of))),
             }
         };
-        kms.call(call, request).await
+        let answer = kms.call(Call { name: DECRYPT, key: arn }, request).await?;
+        answer.map(|secret| secret.ok_or_else(|| self.malformed(DECRYPT, "the plaintext is not 32 bytes"))).transpose()
     }
 
-    /// Asks for a data key that nobody uses: that needs no right beyond those that the sealer needs anyway, unlike
-    /// `kms:DescribeKey`.
-    async fn ask_for_current(&self, cluster_id: &ClusterId) -> Result<(), SealerError> {
-        let fresh = self.generate_under(&self.key_id, cluster_id, &[0; 16]).await?;
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(fresh.arn);
-        Ok(())
+    fn current(&self) -> MutexGuard<'_, Option<String>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn malformed(&self, name: &'static str, problem: &str) -> CallError {
@@ -183,7 +160,7 @@ impl Sealer for AwsKmsSealer {
     }
 
     fn master(&self) -> String {
-        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current();
         // Nodes that use replicas of one key name it alike.
         let key_id = KeyArn::of_any_region(&self.key_id);
         match current.as_ref() {
@@ -194,30 +171,34 @@ impl Sealer for AwsKmsSealer {
 
     /// The id alone: the replicas of a multi-Region key share it.
     fn master_id(&self) -> Option<String> {
-        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current();
         let name = current.as_ref().unwrap_or(&self.key_id);
         name.rsplit('/').next().filter(|_| !name.contains("alias/")).map(str::to_owned)
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
-        let Ok(wrapped) = Wrapped::parse(data_key) else { return false };
-        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let Ok(record) = RemoteRecord::parse(data_key, AWS_KMS_SEALER) else { return false };
+        let current = self.current();
         match current.as_ref() {
-            Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(wrapped.arn),
+            Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(record.master_key),
             None if self.key_id.contains("alias/") => true,
-            None => wrapped.arn.rsplit('/').next() == Some(self.key_id.as_str()),
+            None => record.master_key.rsplit('/').next() == Some(self.key_id.as_str()),
         }
     }
 
+    /// Generates a throwaway data key: unlike `kms:DescribeKey`, that needs no further permission.
     fn refresh<'a>(&'a self, cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
-        Box::pin(self.ask_for_current(cluster_id))
+        Box::pin(async move { Ok(self.new_data_key(cluster_id, [0; 16]).await.map(drop)?) })
     }
 
     fn generate<'a>(
         &'a self,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
-        Box::pin(self.new_data_key(cluster_id))
+        Box::pin(async move {
+            let id = cipher::random().map_err(SealerError::NewDataKey)?;
+            Ok(self.new_data_key(cluster_id, id).await?)
+        })
     }
 
     fn unwrap<'a>(
@@ -236,40 +217,11 @@ impl fmt::Debug for AwsKmsSealer {
 }
 
 fn connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
-    Arc::new(Connection::new((AWS_KMS_SEALER, "AWS KMS"), aws, region, Client::new, Workload::Single))
+    Arc::new(Connection::new((AWS_KMS_SEALER, "AWS KMS"), aws, region, Client::new, Workload::Single, None))
 }
 
 /// A data key, or `None` if the blob is not of this key and context.
 type Decrypted = Result<Option<Zeroizing<[u8; 32]>>, CallError>;
-
-/// A data key as KMS gave it.
-struct Fresh {
-    secret: Zeroizing<[u8; 32]>,
-    blob: Vec<u8>,
-    arn: String,
-}
-
-/// The parts of [`DataKey::wrapped`].
-struct Wrapped<'a> {
-    cluster_id: ClusterId,
-    arn: &'a str,
-    blob: &'a [u8],
-}
-
-impl<'a> Wrapped<'a> {
-    fn parse(data_key: &'a DataKey) -> Result<Self, UnwrapError> {
-        let body = record::body(data_key, AWS_KMS_SEALER, WRAPPED_VERSION)?;
-        Self::split(body).ok_or(UnwrapError::Length { data_key: data_key.id, got: data_key.wrapped.len() })
-    }
-
-    fn split(bytes: &'a [u8]) -> Option<Self> {
-        let (cluster_id, bytes) = bytes.split_first_chunk()?;
-        let (arn_length, bytes) = bytes.split_first_chunk()?;
-        let (arn, blob) = bytes.split_at_checked(usize::from(u16::from_be_bytes(*arn_length)))?;
-        let arn = std::str::from_utf8(arn).ok().filter(|arn| !arn.is_empty())?;
-        (!blob.is_empty()).then_some(Self { cluster_id: ClusterId(*cluster_id), arn, blob })
-    }
-}
 
 /// The plaintext, if it is a data key; whatever it is, it is erased.
 fn secret_of(plaintext: Blob) -> Option<Zeroizing<[u8; 32]>> {

@@ -156,9 +156,7 @@ impl LocalSealer {
             let (wrapped, own) = (hex::encode(wrapped.fingerprint), self.fingerprint());
             UnwrapError::OtherKeyFile { data_key: id, wrapped, own }
         })?;
-        if wrapped.cluster_id != *cluster_id {
-            return Err(UnwrapError::OtherCluster { data_key: id, wrapped: wrapped.cluster_id, cluster: *cluster_id });
-        }
+        record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
         let context = master.context(cluster_id, &id);
         let secret = master.cipher().decrypt(&wrapped.nonce, &context, &wrapped.ciphertext);
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
@@ -308,7 +306,7 @@ struct Wrapped {
 impl Wrapped {
     fn parse(data_key: &DataKey) -> Result<Self, UnwrapError> {
         let body = record::body(data_key, LOCAL_SEALER, WRAPPED_VERSION)?;
-        Self::split(body).ok_or(UnwrapError::Length { data_key: data_key.id, got: data_key.wrapped.len() })
+        Self::split(body).ok_or_else(|| record::malformed(data_key))
     }
 
     fn split(bytes: &[u8]) -> Option<Self> {

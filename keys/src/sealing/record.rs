@@ -1,7 +1,4 @@
-//! What a wrapped data key looks like from outside, and why one does not open; the same for every sealer.
-//!
-//! In: records of the replicated state. Out: [`UnwrapError`]. Deliberately absent: the layouts, which each sealer
-//! documents in its own head.
+//! What the wrapped data keys of all sealers have in common, and why one does not open.
 
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
@@ -80,8 +77,54 @@ pub(super) fn body<'a>(data_key: &'a DataKey, own: &'static str, version: u8) ->
     }
     // The version before the length: a later one may well have another.
     match data_key.wrapped.split_first() {
-        None => Err(UnwrapError::Length { data_key: id, got: 0 }),
+        None => Err(malformed(data_key)),
         Some((format, body)) if *format == version => Ok(body),
         Some((format, _)) => Err(UnwrapError::Format { data_key: id, format: *format, own: version }),
     }
+}
+
+/// A data key that KMS or Vault wrapped: version (1), cluster id (16), length of the master key's name (2, big endian),
+/// that name, and the service's ciphertext.
+///
+/// The name says which master key opens the record, whatever is configured by now. The cluster id tells a foreign record
+/// from a damaged one.
+#[cfg(any(feature = "aws", feature = "vault"))]
+pub(super) struct RemoteRecord<'a> {
+    pub(super) cluster_id: ClusterId,
+    pub(super) master_key: &'a str,
+    pub(super) ciphertext: &'a [u8],
+}
+
+#[cfg(any(feature = "aws", feature = "vault"))]
+impl<'a> RemoteRecord<'a> {
+    const VERSION: u8 = 1;
+
+    /// `None` if the name of the master key is too long.
+    pub(super) fn encode(&self, id: [u8; 16], sealer: &str) -> Option<DataKey> {
+        let length = u16::try_from(self.master_key.len()).ok()?.to_be_bytes();
+        let header = [&[Self::VERSION], self.cluster_id.as_bytes().as_slice(), &length].concat();
+        let wrapped = [&header, self.master_key.as_bytes(), self.ciphertext].concat();
+        Some(DataKey { id, sealer: sealer.to_owned(), wrapped })
+    }
+
+    pub(super) fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
+        Self::split(body(data_key, sealer, Self::VERSION)?).ok_or_else(|| malformed(data_key))
+    }
+
+    fn split(bytes: &'a [u8]) -> Option<Self> {
+        let (cluster_id, bytes) = bytes.split_first_chunk()?;
+        let (length, bytes) = bytes.split_first_chunk()?;
+        let (master_key, ciphertext) = bytes.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        let master_key = std::str::from_utf8(master_key).ok().filter(|name| !name.is_empty())?;
+        (!ciphertext.is_empty()).then_some(Self { cluster_id: ClusterId(*cluster_id), master_key, ciphertext })
+    }
+}
+
+pub(super) const fn malformed(data_key: &DataKey) -> UnwrapError {
+    UnwrapError::Length { data_key: data_key.id, got: data_key.wrapped.len() }
+}
+
+/// Refuses a record that was wrapped for another cluster.
+pub(super) fn check_cluster(data_key: &DataKey, wrapped: ClusterId, cluster: ClusterId) -> Result<(), UnwrapError> {
+    if wrapped == cluster { Ok(()) } else { Err(UnwrapError::OtherCluster { data_key: data_key.id, wrapped, cluster }) }
 }

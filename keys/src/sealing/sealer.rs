@@ -8,7 +8,8 @@
 
 use super::SealError;
 use super::{KeyFileError, PlainDataKey, UnwrapError};
-use crate::remote::{CallError, ConfigError};
+use crate::remote::CallError;
+use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
@@ -78,8 +79,8 @@ pub enum SealerError {
     #[error("cannot make a data key")]
     NewDataKey(#[source] SealError),
     /// The sealer cannot be set up with these settings.
-    #[error("the sealer cannot be set up")]
-    Config(#[from] ConfigError),
+    #[error("the sealer cannot be set up: {0}")]
+    Config(Error),
     /// A service did not do what it was asked.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -93,7 +94,7 @@ impl SealerError {
         match self {
             Self::Record(_) | Self::Config(_) => false,
             Self::NewDataKey(_) => true,
-            Self::Call(error) => error.may_pass(),
+            Self::Call(error) => error.failure.may_pass(),
         }
     }
 }

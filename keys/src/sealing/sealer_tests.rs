@@ -168,12 +168,11 @@ fn sealers_are_found_by_kind_and_the_first_of_a_kind_counts() {
 #[test]
 fn an_error_names_call_key_failure_cure_and_cause() {
     let error = away(Failure::TimedOut(Duration::from_millis(5000)));
-    assert_eq!(error.to_string(), "test:Call for key gave no answer within 5000 ms; look there");
-    assert_eq!(error.chain(), format!("{error}: refused by peer"));
+    assert_eq!(error.to_string(), "test:Call for key gave no answer within 5000 ms; look there: refused by peer");
     let error = SealerError::from(error);
     assert!(error.may_pass());
-    assert_eq!(std::error::Error::source(&error).unwrap().to_string(), "refused by peer");
+    assert!(error.to_string().ends_with(": refused by peer"));
     assert!(!SealerError::from(away(Failure::Refused)).may_pass());
-    let without = CallError { hint: String::new(), ..away(Failure::Throttled) };
+    let without = CallError { hint: String::new(), cause: None, ..away(Failure::Throttled) };
     assert_eq!(without.to_string(), "test:Call for key is throttled");
 }

@@ -1,21 +1,19 @@
-//! Keys in AWS Secrets Manager: in bulk by name and tags, or one secret by name. Nothing but raw keys in hexadecimal,
-//! one for each line, as Web3Signer reads them.
+//! Keys in AWS Secrets Manager: in bulk by name and tags, or one secret by name.
 //!
-//! In: filters, or a [`AwsSecretSpec`]. Out: candidates. A secret that cannot be read becomes a candidate that says why;
-//! the others go on. Deliberately absent: keystores inside secrets, and writing to Secrets Manager. Needs the IAM
-//! actions `secretsmanager:ListSecrets`, `secretsmanager:GetSecretValue`, and `secretsmanager:BatchGetSecretValue`
-//! (without the last, secrets are fetched one by one).
+//! It needs the IAM actions `secretsmanager:ListSecrets` and `GetSecretValue`. Without `BatchGetSecretValue`, secrets are
+//! fetched one by one.
 
 use super::error::SourceError;
-use super::lines::{self, SECRETS_MAX};
+use super::paging::{self, Page};
 use super::remote::AwsSecretSpec;
-use super::{Candidate, Material};
-use crate::remote::aws::{self, AwsConfig, Connection};
+use super::{Candidate, secrets};
+use crate::remote::aws::{self, Connection};
 use crate::remote::guard::{Call, Workload};
-use crate::remote::{CallError, ConfigError, Failure, SecretText};
+use crate::remote::{AwsConfig, CallError, Failure, SecretText};
 use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::Client;
 use aws_sdk_secretsmanager::types::{ApiErrorType, Filter, FilterNameStringType, SecretListEntry};
+use consigner_base::error::Error;
 use futures::stream::{self, StreamExt as _};
 use std::collections::HashMap;
 use zeroize::Zeroizing;
@@ -63,8 +61,8 @@ impl AwsSecretsSource {
     pub async fn read_as(&self, access_key: Option<&(SecretText, SecretText)>) -> Result<Vec<Candidate>, SourceError> {
         let credentials = access_key
             .map(|(id, secret)| Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line"));
-        let manager = Manager::connect(&self.aws, credentials).await?;
-        let names = manager.list(self).await?;
+        let manager = Manager::connect(&self.aws, credentials).await.map_err(secrets::setup_failed)?;
+        let names = paging::list(|next| manager.page(self, next)).await?;
         let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
         let fetched = stream::iter(batches).map(|batch| manager.fetch_all(batch)).buffered(CONCURRENCY);
         Ok(fetched.collect::<Vec<_>>().await.into_iter().flatten().collect())
@@ -113,45 +111,36 @@ pub(super) struct Manager {
 }
 
 impl Manager {
-    async fn connect(aws: &AwsConfig, credentials: Option<Credentials>) -> Result<Self, ConfigError> {
+    async fn connect(aws: &AwsConfig, credentials: Option<Credentials>) -> Result<Self, Error> {
         let region = aws.find_region().await?;
-        let connection = Connection::new((SERVICE, "AWS Secrets Manager"), aws, &region, Client::new, Workload::Bulk);
-        Ok(Self { connection: connection.with_credentials(credentials) })
+        let service = (SERVICE, "AWS Secrets Manager");
+        Ok(Self { connection: Connection::new(service, aws, &region, Client::new, Workload::Bulk, credentials) })
     }
 
     /// A client for one secret of a key configuration.
-    pub(super) async fn of(spec: &AwsSecretSpec) -> Result<Self, ConfigError> {
+    pub(super) async fn of_key_file(spec: &AwsSecretSpec) -> Result<Self, Error> {
         let region = Some(spec.region.clone());
         let aws = AwsConfig { region, endpoint: spec.endpoint_override.clone(), profile: None };
         let credentials = spec.credentials.as_ref().map(|credentials| {
-            let secret = credentials.secret_access_key.as_str();
+            let secret = credentials.secret_access_key.expose();
             Credentials::new(&credentials.access_key_id, secret, None, None, "key configuration file")
         });
         Self::connect(&aws, credentials).await
     }
 
-    async fn list(&self, source: &AwsSecretsSource) -> Result<Vec<String>, SourceError> {
-        let key = format!("names {:?} and tags {:?}", source.prefixes, source.tags);
-        let call = Call { name: LIST, key: &key };
-        let (mut names, mut next) = (Vec::new(), None);
-        loop {
-            let token = &next;
-            let page = |client: Client| async move {
-                let request = client.list_secrets().max_results(PAGE_MAX).set_filters(source.filters());
-                let page = request.set_next_token(token.clone()).send().await;
-                page.map_err(|error| aws::failed(call, self.connection.endpoint(), &error))
-            };
-            let page = self.connection.call(call, page).await?;
-            let wanted = page.secret_list().iter().filter(|entry| source.wants(entry));
-            names.extend(wanted.filter_map(|entry| entry.name().map(str::to_owned)));
-            if names.len() > SECRETS_MAX {
-                return Err(lines::too_many());
-            }
-            next = page.next_token;
-            if next.is_none() {
-                return Ok(names);
-            }
-        }
+    async fn page(&self, source: &AwsSecretsSource, next: Option<String>) -> Result<Page, CallError> {
+        let call = Call { name: LIST, key: &format!("names {:?} and tags {:?}", source.prefixes, source.tags) };
+        let request = |client: Client| {
+            client
+                .list_secrets()
+                .max_results(PAGE_MAX)
+                .set_filters(source.filters())
+                .set_next_token(next.clone())
+                .send()
+        };
+        let page = self.connection.call(call, request).await?;
+        let wanted = page.secret_list().iter().filter(|entry| source.wants(entry));
+        Ok(Page { names: wanted.filter_map(|entry| entry.name.clone()).collect(), next: page.next_token })
     }
 
     /// The keys of some secrets, in their order.
@@ -160,7 +149,12 @@ impl Manager {
             Ok(fetched) => fetched,
             // Without the right to fetch many at once, one by one.
             Err(error) if error.failure == Failure::Denied && names.len() > 1 => HashMap::new(),
-            Err(error) if names.len() > 1 => return failed_all(&names, &error),
+            Err(error) if names.len() > 1 => {
+                return names
+                    .iter()
+                    .map(|name| failed(name, CallError { key: name.clone(), ..error.clone() }))
+                    .collect();
+            }
             Err(_) => HashMap::new(),
         };
         let mut candidates = Vec::with_capacity(names.len());
@@ -177,10 +171,7 @@ impl Manager {
     async fn batch(&self, names: &[String]) -> Result<HashMap<String, Vec<Candidate>>, CallError> {
         let key = format!("{} secrets from {}", names.len(), names.first().map_or("", String::as_str));
         let call = Call { name: BATCH, key: &key };
-        let request = |client: Client| async move {
-            let request = client.batch_get_secret_value().set_secret_id_list(Some(names.to_vec()));
-            request.send().await.map_err(|error| aws::failed(call, self.connection.endpoint(), &error))
-        };
+        let request = |client: Client| client.batch_get_secret_value().set_secret_id_list(Some(names.to_vec())).send();
         let answer = self.connection.call(call, request).await?;
         let mut fetched = HashMap::new();
         for value in answer.secret_values.unwrap_or_default() {
@@ -195,8 +186,7 @@ impl Manager {
                 let error = self.refused(&name, &error);
                 // A secret that was throttled is left out, and so fetched by itself with patience.
                 if !error.failure.retry_helps() {
-                    let candidate = lines::failed(&name, error);
-                    fetched.insert(name, vec![candidate]);
+                    fetched.insert(name.clone(), vec![failed(&name, error)]);
                 }
             }
         }
@@ -212,39 +202,21 @@ impl Manager {
 
     /// The keys of one secret.
     pub(super) async fn fetch(&self, name: &str) -> Vec<Candidate> {
-        let call = Call { name: GET, key: name };
-        let request = |client: Client| async move {
-            let answer = client.get_secret_value().secret_id(name).send().await;
-            answer.map_err(|error| aws::failed(call, self.connection.endpoint(), &error))
-        };
-        match self.connection.call(call, request).await {
+        let request = |client: Client| client.get_secret_value().secret_id(name).send();
+        match self.connection.call(Call { name: GET, key: name }, request).await {
             Ok(answer) => candidates(name, answer.secret_string.map(Zeroizing::new)),
-            Err(error) => vec![lines::failed(name, error)],
+            Err(error) => vec![failed(name, error)],
         }
     }
 }
 
 fn candidates(name: &str, text: Option<Zeroizing<String>>) -> Vec<Candidate> {
     match text {
-        Some(text) => lines::keys_in(name, &text),
-        None => vec![lines::binary(name)],
+        Some(text) => secrets::keys_in(name, &text),
+        None => vec![secrets::invalid(name, "the secret is binary, not text")],
     }
 }
 
-/// The same reason for all: the service is away.
-fn failed_all(names: &[String], error: &CallError) -> Vec<Candidate> {
-    let again = |name: &String| {
-        let (call, key, hint) = (error.call.clone(), name.clone(), error.hint.clone());
-        let cause = error.cause.as_ref().map(|cause| cause.to_string().into());
-        lines::failed(name, CallError { call, key, failure: error.failure, hint, retry_after: None, cause })
-    };
-    names.iter().map(again).collect()
-}
-
-/// Fetches one secret of a key configuration with a client of its own; see [`fetcher`](super::fetcher) for many.
-pub async fn fetch_aws_secret(spec: &AwsSecretSpec) -> Vec<Candidate> {
-    match Manager::of(spec).await {
-        Ok(manager) => manager.fetch(&spec.secret_name).await,
-        Err(error) => vec![Candidate::new(&spec.secret_name, None, Material::Failed(error.into()))],
-    }
+fn failed(name: &str, error: CallError) -> Candidate {
+    Candidate::failed(name, None, error.into())
 }

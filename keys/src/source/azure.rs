@@ -1,14 +1,17 @@
 //! Keys in the secrets of an Azure Key Vault: all that have certain tags, or one by name.
 
 use super::Candidate;
-use super::cloud::{self, Page, Store};
+use super::cloud::{self, Store};
 use super::error::SourceError;
 use super::files::Warning;
+use super::paging::{self, Page};
 use super::remote::AzureVaultSource;
-use crate::remote::cloud::session::{Cures, Session, number, unix_time};
-use crate::remote::cloud::{AzureAuthMode, AzureVault, SecretText, azure, http};
+use super::secrets::setup_failed;
+use crate::remote::cloud::session::{Cures, Session, number};
+use crate::remote::cloud::{azure, request};
 use crate::remote::guard::Call;
-use crate::remote::{CallError, ConfigError, Failure};
+use crate::remote::{AzureAuthMode, AzureVault, CallError, Failure, SecretText, http};
+use consigner_base::error::Error;
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
@@ -28,8 +31,8 @@ impl AzureVaultSource {
     ///
     /// # Errors
     /// What is missing or wrong.
-    pub fn check(&self) -> Result<(), ConfigError> {
-        azure::service(&self.vault, &http::variable).map(drop)
+    pub fn check(&self) -> Result<(), Error> {
+        azure::service(&self.vault, &request::variable).map(drop)
     }
 
     /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
@@ -37,7 +40,9 @@ impl AzureVaultSource {
     /// # Errors
     /// [`SourceError`] without credentials, or when the list cannot be had.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        cloud::read(&Client::new(&self.vault)?, &self.tags).await
+        let client = Client::new(&self.vault).map_err(setup_failed)?;
+        let names = paging::list(|next| client.page(&self.tags, next)).await?;
+        Ok(cloud::fetch_all(&client, names).await)
     }
 }
 
@@ -48,16 +53,17 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(vault: &AzureVault) -> Result<Self, ConfigError> {
-        Ok(Self { session: Session::new(azure::service(vault, &http::variable)?)?, name: vault.name.clone() })
+    fn new(vault: &AzureVault) -> Result<Self, Error> {
+        Ok(Self { session: Session::new(azure::service(vault, &request::variable)?)?, name: vault.name.clone() })
     }
 
     /// A key file may name any address if it brings its own credentials.
-    pub(super) fn of_key_file(vault: &AzureVault) -> Result<Self, ConfigError> {
+    pub(super) fn of_key_file(vault: &AzureVault) -> Result<Self, Error> {
         let has_own_secret = vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
         if vault.authority.is_some() && !has_own_secret {
-            let problem = "needs clientSecret in the same file; else set AZURE_AUTHORITY_HOST".to_owned();
-            return Err(ConfigError::Value { what: "authorityHostOverride", problem });
+            consigner_base::bail!(
+                "authorityHostOverride: needs clientSecret in the same file; else set AZURE_AUTHORITY_HOST"
+            );
         }
         let client = Self::new(vault)?;
         if !has_own_secret {
@@ -91,13 +97,11 @@ struct Secret {
     attributes: Value,
 }
 
-impl Store for Client {
-    type Filter = [(String, String)];
-
-    async fn page(&self, tags: &Self::Filter, next: Option<&str>) -> Result<Page, CallError> {
+impl Client {
+    async fn page(&self, tags: &[(String, String)], next: Option<String>) -> Result<Page, CallError> {
         let call = Call { name: "keyvault:GetSecrets", key: &self.name };
-        let mut url = http::below(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]);
-        let link = next.map(Url::parse).transpose();
+        let mut url = http::join(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]);
+        let link = next.as_deref().map(Url::parse).transpose();
         match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))? {
             Some(link) if link.origin() == url.origin() => url = link,
             // Behind a gateway the vault names its own host. No other than the configured one gets the token.
@@ -109,18 +113,22 @@ impl Store for Client {
         let wanted = list.value.iter().filter(|item| item.managed != Some(true) && has_tags(item));
         Ok(Page { names: wanted.map(|item| cloud::last_segment(&item.id)).collect(), next: list.next_link })
     }
+}
 
+impl Store for Client {
     async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
-        let url = http::below(self.session.address(), &["secrets", name], &[VERSION]);
+        let url = http::join(self.session.address(), &["secrets", name], &[VERSION]);
         let secret: Secret = self.session.get(Call { name: "keyvault:GetSecret", key: name }, &url, &CURES).await?;
         let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
         // The vault hands out such a secret and Web3Signer takes it: a date must not stop a validator.
         let time = |field: &str| number(&secret.attributes[field]);
-        let now = unix_time();
+        let now = consigner_base::time::now_secs();
         if (time("exp").is_some_and(|end| end <= now) || time("nbf").is_some_and(|start| now < start))
             && let Some(first) = candidates.first_mut()
         {
-            first.warnings.push(Warning::OutOfDate { secret: name.to_owned() });
+            let warning =
+                format!("the secret {name} has expired or is not valid yet; it is taken unless you disable it");
+            first.warnings.push(Warning::Other(warning));
         }
         Ok(candidates)
     }

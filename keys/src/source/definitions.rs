@@ -1,11 +1,12 @@
 //! Lighthouse's `validator_definitions.yml`: which validators are disabled there, and the passwords that it holds.
 
 use super::error::SourceError;
-use super::files::{self, LooseFiles, Warning};
+use super::files::{self, LooseFiles};
 use super::key_document::{self, KeyDocument};
 use super::layout::KeystoreFile;
 use super::passwords::{self, Found};
-use crate::keystore::Password;
+use crate::keystore::{Lines, Password};
+use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -21,12 +22,11 @@ const FILE_BYTES_MAX: u64 = 32 << 20;
 pub(super) struct Definitions {
     path: PathBuf,
     definitions: Vec<Definition>,
-    /// By public key, and by [`place`] of the keystore: a definition may lack either.
+    /// By public key, and by [`short_path`] of the keystore: a definition may lack either.
     by_name: HashMap<PathBuf, usize>,
     /// Permission bits, if they let others read the passwords.
     loose_mode: Option<u32>,
-    /// Whether that was said.
-    is_told: Cell<bool>,
+    has_warned: Cell<bool>,
 }
 
 struct Definition {
@@ -36,19 +36,22 @@ struct Definition {
 
 impl Definitions {
     /// Reads the file in the first of these directories that has one.
-    ///
-    /// # Errors
-    /// [`SourceError::Definitions`]: without it nobody knows which validators are disabled.
     pub(super) fn read(directories: &[&Path]) -> Result<Self, SourceError> {
         let mut paths = directories.iter().map(|directory| directory.join(FILE));
         let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) else { return Ok(Self::default()) };
-        Self::read_file(&path).map_err(|why| SourceError::Definitions { path, source: Box::new(why) })
+        Self::read_file(&path).map_err(|why| {
+            let why = one_line(&why);
+            SourceError::Invalid(format!(
+                "cannot use {}, which says what validators are disabled: {why}",
+                path.display()
+            ))
+        })
     }
 
     fn read_file(path: &Path) -> Result<Self, SourceError> {
         let content = files::read(path, FILE_BYTES_MAX)?;
-        let documents: Vec<Vec<KeyDocument>> = key_document::read(content.text(path)?)?;
-        let mut all = Self { path: path.to_path_buf(), loose_mode: content.loose_mode(), ..Self::default() };
+        let documents: Vec<Vec<KeyDocument>> = key_document::read(&content.text(path)?)?;
+        let mut all = Self { path: path.to_path_buf(), loose_mode: content.loose_mode, ..Self::default() };
         for fields in documents.into_iter().flatten() {
             all.add(fields)?;
         }
@@ -59,7 +62,7 @@ impl Definitions {
         let is_enabled = fields.flag("enabled")?.unwrap_or(true);
         let public_key = fields.optional("voting_public_key").map(str::parse::<PublicKey>).transpose();
         let public_key = public_key.map_err(|_| fields.wrong("voting_public_key", "not a public key"))?;
-        let keystore = fields.optional("voting_keystore_path").map(|path| place(&self.beside(path)));
+        let keystore = fields.optional("voting_keystore_path").map(|path| short_path(&self.beside(path)));
         for name in public_key.as_ref().map(by_key).into_iter().chain(keystore) {
             let index = self.by_name.entry(name).or_insert(self.definitions.len());
             // Of several definitions of one validator, the one that disables it counts.
@@ -74,7 +77,7 @@ impl Definitions {
     /// Refuses the keystore of a disabled validator.
     pub(super) fn check(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Result<(), SourceError> {
         match self.of(file, public_key) {
-            Some(Definition { is_enabled: false, .. }) => Err(SourceError::Disabled { path: self.path.clone() }),
+            Some(Definition { is_enabled: false, .. }) => Err(SourceError::Disabled(self.path.clone())),
             Some(_) | None => Ok(()),
         }
     }
@@ -88,26 +91,17 @@ impl Definitions {
     ) -> Result<Option<Found>, SourceError> {
         let Some(Definition { fields, .. }) = self.of(file, public_key) else { return Ok(None) };
         if let Some(password) = fields.verbatim("voting_keystore_password") {
-            let warnings = self.open_to_others(loose)?.into_iter().collect();
+            let warning = loose.check(&self.path, self.loose_mode)?;
+            let warnings = warning.filter(|_| !self.has_warned.replace(true)).into_iter().collect();
             return Ok(Some(Found { password: Password::new(password), warnings }));
         }
         let path = fields.optional("voting_keystore_password_path").map(|path| self.beside(path));
         // It may have stayed on another machine.
-        path.filter(|path| path.is_file()).map(|path| passwords::read(&path, loose)).transpose()
-    }
-
-    fn open_to_others(&self, loose: LooseFiles) -> Result<Option<Warning>, SourceError> {
-        let Some(mode) = self.loose_mode else { return Ok(None) };
-        let path = self.path.clone();
-        match loose {
-            LooseFiles::Refuse => Err(SourceError::OpenToOthers { path, mode }),
-            LooseFiles::Warn if self.is_told.replace(true) => Ok(None),
-            LooseFiles::Warn => Ok(Some(Warning::OpenToOthers { path, mode })),
-        }
+        path.filter(|path| path.is_file()).map(|path| passwords::read(&path, loose, Lines::All)).transpose()
     }
 
     fn of(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Option<&Definition> {
-        let names = public_key.map(by_key).into_iter().chain([place(&file.path)]);
+        let names = public_key.map(by_key).into_iter().chain([short_path(&file.path)]);
         let found = names.filter_map(|name| self.definitions.get(*self.by_name.get(&name)?));
         found.min_by_key(|definition| definition.is_enabled)
     }
@@ -123,7 +117,7 @@ fn by_key(public_key: &PublicKey) -> PathBuf {
 }
 
 /// Folder and file alone: the directory may have come from another machine.
-fn place(keystore: &Path) -> PathBuf {
+fn short_path(keystore: &Path) -> PathBuf {
     let keystore = std::path::absolute(keystore).unwrap_or_default();
     let folder = keystore.parent().and_then(Path::file_name).unwrap_or_default();
     Path::new(folder).join(keystore.file_name().unwrap_or_default())

@@ -1,15 +1,12 @@
-//! A directory of keystores, of whichever client.
-//!
-//! In: a directory and the place of its passwords. Out: one candidate for each keystore, readable or not. Deliberately
-//! absent: decryption (see `loading`), and the layouts themselves (see `layout`).
+//! Reads a directory of keystores, in the layout of any client.
 
 use super::definitions::Definitions;
 use super::error::SourceError;
 use super::files::{self, LooseFiles, Warning};
-use super::layout::{self, Found, KeystoreFile, LOOKED_FOR};
+use super::layout::{self, KeystoreFile, LOOKED_FOR};
 use super::passwords::{self, Finder, Passwords, distinct};
 use super::{Candidate, Material, lock};
-use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore, KeystoreError, Password, WALLET_BYTES_MAX};
+use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore, KeystoreError, WALLET_BYTES_MAX};
 use consigner_rules::PublicKey;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -44,32 +41,31 @@ impl DirectorySource {
     /// [`SourceError`] when the directory, the one password file, the directory of passwords or the definitions of
     /// Lighthouse cannot be read, and [`SourceError::NoKeystores`] when there is nothing to read.
     pub fn read_with(&self, loose: LooseFiles) -> Result<Vec<Candidate>, SourceError> {
-        let (files, bytes_max, pack): (_, _, Pack) = match layout::find(&self.keystores)? {
-            Found::Keystores(files) => (files, KEYSTORE_BYTES_MAX, keystore_material),
-            Found::Wallets(files) => (files, WALLET_BYTES_MAX, wallet_material),
-        };
+        let files = layout::find(&self.keystores)?;
         let roots = distinct(files.iter().flat_map(roots));
-        let mut reading = Reading {
+        let mut scan = Scan {
             finder: self.passwords.finder(&roots, loose)?,
             definitions: Definitions::read(&roots)?,
             is_named: self.keystores.is_file(),
-            open: OpenKeystores { loose, first: None, count: 0 },
+            loose,
+            loose_keystores: Vec::new(),
         };
-        let mut candidates = Vec::with_capacity(files.len());
-        for file in &files {
-            candidates.extend(reading.read_one(file, bytes_max, pack));
-        }
+        let mut candidates: Vec<Candidate> = files.iter().filter_map(|file| scan.read_one(file)).collect();
         if candidates.is_empty() {
             return Err(SourceError::NoKeystores { path: self.keystores.clone(), looked_for: LOOKED_FOR });
         }
         refuse_copies_in_use(&mut candidates);
-        if matches!(reading.finder, Finder::One(_)) {
+        if matches!(scan.finder, Finder::One(_)) {
             // One file serves all: what is to be said about it is said once.
             let warned = candidates.iter_mut().filter(|candidate| !candidate.warnings.is_empty());
             warned.skip(1).for_each(|candidate| candidate.warnings.clear());
         }
-        if let Some(first) = candidates.first_mut() {
-            first.warnings.extend(reading.open.warning());
+        if let (Some(first), Some((path, mode))) = (candidates.first_mut(), scan.loose_keystores.first()) {
+            first.warnings.push(Warning::Other(format!(
+                "{} keystore(s) can be read by others, {} (mode {mode:03o}) first: chmod 600 them",
+                scan.loose_keystores.len(),
+                path.display()
+            )));
         }
         Ok(candidates)
     }
@@ -99,62 +95,27 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
     }
 }
 
-/// Keystores that others can read: what is to be said of them is said once.
-struct OpenKeystores {
-    loose: LooseFiles,
-    first: Option<(PathBuf, u32)>,
-    count: usize,
-}
-
-impl OpenKeystores {
-    fn note(&mut self, path: &Path, mode: Option<u32>) -> Result<(), SourceError> {
-        let Some(mode) = mode else { return Ok(()) };
-        if self.loose == LooseFiles::Refuse {
-            return Err(SourceError::OpenToOthers { path: path.to_path_buf(), mode });
-        }
-        self.first.get_or_insert_with(|| (path.to_path_buf(), mode));
-        self.count += 1;
-        Ok(())
-    }
-
-    fn warning(self) -> Option<Warning> {
-        let Self { first, count, .. } = self;
-        first.map(|(path, mode)| Warning::KeystoresOpenToOthers { path, mode, count })
-    }
-}
-
-type Pack = fn(Box<Keystore>, Password) -> Material;
-
-fn keystore_material(keystore: Box<Keystore>, password: Password) -> Material {
-    Material::Keystore { keystore, password }
-}
-
-fn wallet_material(keystore: Box<Keystore>, password: Password) -> Material {
-    Material::Wallet { keystore, password }
-}
-
-/// What all keystores of one reading share.
-struct Reading {
+/// One pass over a directory.
+struct Scan {
     finder: Finder,
     definitions: Definitions,
     /// Whether the source is one keystore, not a directory where it was found: then it is meant, disabled or not.
     is_named: bool,
-    open: OpenKeystores,
+    loose: LooseFiles,
+    /// Keystores that others can read, with their modes; they get one warning together.
+    loose_keystores: Vec<(PathBuf, u32)>,
 }
 
-impl Reading {
+impl Scan {
     /// A candidate, or nothing if the file is evidently no keystore.
-    fn read_one(&mut self, file: &KeystoreFile, bytes_max: usize, pack: Pack) -> Option<Candidate> {
+    fn read_one(&mut self, file: &KeystoreFile) -> Option<Candidate> {
         let origin = file.path.display().to_string();
         let named = file.name.parse::<PublicKey>().ok();
-        let read = read_keystore(&file.path, bytes_max).and_then(|read| match read {
-            Some((keystore, mode)) => self.open.note(&file.path, mode).map(|()| Some(keystore)),
-            None => Ok(None),
-        });
-        let keystore = match read {
-            Ok(Some(keystore)) => keystore,
+        let bytes_max = if file.is_wallet { WALLET_BYTES_MAX } else { KEYSTORE_BYTES_MAX };
+        let keystore = match self.read_keystore(&file.path, bytes_max) {
+            Ok(Some(keystore)) => Box::new(keystore),
             Ok(None) => {
-                tracing::debug!(file = origin, "passed over: JSON, but no keystore");
+                tracing::debug!(file = origin, "skipped: JSON, but no keystore");
                 return None;
             }
             Err(error) => {
@@ -164,12 +125,34 @@ impl Reading {
             }
         };
         let public_key = keystore.public_key().or(named);
-        let found = match self.password(file, public_key.as_ref()) {
+        let passwords::Found { password, warnings } = match self.password(file, public_key.as_ref()) {
             Ok(found) => found,
             Err(error) => return Some(Candidate::failed(origin, public_key, error)),
         };
-        let material = pack(Box::new(keystore), found.password);
-        Some(Candidate { warnings: found.warnings, ..Candidate::new(origin, public_key, material) })
+        let material = if file.is_wallet {
+            Material::Wallet { keystore, password }
+        } else {
+            Material::Keystore { keystore, password }
+        };
+        Some(Candidate { origin, public_key, material, warnings })
+    }
+
+    fn read_keystore(&mut self, path: &Path, bytes_max: usize) -> Result<Option<Keystore>, SourceError> {
+        let content = match files::read(path, bytes_max as u64) {
+            Err(SourceError::TooLarge(..)) if files::head(path).is_some_and(|head| begins_something_else(&head)) => {
+                return Ok(None);
+            }
+            content => content?,
+        };
+        let keystore = match Keystore::parse_up_to(&content.bytes, bytes_max) {
+            Err(KeystoreError::Structure(_)) if content.text(path).is_ok_and(|json| is_something_else(&json)) => {
+                return Ok(None);
+            }
+            keystore => keystore?,
+        };
+        self.loose.check(path, content.loose_mode)?;
+        self.loose_keystores.extend(content.loose_mode.map(|mode| (path.to_owned(), mode)));
+        Ok(Some(keystore))
     }
 
     /// The password of a keystore that may be used.
@@ -178,31 +161,10 @@ impl Reading {
             self.definitions.check(file, public_key)?;
         }
         lock::check(&file.path)?;
-        match self.finder.find(file, public_key) {
-            Err(missing @ SourceError::NoPassword { .. }) => {
-                self.definitions.password(file, public_key, self.open.loose)?.ok_or(missing)
-            }
-            found => found,
+        if let Some(found) = self.finder.find(file, public_key)? {
+            return Ok(found);
         }
-    }
-}
-
-/// The keystore, and its permission bits if they are loose.
-fn read_keystore(path: &Path, bytes_max: usize) -> Result<Option<(Keystore, Option<u32>)>, SourceError> {
-    let content = match files::read(path, bytes_max as u64) {
-        Err(SourceError::TooLarge { .. }) if files::head(path).is_some_and(|head| begins_something_else(&head)) => {
-            return Ok(None);
-        }
-        content => content?,
-    };
-    match Keystore::parse_up_to(&content.bytes, bytes_max) {
-        Ok(keystore) => Ok(Some((keystore, content.loose_mode()))),
-        Err(KeystoreError::Missing { .. } | KeystoreError::Field { .. })
-            if content.text(path).is_ok_and(is_something_else) =>
-        {
-            Ok(None)
-        }
-        Err(error) => Err(error.into()),
+        self.definitions.password(file, public_key, self.loose)?.ok_or_else(|| self.finder.not_found(file, public_key))
     }
 }
 
@@ -221,20 +183,4 @@ fn begins_something_else(head: &str) -> bool {
     let fields = ["\"interchange_format_version\"", "\"data\""];
     head.trim_start().starts_with('[')
         || fields.iter().any(|field| head.contains(field)) && !head.contains("\"crypto\"")
-}
-
-/// Reads one keystore and its password, for sources that name both.
-pub(super) fn read_named(
-    path: &Path,
-    password: &Path,
-    loose: LooseFiles,
-) -> Result<(Keystore, Password, Vec<Warning>), SourceError> {
-    let content = files::read(path, KEYSTORE_BYTES_MAX as u64)?;
-    if loose == LooseFiles::Refuse {
-        content.open_to_others(path, loose)?;
-    }
-    lock::check(path)?;
-    let keystore = Keystore::parse(&content.bytes)?;
-    let found = super::passwords::read_first_line(password, loose)?;
-    Ok((keystore, found.password, found.warnings))
 }

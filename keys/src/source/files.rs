@@ -1,98 +1,37 @@
-//! Reading of files that hold secrets: bounded, regular files only, erased from memory afterwards.
-//!
-//! In: paths. Out: bytes and lists of paths; files that others can read are refused or warned of. Deliberately absent:
-//! what the files mean, and any writing.
+//! Reads files that hold secrets: regular files only, of bounded size, into memory that is wiped.
 
 use super::error::SourceError;
 use crate::secret_file::Reading;
 use consigner_base::file;
 use consigner_base::text::{self, NotText, Text};
-use rustix::fs::OFlags;
 use rustix::process::{getegid, geteuid, getgroups};
-use std::fmt;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{ErrorKind, Read as _};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// What an operator should repair although the key is usable.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What an operator should fix although the key is usable.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Warning {
-    /// A secret of a vault that has expired, or is not valid yet.
-    OutOfDate {
-        /// Its name.
-        secret: String,
-    },
-    /// A file with a secret that other users can read or change.
+    /// Other users can read or change a file with a secret.
+    #[error("{} holds a secret and has mode {mode:03o}; others can read it: chmod 600 it", path.display())]
     OpenToOthers {
         /// The file.
         path: PathBuf,
         /// Its permission bits.
         mode: u32,
     },
-    /// Keystores that other users can read or change: each needs its password, but a weak one can be guessed.
-    KeystoresOpenToOthers {
-        /// The first of them.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-        /// How many there are.
-        count: usize,
-    },
-    /// A password file without a password; the empty password is a password, but hardly a wanted one.
-    BlankPassword {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A password file in an encoding that can only be guessed.
-    CodePage {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A keystore that opens, but not with the plain reading of its password.
-    OtherReading {
-        /// The keystore.
-        origin: String,
-        /// The reading that held.
-        reading: Reading,
-    },
+    /// Anything else.
+    #[error("{0}")]
+    Other(String),
 }
 
 impl Warning {
-    /// What is to be said of a keystore that has opened.
+    /// A warning unless the keystore opened with its password as given.
     pub(super) fn of_reading(origin: &str, reading: Reading) -> Option<Self> {
-        (reading != Reading::Plain).then(|| Self::OtherReading { origin: origin.to_owned(), reading })
-    }
-}
-
-impl fmt::Display for Warning {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutOfDate { secret } => {
-                write!(
-                    formatter,
-                    "the secret {secret} has expired or is not valid yet; it is taken unless you disable it"
-                )
-            }
-            Self::OpenToOthers { path, mode } => {
-                let path = path.display();
-                write!(formatter, "{path} holds a secret and has mode {mode:03o}; others can read it: chmod 600 it")
-            }
-            Self::KeystoresOpenToOthers { path, mode, count } => {
-                let path = path.display();
-                write!(
-                    formatter,
-                    "{count} keystore(s) can be read by others, {path} (mode {mode:03o}) first: chmod 600 them"
-                )
-            }
-            Self::BlankPassword { path } => write!(formatter, "the password file {} is blank", path.display()),
-            Self::CodePage { path } => {
-                write!(formatter, "the password file {} is read as Windows-1252: save it as UTF-8", path.display())
-            }
-            Self::OtherReading { origin, reading } => write!(formatter, "{origin} opens with {reading}"),
-        }
+        (reading != Reading::Plain).then(|| Self::Other(format!("{origin} opens with {reading}")))
     }
 }
 
@@ -114,6 +53,17 @@ pub enum LooseFiles {
     Refuse,
     /// It is used, with a [`Warning`].
     Warn,
+}
+
+impl LooseFiles {
+    /// Refuses or warns of a secret file; `loose_mode` is its mode if that gives others access.
+    pub(super) fn check(self, path: &Path, loose_mode: Option<u32>) -> Result<Option<Warning>, SourceError> {
+        match (loose_mode, self) {
+            (None, _) => Ok(None),
+            (Some(mode), Self::Refuse) => Err(SourceError::OpenToOthers(path.to_owned(), mode)),
+            (Some(mode), Self::Warn) => Ok(Some(Warning::OpenToOthers { path: path.to_owned(), mode })),
+        }
+    }
 }
 
 /// Who reads files: a user and the groups that it is in.
@@ -148,56 +98,36 @@ impl Reader {
 
 /// The content of a file.
 pub(super) struct Content {
-    /// All bytes.
     pub(super) bytes: Zeroizing<Vec<u8>>,
-    /// The same, decoded.
-    text: Result<Text, NotText>,
-    /// Permission bits.
-    mode: u32,
-    /// Whether they serve somebody else than this process.
-    is_loose: bool,
+    /// The permission bits, if they give others access.
+    pub(super) loose_mode: Option<u32>,
 }
 
 impl Content {
-    /// What is due if the content is a secret: nothing, a warning, or a refusal.
-    pub(super) fn open_to_others(&self, path: &Path, loose: LooseFiles) -> Result<Option<Warning>, SourceError> {
-        let (path, mode) = (path.to_path_buf(), self.mode);
-        match (self.is_loose, loose) {
-            (false, _) => Ok(None),
-            (true, LooseFiles::Refuse) => Err(SourceError::OpenToOthers { path, mode }),
-            (true, LooseFiles::Warn) => Ok(Some(Warning::OpenToOthers { path, mode })),
-        }
-    }
-
-    /// The permission bits, if they serve somebody else than this process.
-    pub(super) fn loose_mode(&self) -> Option<u32> {
-        self.is_loose.then_some(self.mode)
-    }
-
     /// The content as text, however an editor saved it.
-    pub(super) fn text(&self, path: &Path) -> Result<&str, SourceError> {
-        let text = self.text.as_ref().map_err(|why| SourceError::NotText { path: path.to_path_buf(), why: *why })?;
-        Ok(text)
+    pub(super) fn text(&self, path: &Path) -> Result<Text, SourceError> {
+        text::decode(&self.bytes).map_err(|why| not_text(path, why))
     }
+}
+
+pub(super) fn not_text(path: &Path, why: NotText) -> SourceError {
+    SourceError::Invalid(format!("{}: {why}", path.display()))
 }
 
 /// Reads a file of at most `bytes_max`. Links are followed: mounted Kubernetes secrets are links.
 pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> {
-    let failed = |source| SourceError::Read { path: path.to_path_buf(), source };
-    // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes nothing.
-    let no_wait = OFlags::NONBLOCK.bits().cast_signed();
-    let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path).map_err(failed)?;
-    let metadata = file.metadata().map_err(failed)?;
+    let failed = |source| SourceError::Read(path.to_owned(), source);
+    let (file, metadata) = crate::file::open(path).map_err(failed)?;
     if !metadata.is_file() {
-        return Err(SourceError::NotAFile { path: path.to_path_buf() });
+        return Err(SourceError::Invalid(format!("{} is not a regular file", path.display())));
     }
     let bytes = file::read_open(&file, bytes_max).map_err(|error| {
         let is_too_large = error.kind() == ErrorKind::FileTooLarge;
-        if is_too_large { SourceError::TooLarge { path: path.to_path_buf(), bytes_max } } else { failed(error) }
+        if is_too_large { SourceError::TooLarge(path.to_owned(), bytes_max) } else { failed(error) }
     })?;
     let mode = metadata.permissions().mode() & 0o777;
     let is_loose = Reader::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0;
-    Ok(Content { text: text::decode(&bytes), bytes, mode, is_loose })
+    Ok(Content { bytes, loose_mode: is_loose.then_some(mode) })
 }
 
 /// The start of a file that is too large to be read, if that is text.
@@ -209,7 +139,7 @@ pub(super) fn head(path: &Path) -> Option<Text> {
 /// The entries of a directory in the order of their names, without hidden ones (`..data` of Kubernetes, `.DS_Store`,
 /// editors' swap files).
 pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
-    let failed = |source| SourceError::Read { path: directory.to_path_buf(), source };
+    let failed = |source| SourceError::Read(directory.to_owned(), source);
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).map_err(failed)? {
         let entry = entry.map_err(failed)?;

@@ -1,15 +1,18 @@
 //! Keys in GCP Secret Manager: the latest version of all secrets that a filter lets through, or of one by name.
 
 use super::Candidate;
-use super::cloud::{self, Page, Store};
+use super::cloud::{self, Store};
 use super::error::SourceError;
+use super::paging::{self, Page};
 use super::remote::GcpSecretsSource;
+use super::secrets::setup_failed;
 use crate::remote::cloud::session::{Cures, Session, number};
-use crate::remote::cloud::{GcpProject, SecretText, gcp, http};
+use crate::remote::cloud::{gcp, request};
 use crate::remote::guard::Call;
-use crate::remote::{CallError, ConfigError, Failure};
+use crate::remote::{CallError, Failure, GcpProject, SecretText, http};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use consigner_base::error::Error;
 use serde::Deserialize;
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -28,8 +31,8 @@ impl GcpSecretsSource {
     ///
     /// # Errors
     /// What is missing or wrong.
-    pub fn check(&self) -> Result<(), ConfigError> {
-        gcp::service(&self.project, &http::variable).map(drop)
+    pub fn check(&self) -> Result<(), Error> {
+        gcp::service(&self.project, &request::variable).map(drop)
     }
 
     /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
@@ -37,7 +40,9 @@ impl GcpSecretsSource {
     /// # Errors
     /// [`SourceError`] without credentials, or when the list cannot be had.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        cloud::read(&Client::new(&self.project)?, &self.filter).await
+        let client = Client::new(&self.project).map_err(setup_failed)?;
+        let names = paging::list(|next| client.page(self.filter.as_deref(), next)).await?;
+        Ok(cloud::fetch_all(&client, names).await)
     }
 }
 
@@ -48,11 +53,11 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(project: &GcpProject) -> Result<Self, ConfigError> {
-        Ok(Self { session: Session::new(gcp::service(project, &http::variable)?)?, project: project.id.clone() })
+    fn new(project: &GcpProject) -> Result<Self, Error> {
+        Ok(Self { session: Session::new(gcp::service(project, &request::variable)?)?, project: project.id.clone() })
     }
 
-    pub(super) fn of_key_file(project: &GcpProject) -> Result<Self, ConfigError> {
+    pub(super) fn of_key_file(project: &GcpProject) -> Result<Self, Error> {
         let client = Self::new(project)?;
         client.session.check_vendor(&["googleapis.com"])?;
         Ok(client)
@@ -86,23 +91,23 @@ struct Payload {
     checksum: Value,
 }
 
-impl Store for Client {
-    type Filter = Option<String>;
-
-    async fn page(&self, filter: &Self::Filter, next: Option<&str>) -> Result<Page, CallError> {
+impl Client {
+    async fn page(&self, filter: Option<&str>, next: Option<String>) -> Result<Page, CallError> {
         let mut query = vec![("pageSize", "1000")];
-        query.extend(filter.as_deref().map(|filter| ("filter", filter)));
-        query.extend(next.map(|token| ("pageToken", token)));
-        let url = http::below(self.session.address(), &["v1", "projects", &self.project, "secrets"], &query);
+        query.extend(filter.map(|filter| ("filter", filter)));
+        query.extend(next.as_deref().map(|token| ("pageToken", token)));
+        let url = http::join(self.session.address(), &["v1", "projects", &self.project, "secrets"], &query);
         let call = Call { name: "secretmanager.secrets.list", key: &self.project };
         let list: List = self.session.get(call, &url, &LIST_CURES).await?;
         let names = list.secrets.iter().map(|item| cloud::last_segment(&item.name)).collect();
         Ok(Page { names, next: list.next_page_token })
     }
+}
 
+impl Store for Client {
     async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
         let path = ["v1", "projects", &self.project, "secrets", name, "versions", "latest:access"];
-        let url = http::below(self.session.address(), &path, &[]);
+        let url = http::join(self.session.address(), &path, &[]);
         let call = Call { name: "secretmanager.versions.access", key: name };
         let Version { payload } = self.session.get(call, &url, &ACCESS_CURES).await?;
         let encoded = payload.data.as_ref().map_or("", |data| data.0.as_str());

@@ -1,9 +1,9 @@
-//! One key configuration of Web3Signer, or one definition of Lighthouse: its known fields as text.
+//! A YAML document of Web3Signer or Lighthouse, with its known fields as text that is wiped.
 //!
-//! In: YAML text. Out: documents whose secrets are erased when dropped. Deliberately absent: what the fields mean, and
-//! any error text of the YAML library: it repeats parts of the file, which may be a secret.
+//! The YAML library's error messages are never shown: they quote the file.
 
 use super::error::SourceError;
+use crate::remote::SecretText;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -62,9 +62,6 @@ const SECRETS: &[&str] = &["privateKey", "token", "secretAccessKey", "clientSecr
 pub(super) struct KeyDocument(BTreeMap<&'static str, Zeroizing<String>>);
 
 /// Reads all documents of a file; empty ones are skipped.
-///
-/// # Errors
-/// [`SourceError::Yaml`] with the place of the fault, or the limit that the file exceeds.
 pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceError> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
@@ -81,14 +78,14 @@ pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceErro
     };
     let too_much = || {
         let limits = format!("more than {DOCUMENTS_MAX} documents, or more values or aliases than fit that many");
-        SourceError::Unsupported(format!("{limits}; split the file"))
+        SourceError::Invalid(format!("{limits}; split the file"))
     };
     let documents: Vec<D> = serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
         if matches!(error, serde_saphyr::Error::Budget { .. }) {
             return too_much();
         }
-        let place = error.location().map_or((0, 0), |location| (location.line(), location.column()));
-        SourceError::Yaml { line: place.0, column: place.1 }
+        let (line, column) = error.location().map_or((0, 0), |location| (location.line(), location.column()));
+        SourceError::Invalid(format!("not readable as YAML: line {line} column {column}"))
     })?;
     if documents.len() > DOCUMENTS_MAX { Err(too_much()) } else { Ok(documents) }
 }
@@ -110,8 +107,8 @@ impl KeyDocument {
     }
 
     /// A required field whose copy is erased, too.
-    pub(super) fn secret(&self, field: &'static str) -> Result<Zeroizing<String>, SourceError> {
-        self.required(field).map(|text| Zeroizing::new(text.to_owned()))
+    pub(super) fn secret(&self, field: &'static str) -> Result<SecretText, SourceError> {
+        self.required(field).map(|text| text.to_owned().into())
     }
 
     /// A whole number.
@@ -132,7 +129,7 @@ impl KeyDocument {
 
     /// The refusal of a field; never repeats its value.
     pub(super) fn wrong(&self, field: &'static str, problem: &str) -> SourceError {
-        SourceError::Field { field, problem: problem.to_owned() }
+        SourceError::Invalid(format!("{field}: {problem}"))
     }
 
     /// Whether the document holds a secret itself.

@@ -41,26 +41,21 @@ pub(super) struct KeystoreFile {
     pub(super) name: String,
     /// The directory beside which clients have their folder of passwords.
     pub(super) root: PathBuf,
-}
-
-/// What a directory holds.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
-    /// One keystore for each key.
-    Keystores(Vec<KeystoreFile>),
-    /// Wallets of Prysm.
-    Wallets(Vec<KeystoreFile>),
+    /// Whether it is Prysm's wallet, which holds many keys.
+    pub(super) is_wallet: bool,
 }
 
 /// Looks for keystores in a directory, or takes a single file.
-pub(super) fn find(path: &Path) -> Result<Found, SourceError> {
+pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     if path.is_file() {
-        let file = keystore_file(path.to_path_buf(), None);
-        return Ok(if is_named(path, WALLET_FILE) { Found::Wallets(vec![file]) } else { Found::Keystores(vec![file]) });
+        return Ok(vec![KeystoreFile {
+            is_wallet: is_named(path, WALLET_FILE),
+            ..keystore_file(path.to_path_buf(), None)
+        }]);
     }
     let wallets = wallets(path);
     if !wallets.is_empty() {
-        return Ok(Found::Wallets(wallets));
+        return Ok(wallets);
     }
     let mut keystores = keystores(path)?;
     for folder in FOLDERS {
@@ -73,7 +68,7 @@ pub(super) fn find(path: &Path) -> Result<Found, SourceError> {
     if keystores.is_empty() {
         return Err(SourceError::NoKeystores { path: path.to_path_buf(), looked_for: LOOKED_FOR });
     }
-    Ok(Found::Keystores(keystores))
+    Ok(keystores)
 }
 
 /// False only for what is plainly another JSON file. A keystore that is damaged or half written must not let in the keys
@@ -84,13 +79,16 @@ fn may_be_keystore(file: &KeystoreFile) -> bool {
     }
     match files::read(&file.path, KEYSTORE_BYTES_MAX as u64) {
         Ok(content) => content.text(&file.path).ok().is_none_or(|text| text.contains("\"crypto\"")),
-        Err(error) => !matches!(error, SourceError::TooLarge { .. }),
+        Err(error) => !matches!(error, SourceError::TooLarge(..)),
     }
 }
 
 fn wallets(path: &Path) -> Vec<KeystoreFile> {
     let files = WALLET_PLACES.iter().map(|place| path.join(place).join(WALLET_FILE));
-    files.filter(|file| file.is_file()).map(|file| keystore_file(file, None)).collect()
+    files
+        .filter(|file| file.is_file())
+        .map(|file| KeystoreFile { is_wallet: true, ..keystore_file(file, None) })
+        .collect()
 }
 
 fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
@@ -103,7 +101,7 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
             files.extend(inner.map(|file| keystore_file(file, Some(&name))));
         }
         if files.len() > KEYSTORES_MAX {
-            return Err(SourceError::TooMany { path: directory.to_path_buf(), files_max: KEYSTORES_MAX });
+            return Err(SourceError::too_many(directory, KEYSTORES_MAX));
         }
     }
     Ok(files)
@@ -126,7 +124,7 @@ fn keystore_file(path: PathBuf, folder: Option<&str>) -> KeystoreFile {
     let name = folder.map_or_else(stem, str::to_owned);
     let parent = path.parent().unwrap_or(Path::new(""));
     let root = if folder.is_some() { parent.parent().unwrap_or(Path::new("")) } else { parent };
-    KeystoreFile { root: root.to_path_buf(), name, path }
+    KeystoreFile { root: root.to_path_buf(), name, path, is_wallet: false }
 }
 
 fn name(path: &Path) -> String {

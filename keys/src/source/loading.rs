@@ -1,73 +1,20 @@
-//! Turns candidates into secrets: skips what is known, decrypts each key once, and says how far it is.
+//! Turns candidates into secrets: skips known keys, decrypts each key once, and reports progress.
 //!
-//! ```text
-//! candidates --grouped by public key--> known? --no--> DecryptPool, fetch --> Loaded, in order
-//! ```
-//! In: candidates of any number of sources. Out: [`Loaded`] keys, one by one, so that the caller can seal and replicate
-//! the first while the last is still decrypted, and an import that is broken off loses nothing. Deliberately absent:
-//! sealing, retries, and any network (see [`Fetch`]).
+//! Results come one by one, so that the caller can import the first while the last is still being decrypted.
 
 use super::Candidate;
-use super::error::SourceError;
-use super::files::Warning;
-use super::remote::RemoteSecret;
-use super::resolve::{Done, Tools, group, load_group};
-use crate::bls::SecretKey;
+use super::resolve::{Fetch, Loaded, Outcome, Resolver};
 use crate::keystore::DecryptPool;
 use consigner_rules::PublicKey;
-use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use std::collections::{HashMap, VecDeque};
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Fetches a secret of a vault or cloud service: plain secrets, or failed candidates that say why.
-pub type Fetch = Arc<dyn Fn(RemoteSecret) -> BoxFuture<'static, Vec<Candidate>> + Send + Sync>;
 
 /// Groups in work for each thread of the pool: one is decrypted, the next is ready when a thread is.
 const GROUPS_PER_THREAD: usize = 2;
 /// Groups in work at least: remote secrets wait for the network, not for a thread.
 const GROUPS_MIN: usize = 8;
-
-/// What became of a candidate.
-pub struct Loaded {
-    /// The file or the name of the secret.
-    pub origin: String,
-    /// The validator; a claim of the source unless the outcome is a secret.
-    pub public_key: Option<PublicKey>,
-    /// What an operator should repair.
-    pub warnings: Vec<Warning>,
-    /// The secret, or why there is none.
-    pub outcome: Outcome,
-}
-
-/// The end of a candidate.
-pub enum Outcome {
-    /// The secret; it is the one of `Loaded::public_key`.
-    Secret(SecretKey),
-    /// The cluster has the key already; nothing was decrypted.
-    Known,
-    /// An earlier candidate of this run had the same key.
-    Duplicate {
-        /// Its origin.
-        of: String,
-    },
-    /// No secret.
-    Failed(SourceError),
-}
-
-impl fmt::Debug for Loaded {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let outcome = match &self.outcome {
-            Outcome::Secret(_) => "secret".to_owned(),
-            Outcome::Known => "known".to_owned(),
-            Outcome::Duplicate { of } => format!("duplicate of {of}"),
-            Outcome::Failed(error) => format!("failed: {error}"),
-        };
-        write!(formatter, "Loaded({} {:?} {outcome})", self.origin, self.public_key)
-    }
-}
 
 /// How far a run is.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -101,7 +48,8 @@ impl Progress {
 
 /// A run over candidates; [`Self::next`] hands out one result after the other.
 pub struct Loading {
-    results: BoxStream<'static, Done>,
+    /// For each group, its number of candidates and its results.
+    results: BoxStream<'static, (usize, Vec<Loaded>)>,
     ready: VecDeque<Loaded>,
     /// Keys that this run has handed out, with their origin: what a wallet or a vault holds is known only afterwards.
     seen: HashMap<PublicKey, String>,
@@ -122,8 +70,11 @@ impl Loading {
     ) -> Self {
         let total = candidates.len();
         let width = (pool.threads() * GROUPS_PER_THREAD).max(GROUPS_MIN);
-        let tools = Arc::new(Tools { pool, fetch, known: Arc::new(known) });
-        let work = move |group| load_group(group, Arc::clone(&tools));
+        let resolver = Arc::new(Resolver { pool, fetch, is_known: Box::new(known) });
+        let work = move |group: Vec<Candidate>| {
+            let resolver = Arc::clone(&resolver);
+            async move { (group.len(), resolver.load_group(group).await) }
+        };
         Self {
             results: stream::iter(group(candidates)).map(work).buffered(width).boxed(),
             ready: VecDeque::new(),
@@ -136,7 +87,7 @@ impl Loading {
     /// The next result, or nothing at the end. A call that is dropped loses no result.
     pub async fn next(&mut self) -> Option<Loaded> {
         while self.ready.is_empty() {
-            let Done { candidates, results } = self.results.next().await?;
+            let (candidates, results) = self.results.next().await?;
             self.progress.total += results.len().saturating_sub(candidates);
             self.ready = results.into();
         }
@@ -163,19 +114,16 @@ impl Loading {
     }
 }
 
-/// Runs over all candidates; `on_progress` is told each result as it comes.
-pub async fn load_all(
-    candidates: Vec<Candidate>,
-    pool: DecryptPool,
-    fetch: Option<Fetch>,
-    known: impl Fn(&PublicKey) -> bool + Send + Sync + 'static,
-    mut on_progress: impl FnMut(&Progress, &Loaded),
-) -> Vec<Loaded> {
-    let mut loading = Loading::new(candidates, pool, fetch, known);
-    let mut all = Vec::new();
-    while let Some(loaded) = loading.next().await {
-        on_progress(&loading.progress(), &loaded);
-        all.push(loaded);
+/// Groups the candidates that name the same public key, in the order of their first.
+fn group(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
+    let mut groups: Vec<Vec<Candidate>> = Vec::with_capacity(candidates.len());
+    let mut indices: HashMap<PublicKey, usize> = HashMap::new();
+    for candidate in candidates {
+        let index = candidate.public_key.map(|public_key| *indices.entry(public_key).or_insert(groups.len()));
+        match index.and_then(|index| groups.get_mut(index)) {
+            Some(group) => group.push(candidate),
+            None => groups.push(vec![candidate]),
+        }
     }
-    all
+    groups
 }

@@ -26,7 +26,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     let mut name = keystore.as_os_str().to_owned();
     name.push(".lock");
     let path = PathBuf::from(name);
-    let unreadable = |source| SourceError::Read { path: path.clone(), source };
+    let unreadable = |source| SourceError::Read(path.clone(), source);
     let metadata = match fs::metadata(&path) {
         Ok(metadata) => metadata,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),

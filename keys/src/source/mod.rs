@@ -1,17 +1,13 @@
-//! Where validator keys come from: keystore directories of every client, key configuration files, vaults.
+//! Where validator keys come from: keystore directories, Web3Signer's key configuration files, and key services.
 //!
-//! ```text
-//! directory, YAML, vault --read--> Candidate --Loading--> Loaded (a secret, or why not)
-//! ```
-//! In: paths, specifications. Out: [`Candidate`]s, and after decryption [`Loaded`] keys. Reading a source decrypts
-//! nothing and never fails for one bad key: that key becomes a candidate that says why. Deliberately absent: sealing,
-//! the replicated state, and any memory of earlier runs.
+//! Reading a source yields [`Candidate`]s and decrypts nothing; [`Loading`] turns them into secrets. One bad key never
+//! fails its source: it becomes a candidate with the reason.
 
 #[cfg(feature = "aws")]
 mod aws;
 #[cfg(feature = "azure")]
 mod azure;
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(feature = "cloud")]
 mod cloud;
 mod definitions;
 mod directory;
@@ -22,13 +18,15 @@ mod files;
 mod gcp;
 mod key_document;
 mod layout;
-#[cfg(feature = "services")]
-mod lines;
 mod loading;
 mod lock;
+#[cfg(any(feature = "aws", feature = "cloud"))]
+mod paging;
 mod passwords;
 mod remote;
 mod resolve;
+#[cfg(feature = "services")]
+mod secrets;
 #[cfg(feature = "vault")]
 mod vault;
 mod wallet;
@@ -37,25 +35,26 @@ mod web3signer;
 use crate::bls::SecretKey;
 use crate::keystore::{Keystore, Password};
 #[cfg(feature = "aws")]
-pub use aws::{AwsSecretsSource, fetch_aws_secret};
+pub use aws::AwsSecretsSource;
 use consigner_rules::PublicKey;
 pub use directory::DirectorySource;
 pub use error::SourceError;
 pub use fetcher::fetcher;
 pub use files::{LooseFiles, Reader, Warning};
 pub use layout::KEYSTORES_MAX;
-pub use loading::{Fetch, Loaded, Loading, Outcome, Progress, load_all};
+pub use loading::{Loading, Progress};
 pub use passwords::Passwords;
 pub use remote::{
     AwsSecretCredentials, AwsSecretSpec, AzureVaultSource, GcpSecretsSource, RemoteSecret, VaultSecretAuth,
     VaultSecretSpec,
 };
-use std::fmt;
+pub use resolve::{Fetch, Loaded, Outcome};
 #[cfg(feature = "vault")]
-pub use vault::{VaultKvSource, fetch_vault_secret};
+pub use vault::VaultKvSource;
 pub use web3signer::KeyConfigSource;
 
 /// One key, or one file of keys, that a source offers.
+#[derive(Debug)]
 pub struct Candidate {
     /// The file or the name of the secret, for people.
     pub origin: String,
@@ -68,6 +67,7 @@ pub struct Candidate {
 }
 
 /// What a source holds for a candidate.
+#[derive(Debug)]
 pub enum Material {
     /// An EIP-2335 keystore with its password.
     Keystore {
@@ -108,19 +108,6 @@ impl Candidate {
     #[must_use]
     pub fn failed(origin: impl Into<String>, public_key: Option<PublicKey>, error: SourceError) -> Self {
         Self::new(origin, public_key, Material::Failed(error))
-    }
-}
-
-impl fmt::Debug for Candidate {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match &self.material {
-            Material::Keystore { .. } => "keystore",
-            Material::Wallet { .. } => "wallet",
-            Material::Raw(_) => "raw",
-            Material::Remote(_) => "remote",
-            Material::Failed(_) => "failed",
-        };
-        write!(formatter, "Candidate({} {kind} {:?})", self.origin, self.public_key)
     }
 }
 

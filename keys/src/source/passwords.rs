@@ -1,7 +1,5 @@
-//! Finds the password of a keystore.
-//!
-//! In: a keystore's file and its public key. Out: a password, or the files that were looked for. Deliberately absent:
-//! passwords from the command line or the environment, where other processes see them.
+//! Finds the password of a keystore. Passwords never come from the command line or the environment, where other
+//! processes could see them.
 
 use super::error::SourceError;
 use super::files::{self, LooseFiles, Warning};
@@ -51,7 +49,7 @@ impl Passwords {
     /// [`SourceError`] when the one file or the given directory cannot be read: that concerns every keystore.
     pub(super) fn finder(&self, roots: &[&Path], loose: LooseFiles) -> Result<Finder, SourceError> {
         match self {
-            Self::File(path) => read(path, loose).map(Finder::One),
+            Self::File(path) => read(path, loose, Lines::All).map(Finder::One),
             Self::Directory(path) => {
                 files::list(path)?;
                 Ok(Finder::Each(vec![path.clone()], loose))
@@ -65,24 +63,40 @@ impl Passwords {
 }
 
 impl Finder {
-    /// The password of a keystore.
-    ///
-    /// # Errors
-    /// [`SourceError::NoPassword`] with all files that were looked for, or why the file that is there is not readable.
-    pub(super) fn find(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Result<Found, SourceError> {
-        let (directories, loose) = match self {
-            Self::One(found) => return Ok(found.clone()),
-            Self::Each(directories, loose) => (directories, *loose),
-        };
-        let names = names(file, public_key);
-        let looked_for: Vec<PathBuf> =
-            directories.iter().flat_map(|directory| names.iter().map(|name| directory.join(name))).collect();
-        // A folder is the key's own, named as a password file would be; a dangling link is an error worth seeing.
-        let there = looked_for.iter().find(|path| path.symlink_metadata().is_ok() && !path.is_dir());
-        match there {
-            Some(path) => read(path, loose),
-            None => Err(SourceError::NoPassword { looked_for }),
+    /// The password of a keystore, if one of its [`Self::paths`] exists.
+    pub(super) fn find(
+        &self,
+        file: &KeystoreFile,
+        public_key: Option<&PublicKey>,
+    ) -> Result<Option<Found>, SourceError> {
+        match self {
+            Self::One(found) => Ok(Some(found.clone())),
+            Self::Each(_, loose) => {
+                // The key's own folder is named like a password file; a dangling link is an error worth seeing.
+                let exists = |path: &PathBuf| path.symlink_metadata().is_ok() && !path.is_dir();
+                self.paths(file, public_key)
+                    .into_iter()
+                    .find(exists)
+                    .map(|path| read(&path, *loose, Lines::All))
+                    .transpose()
+            }
         }
+    }
+
+    /// The error for a keystore without a password.
+    pub(super) fn not_found(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> SourceError {
+        let paths: Vec<String> = self.paths(file, public_key).iter().map(|path| path.display().to_string()).collect();
+        SourceError::Invalid(format!(
+            "no password; looked for {}; name one file for all keystores with --password-file \
+             (keys.source.keystores-password-file)",
+            paths.join(", ")
+        ))
+    }
+
+    fn paths(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<PathBuf> {
+        let Self::Each(directories, _) = self else { return Vec::new() };
+        let names = names(file, public_key);
+        directories.iter().flat_map(|directory| names.iter().map(|name| directory.join(name))).collect()
     }
 }
 
@@ -117,29 +131,20 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
     distinct
 }
 
-/// The whole file first: EIP-2335 strips control codes, so a line end at the end of the file does no harm.
-pub(super) fn read(path: &Path, loose: LooseFiles) -> Result<Found, SourceError> {
-    read_lines(path, loose, Lines::All)
-}
-
-/// The first line first, as Web3Signer's `file-keystore` has it.
-pub(super) fn read_first_line(path: &Path, loose: LooseFiles) -> Result<Found, SourceError> {
-    read_lines(path, loose, Lines::First)
-}
-
-fn read_lines(path: &Path, loose: LooseFiles, lines: Lines) -> Result<Found, SourceError> {
+/// `lines` says what is tried first. EIP-2335 strips control codes, so a final line break does no harm.
+pub(super) fn read(path: &Path, loose: LooseFiles, lines: Lines) -> Result<Found, SourceError> {
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
-    let mut warnings: Vec<Warning> = content.open_to_others(path, loose)?.into_iter().collect();
+    let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
     let file = SecretFile::new(content.bytes);
-    let path = path.to_path_buf();
+    let shown = path.display();
     if lines == Lines::First && file.text().is_ok_and(|text| first_line(text).trim().is_empty()) {
-        return Err(SourceError::BlankPassword { path });
+        return Err(SourceError::Invalid(format!("the first line of the password file {shown} is blank")));
     }
-    let password = Password::of_file(&file, lines).map_err(|why| SourceError::NotText { path: path.clone(), why })?;
+    let password = Password::of_file(&file, lines).map_err(|why| files::not_text(path, why))?;
     if password.is_empty() {
-        warnings.push(Warning::BlankPassword { path });
+        warnings.push(Warning::Other(format!("the password file {shown} is blank")));
     } else if file.text().is_err() && !file.bytes().contains(&0) {
-        warnings.push(Warning::CodePage { path });
+        warnings.push(Warning::Other(format!("the password file {shown} is read as Windows-1252: save it as UTF-8")));
     }
     Ok(Found { password, warnings })
 }

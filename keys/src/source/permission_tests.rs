@@ -16,7 +16,7 @@ fn write(path: &Path, text: &str, mode: u32) {
 
 fn refused(candidate: &Candidate) -> Option<String> {
     match &candidate.material {
-        Material::Failed(error @ SourceError::OpenToOthers { .. }) => Some(error.to_string()),
+        Material::Failed(error @ SourceError::OpenToOthers(..)) => Some(error.to_string()),
         Material::Failed(other) => panic!("{other}"),
         Material::Keystore { .. } | Material::Wallet { .. } | Material::Raw(_) | Material::Remote(_) => None,
     }
@@ -122,5 +122,5 @@ fn keystores_and_passwords_that_others_can_read_are_refused_one_by_one() {
     // One password for all: nothing can be opened without it.
     let passwords = Passwords::File(root.join("c.txt"));
     let error = DirectorySource { keystores: root.to_path_buf(), passwords }.read_with(LooseFiles::Refuse).unwrap_err();
-    assert!(matches!(error, SourceError::OpenToOthers { .. }), "{error}");
+    assert!(matches!(error, SourceError::OpenToOthers(..)), "{error}");
 }

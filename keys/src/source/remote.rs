@@ -1,10 +1,8 @@
-//! Where keys lie in a vault or cloud service, for whoever fetches them.
+//! References to secrets in key services.
 
-use crate::remote::{AzureVault, GcpProject};
-use std::fmt;
+use crate::remote::{AzureVault, GcpProject, SecretText};
 use std::path::PathBuf;
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 /// Where a secret lies that has to be fetched.
 #[derive(Debug, Clone)]
@@ -17,6 +15,16 @@ pub enum RemoteSecret {
     Azure(Box<AzureVault>, String),
     /// In GCP Secret Manager, under this name (`type: gcp-secret`).
     Gcp(Box<GcpProject>, String),
+}
+
+impl RemoteSecret {
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::Vault(spec) => &spec.key_path,
+            Self::Aws(spec) => &spec.secret_name,
+            Self::Azure(_, name) | Self::Gcp(_, name) => name,
+        }
+    }
 }
 
 /// All secrets of an Azure Key Vault that have certain tags.
@@ -38,7 +46,7 @@ pub struct GcpSecretsSource {
 }
 
 /// A secret in a HashiCorp Vault compatible server, KV version 2 (`type: hashicorp`).
-#[derive(Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct VaultSecretSpec {
     /// Host name or address.
     pub server_host: String,
@@ -60,10 +68,10 @@ pub struct VaultSecretSpec {
 }
 
 /// How to authenticate towards a vault.
-#[derive(Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum VaultSecretAuth {
     /// A token that stands in the file.
-    Token(Zeroizing<String>),
+    Token(SecretText),
     /// The service account of a Kubernetes pod.
     Kubernetes {
         /// Role at the vault.
@@ -76,7 +84,7 @@ pub enum VaultSecretAuth {
 }
 
 /// A secret in AWS Secrets Manager (`type: aws-secret`).
-#[derive(Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AwsSecretSpec {
     /// Region.
     pub region: String,
@@ -89,37 +97,10 @@ pub struct AwsSecretSpec {
 }
 
 /// Credentials of `authenticationMode: SPECIFIED`.
-#[derive(Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AwsSecretCredentials {
     /// Access key id; no secret.
     pub access_key_id: String,
     /// Secret access key.
-    pub secret_access_key: Zeroizing<String>,
-}
-
-impl fmt::Debug for VaultSecretSpec {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "VaultSecretSpec({}:{}{})", self.server_host, self.server_port, self.key_path)
-    }
-}
-
-impl fmt::Debug for VaultSecretAuth {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Token(_) => formatter.write_str("Token(hidden)"),
-            Self::Kubernetes { role, auth_path, .. } => write!(formatter, "Kubernetes({role} at {auth_path})"),
-        }
-    }
-}
-
-impl fmt::Debug for AwsSecretSpec {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "AwsSecretSpec({} in {})", self.secret_name, self.region)
-    }
-}
-
-impl fmt::Debug for AwsSecretCredentials {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "AwsSecretCredentials({})", self.access_key_id)
-    }
+    pub secret_access_key: SecretText,
 }

@@ -1,28 +1,21 @@
-//! Keys in a KV engine (version 2) of a Vault server: everything below a folder, or one secret by path. Nothing but raw
-//! keys in hexadecimal, one for each line, as Web3Signer reads them.
+//! Keys in a Vault KV engine of version 2: everything below a folder, or one secret by path.
 //!
-//! In: a folder, or a [`VaultSecretSpec`]. Out: candidates. A secret that cannot be read becomes a candidate that says
-//! why; the others go on; one whose latest version was deleted is none. Deliberately absent: keystores inside secrets,
-//! and writing to Vault. Needs `list` on `<mount>/metadata/<folder>` and what is below, and `read` on `<mount>/data/..`.
+//! It needs `list` on `<mount>/metadata/<folder>` and below, and `read` on `<mount>/data/..`.
 
+use super::Candidate;
 use super::error::SourceError;
-use super::lines::{self, SECRETS_MAX};
 use super::remote::{VaultSecretAuth, VaultSecretSpec};
-use super::{Candidate, Material};
+use super::secrets::{self, SECRETS_MAX, invalid};
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
-use crate::remote::vault::{self, Login, Pins, Session, VaultAuth, VaultConfig};
-use crate::remote::{CallError, ConfigError, Failure};
+use crate::remote::vault::{self, Pins, Request, Session};
+use crate::remote::{CallError, Failure, SecretText, VaultAuth, VaultConfig};
+use consigner_base::error::Error;
 use futures::stream::{self, StreamExt as _};
 use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use vaultrs::api::kv1::requests::GetSecretRequest;
-use vaultrs::api::kv2::requests::{ListSecretsRequest, ReadSecretRequest};
-use vaultrs::api::kv2::responses::ListSecretsResponse;
-use zeroize::Zeroizing;
 
 /// Label of the metrics.
 const SERVICE: &str = "vault-kv";
@@ -59,13 +52,15 @@ impl VaultKvSource {
     /// [`SourceError`] when the settings cannot be used, the engine is not KV version 2, a folder cannot be listed, or
     /// there are more than 100,000 secrets or eight levels.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        let (mount, path) = (self.mount.trim_matches('/').to_owned(), self.path.trim_matches('/').to_owned());
-        if !vault::is_path(&mount) || !(path.is_empty() || vault::is_path(&path)) {
-            return Err(SourceError::Unsupported(format!("{mount:?} and {path:?} are no mount and folder of Vault")));
+        let mount = self.mount.trim_matches('/');
+        let path = self.path.trim_matches('/');
+        if !vault::is_path(mount) || !(path.is_empty() || vault::is_path(path)) {
+            return Err(SourceError::Invalid(format!("{mount:?} and {path:?} are no mount and folder of Vault")));
         }
-        let session = Session::open(self.vault.clone(), SERVICE, ATTEMPT_DEADLINE, Workload::Bulk)?;
-        let engine = Engine { session, mount };
-        let secrets = engine.list_below(path).await?;
+        let session = Session::open(self.vault.clone(), None, SERVICE, ATTEMPT_DEADLINE, Workload::Bulk);
+        let session = session.map_err(secrets::setup_failed)?;
+        let engine = Engine { session: &session, mount };
+        let secrets = engine.list_below(path.to_owned()).await?;
         if secrets.is_empty() {
             engine.check_version().await?;
             tracing::warn!(mount = engine.mount, path = self.path, "this folder of Vault holds no secrets");
@@ -76,12 +71,12 @@ impl VaultKvSource {
 }
 
 /// A KV engine at a server.
-pub(super) struct Engine {
-    session: Arc<Session>,
-    mount: String,
+struct Engine<'a> {
+    session: &'a Session,
+    mount: &'a str,
 }
 
-impl Engine {
+impl Engine<'_> {
     /// Paths of all secrets below a folder, in the order of their names.
     async fn list_below(&self, folder: String) -> Result<Vec<String>, SourceError> {
         let mut secrets = Vec::new();
@@ -96,10 +91,10 @@ impl Engine {
                 }
             }
             if depth == DEPTH_MAX && !inside.is_empty() {
-                return Err(SourceError::Unsupported(format!("{folder} is {DEPTH_MAX} folders deep and has more")));
+                return Err(SourceError::Invalid(format!("{folder} is {DEPTH_MAX} folders deep and has more")));
             }
             if secrets.len() + inside.len() + folders.len() > SECRETS_MAX {
-                return Err(SourceError::Unsupported(format!("more than {SECRETS_MAX} secrets; name a folder")));
+                return Err(SourceError::Invalid(format!("more than {SECRETS_MAX} secrets; name a folder")));
             }
             folders.extend(inside.into_iter().rev());
         }
@@ -108,19 +103,14 @@ impl Engine {
 
     /// The names in a folder. Vault has no empty folders: one without secrets is not found.
     async fn list(&self, folder: &str) -> Result<Vec<String>, SourceError> {
-        let key = format!("{}/{folder}", self.mount);
-        let call = Call { name: LIST, key: &key };
-        let policy = &format!("{}/metadata/{folder}", self.mount);
-        let list = |login: Arc<Login>| async move {
-            let request = ListSecretsRequest { mount: self.mount.clone(), path: folder.to_owned() };
-            match login.client.data::<ListSecretsResponse>(request).await {
-                Ok(answer) => Ok(answer.keys),
-                Err(error) if error.is_empty() => Ok(Vec::new()),
-                Err(error) => Err(vault::failed(call, &self.session.place(policy, "list"), &error)),
-            }
-        };
-        match self.session.call(call, list).await {
-            Ok(names) => Ok(names),
+        #[derive(Deserialize)]
+        struct List {
+            keys: Vec<String>,
+        }
+        let call = Call { name: LIST, key: &format!("{}/{folder}", self.mount) };
+        let path = format!("{}/metadata/{folder}", self.mount);
+        match self.session.call(call, Request::List(&path), vault::is_empty).await {
+            Ok(list) => Ok(list.map(|List { keys }| keys).unwrap_or_default()),
             Err(error) => Err(self.explain(error).await),
         }
     }
@@ -138,15 +128,10 @@ impl Engine {
     /// Refuses an engine that is known not to be KV version 2. Asks as Vault's own command does, which any token with
     /// a right inside the mount may.
     async fn check_version(&self) -> Result<(), SourceError> {
-        let mount = &self.mount;
-        let call = Call { name: MOUNT, key: mount };
-        let ask = |login: Arc<Login>| async move {
-            // A plain read of any path.
-            let request = GetSecretRequest { mount: "sys/internal/ui/mounts".to_owned(), path: mount.clone() };
-            let answer = login.client.data::<serde_json::Value>(request).await;
-            answer.map_err(|error| vault::failed(call, &self.session.place(mount, "read"), &error))
-        };
-        let engine = self.session.call(call, ask).await.unwrap_or_default();
+        let mount = self.mount;
+        let path = format!("sys/internal/ui/mounts/{mount}");
+        let engine = self.session.call(Call { name: MOUNT, key: mount }, Request::Read(&path), |_| false).await;
+        let engine: Value = engine.ok().flatten().unwrap_or_default();
         let problem = match (engine["type"].as_str(), engine["options"]["version"].as_str()) {
             (None, _) | (Some("kv" | "generic"), Some("2")) => return Ok(()),
             (Some("kv" | "generic"), _) => format!(
@@ -157,36 +142,27 @@ impl Engine {
                 format!("{mount} is an engine of type {kind:?}; name the mount of a KV engine of version 2")
             }
         };
-        Err(SourceError::Unsupported(problem))
+        Err(SourceError::Invalid(problem))
     }
 
     /// The fields of a secret; nothing if its latest version was deleted.
     async fn fields(&self, path: &str) -> Result<Option<Fields>, CallError> {
         #[derive(Deserialize)]
         struct Secret {
-            data: Fields,
+            data: BTreeMap<String, Value>,
         }
-        let key = format!("{}/{path}", self.mount);
-        let call = Call { name: READ, key: &key };
-        let policy = format!("{}/data/{path}", self.mount);
-        let (mount, policy) = (&self.mount, &policy);
-        self.session
-            .call(call, |login: Arc<Login>| async move {
-                let request = ReadSecretRequest { mount: mount.clone(), path: path.to_owned(), version: None };
-                match login.client.data::<Secret>(request).await {
-                    Ok(secret) => Ok(Some(secret.data)),
-                    Err(error) if error.is_deleted() => Ok(None),
-                    Err(error) => Err(vault::failed(call, &self.session.place(policy, "read"), &error)),
-                }
-            })
-            .await
+        let call = Call { name: READ, key: &format!("{}/{path}", self.mount) };
+        let path = format!("{}/data/{path}", self.mount);
+        let secret = self.session.call(call, Request::Read(&path), vault::is_deleted).await?;
+        let text = |(name, value)| (name, if let Value::String(text) = value { Some(text.into()) } else { None });
+        Ok(secret.map(|Secret { data }| Fields(data.into_iter().map(text).collect())))
     }
 
     async fn read_any(&self, path: String) -> Vec<Candidate> {
         let origin = format!("{}/{path}", self.mount);
         match self.fields(&path).await {
             Ok(Some(fields)) if fields.0.contains_key(FIELD) => fields.keys(&origin, FIELD),
-            Ok(Some(fields)) if fields.0.is_empty() => vec![unsupported(&origin, "the secret has no field")],
+            Ok(Some(fields)) if fields.0.is_empty() => vec![invalid(&origin, "the secret has no field")],
             Ok(Some(fields)) => {
                 let each = |name: &String| fields.keys(&format!("{origin}, field {name}"), name);
                 fields.0.keys().flat_map(each).collect()
@@ -195,77 +171,36 @@ impl Engine {
                 tracing::debug!(origin, "the latest version of the secret was deleted; not a key");
                 Vec::new()
             }
-            Err(error) => vec![lines::failed(&origin, error)],
+            Err(error) => vec![Candidate::failed(origin, None, error.into())],
         }
     }
 
     /// The keys in one field of one secret.
-    pub(super) async fn read_field(&self, path: &str, field: &str) -> Vec<Candidate> {
+    async fn read_field(&self, path: &str, field: &str) -> Vec<Candidate> {
         let origin = format!("{}/{path}", self.mount);
         match self.fields(path).await {
             Ok(Some(fields)) => fields.keys(&origin, field),
-            Ok(None) => vec![unsupported(&origin, "its latest version was deleted")],
-            Err(error) => vec![Candidate::new(&origin, None, Material::Failed(self.explain(error).await))],
+            Ok(None) => vec![invalid(&origin, "its latest version was deleted")],
+            Err(error) => vec![Candidate::failed(origin, None, self.explain(error).await)],
         }
     }
-
-    /// The same server, another engine.
-    pub(super) fn at(session: Arc<Session>, mount: &str) -> Self {
-        Self { session, mount: mount.to_owned() }
-    }
-}
-
-fn unsupported(origin: &str, problem: &str) -> Candidate {
-    Candidate::new(origin, None, Material::Failed(SourceError::Unsupported(problem.to_owned())))
 }
 
 /// The text fields of a secret, erased when dropped; a field that is no text is there without one.
-struct Fields(BTreeMap<String, Option<Zeroizing<String>>>);
+struct Fields(BTreeMap<String, Option<SecretText>>);
 
 impl Fields {
     fn keys(&self, origin: &str, field: &str) -> Vec<Candidate> {
         match self.0.get(field) {
-            Some(Some(text)) => lines::keys_in(origin, text),
-            Some(None) => vec![unsupported(origin, &format!("the field {field} is not text"))],
-            None => vec![unsupported(origin, &format!("the secret has no field {field}"))],
+            Some(Some(text)) => secrets::keys_in(origin, text.expose()),
+            Some(None) => vec![invalid(origin, &format!("the field {field} is not text"))],
+            None => vec![invalid(origin, &format!("the secret has no field {field}"))],
         }
-    }
-}
-
-impl<'de> Deserialize<'de> for Fields {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(FieldsVisitor)
-    }
-}
-
-struct FieldsVisitor;
-
-impl<'de> Visitor<'de> for FieldsVisitor {
-    type Value = Fields;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the fields of a secret")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
-        let mut fields = BTreeMap::new();
-        while let Some(name) = map.next_key::<String>()? {
-            let text = match map.next_value::<serde_json::Value>()? {
-                serde_json::Value::String(text) => Some(Zeroizing::new(text)),
-                serde_json::Value::Null
-                | serde_json::Value::Bool(_)
-                | serde_json::Value::Number(_)
-                | serde_json::Value::Array(_)
-                | serde_json::Value::Object(_) => None,
-            };
-            fields.insert(name, text);
-        }
-        Ok(Fields(fields))
     }
 }
 
 /// Where a key configuration points: mount and path, from `/v1/<mount>/data/<path>`.
-pub(super) fn place(spec: &VaultSecretSpec) -> Option<(&str, &str)> {
+fn mount_and_path(spec: &VaultSecretSpec) -> Option<(&str, &str)> {
     let path = spec.key_path.trim_start_matches('/');
     let path = path.strip_prefix("v1/").unwrap_or(path);
     let (mount, path) = path.split_once("/data/")?;
@@ -273,34 +208,26 @@ pub(super) fn place(spec: &VaultSecretSpec) -> Option<(&str, &str)> {
 }
 
 /// A session for the server and login of a key configuration.
-pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, ConfigError> {
+pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
     let server = format!("{}:{}", spec.server_host, spec.server_port);
     let pins = spec.tls_known_servers_path.as_ref().filter(|_| spec.tls_enabled);
     let pins = pins.map(|path| Pins::read(path, &server)).transpose()?;
     let scheme = if spec.tls_enabled { "https" } else { "http" };
     let auth = match &spec.auth {
-        VaultSecretAuth::Token(token) => VaultAuth::TokenText(token.clone()),
+        VaultSecretAuth::Token(token) => VaultAuth::TokenText(token.0.clone()),
         VaultSecretAuth::Kubernetes { role, auth_path, token_path } => {
             VaultAuth::Kubernetes { mount: auth_path.clone(), role: role.clone(), jwt_file: token_path.clone() }
         }
     };
     let address = format!("{scheme}://{server}");
     let config = VaultConfig { address, namespace: None, ca: None, auth };
-    Session::open_pinned(config, pins, SERVICE, spec.timeout.clamp(DEADLINE_MIN, DEADLINE_MAX), Workload::Bulk)
+    Session::open(config, pins, SERVICE, spec.timeout.clamp(DEADLINE_MIN, DEADLINE_MAX), Workload::Bulk)
 }
 
-/// Fetches one secret of a key configuration with a login of its own; see [`fetcher`](super::fetcher) for many. Must be
-/// called on a runtime.
-pub async fn fetch_vault_secret(spec: &VaultSecretSpec) -> Vec<Candidate> {
-    match session(spec) {
-        Ok(session) => fetch_with(spec, session).await,
-        Err(error) => vec![Candidate::new(&spec.key_path, None, Material::Failed(error.into()))],
-    }
-}
-
-pub(super) async fn fetch_with(spec: &VaultSecretSpec, session: Arc<Session>) -> Vec<Candidate> {
-    let Some((mount, path)) = place(spec) else {
-        return vec![unsupported(&spec.key_path, "keyPath has not the form /v1/<mount>/data/<path> of KV version 2")];
+/// The keys that a key configuration refers to.
+pub(super) async fn fetch(session: &Session, spec: &VaultSecretSpec) -> Vec<Candidate> {
+    let Some((mount, path)) = mount_and_path(spec) else {
+        return vec![invalid(&spec.key_path, "keyPath has not the form /v1/<mount>/data/<path> of KV version 2")];
     };
-    Engine::at(session, mount).read_field(path, &spec.key_name).await
+    Engine { session, mount }.read_field(path, &spec.key_name).await
 }

@@ -1,17 +1,13 @@
 //! The decrypted content of a Prysm wallet: `{"private_keys": [base64...], "public_keys": [base64...]}`.
-//!
-//! In: decrypted bytes. Out: secrets, each checked against its public key. Deliberately absent: decryption.
 
 use super::error::SourceError;
+use super::{Candidate, Material};
 use crate::bls::SecretKey;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use consigner_rules::PublicKey;
 use serde::Deserialize;
 use zeroize::Zeroizing;
-
-/// A key of a wallet: the validator that the wallet names, and its secret or why it has none.
-pub(super) type WalletKey = (Option<PublicKey>, Result<SecretKey, SourceError>);
 
 /// Borrowed from the decrypted bytes, so no copy of a secret is left behind.
 #[derive(Deserialize)]
@@ -22,35 +18,39 @@ struct Accounts<'p> {
     public_keys: Vec<&'p str>,
 }
 
-/// Reads the keys in the order of the wallet.
-///
-/// # Errors
-/// [`SourceError::Wallet`] when the content as a whole has another form.
-pub(super) fn read(payload: &[u8]) -> Result<Vec<WalletKey>, SourceError> {
-    let unusable = |reason: String| SourceError::Wallet { reason };
+/// The keys in the order of the wallet, each checked against its public key.
+pub(super) fn read(origin: &str, payload: &[u8]) -> Result<Vec<Candidate>, SourceError> {
     let accounts: Accounts<'_> = serde_json::from_slice(payload).map_err(|error| {
         // Only the position: what serde says repeats parts of the text.
-        let place = format!("line {} column {}", error.line(), error.column());
-        unusable(format!("not a list of private_keys and public_keys ({place})"))
+        let position = format!("line {} column {}", error.line(), error.column());
+        unusable(&format!("not a list of private_keys and public_keys ({position})"))
     })?;
-    let (secrets, names) = (accounts.private_keys.len(), accounts.public_keys.len());
+    let secrets = accounts.private_keys.len();
+    let names = accounts.public_keys.len();
     if secrets != names {
-        return Err(unusable(format!("{secrets} private keys, but {names} public keys")));
+        return Err(unusable(&format!("{secrets} private keys, but {names} public keys")));
     }
-    Ok(accounts.private_keys.iter().zip(&accounts.public_keys).map(|(secret, name)| read_one(secret, name)).collect())
+    if secrets == 0 {
+        return Err(unusable("it holds no key"));
+    }
+    let pairs = accounts.private_keys.iter().zip(&accounts.public_keys);
+    Ok(pairs.map(|(secret, name)| read_one(origin, secret, name)).collect())
 }
 
-fn read_one(secret: &str, name: &str) -> WalletKey {
+fn unusable(reason: &str) -> SourceError {
+    SourceError::Invalid(format!("the decrypted Prysm wallet is not usable: {reason}"))
+}
+
+fn read_one(origin: &str, secret: &str, name: &str) -> Candidate {
     let mut public_key = [0_u8; PublicKey::LENGTH];
     let named = match STANDARD.decode_slice(name, &mut public_key) {
         Ok(PublicKey::LENGTH) => Some(PublicKey(public_key)),
         Ok(_) | Err(_) => None,
     };
-    (named, read_secret(secret, named))
+    Candidate::new(origin, named, read_secret(secret, named).map_or_else(Material::Failed, Material::Raw))
 }
 
 fn read_secret(text: &str, named: Option<PublicKey>) -> Result<SecretKey, SourceError> {
-    let unusable = |reason: &str| SourceError::Wallet { reason: reason.to_owned() };
     let named = named.ok_or_else(|| unusable("a public key is not 48 bytes of base64"))?;
     let mut bytes = Zeroizing::new([0_u8; 32]);
     match STANDARD.decode_slice(text, bytes.as_mut_slice()) {
@@ -59,7 +59,7 @@ fn read_secret(text: &str, named: Option<PublicKey>) -> Result<SecretKey, Source
     }
     let secret = SecretKey::from_bytes(&bytes)?;
     let held = secret.public_key();
-    if held == named { Ok(secret) } else { Err(SourceError::WrongPublicKey { named, held }) }
+    if held == named { Ok(secret) } else { Err(SourceError::wrong_public_key(named, held)) }
 }
 
 #[cfg(test)]

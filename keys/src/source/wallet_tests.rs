@@ -2,7 +2,7 @@
 
 use crate::development::interop_secret;
 use crate::keystore::{DecryptPool, Kdf, Keystore, Password};
-use crate::source::{Candidate, Loaded, Material, Outcome, load_all};
+use crate::source::{Candidate, Loaded, Loading, Material, Outcome};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -48,7 +48,12 @@ async fn every_key_of_a_wallet_is_a_result_of_its_own() {
 }
 
 async fn load(candidate: Candidate) -> Vec<Loaded> {
-    load_all(vec![candidate], DecryptPool::default(), None, |_| false, |_, _| {}).await
+    let mut loading = Loading::new(vec![candidate], DecryptPool::default(), None, |_| false);
+    let mut all = Vec::new();
+    while let Some(loaded) = loading.next().await {
+        all.push(loaded);
+    }
+    all
 }
 
 fn shown(loaded: &[Loaded]) -> Vec<String> {

@@ -1,16 +1,13 @@
-//! Web3Signer's key configuration: YAML files that hold keys or say where they are.
-//!
-//! In: a directory. Out: one candidate for each document. Deliberately absent: `SECP256K1` keys and keys that never
-//! leave a vault (no validator key is of that kind), subdirectories, and fetching (see `loading`).
+//! Web3Signer's key configuration: YAML files that hold keys or refer to them.
 
-use super::directory::read_named;
 use super::error::SourceError;
-use super::files::{self, LooseFiles, Warning};
+use super::files::{self, LooseFiles};
 use super::key_document::{self, FILE_BYTES_MAX, KeyDocument};
 use super::layout::KEYSTORES_MAX;
 use super::remote::{AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec};
-use super::{Candidate, Material};
+use super::{Candidate, Material, lock, passwords};
 use crate::bls::{BadSecret, SecretKey};
+use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore, Lines};
 use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -56,7 +53,7 @@ impl KeyConfigSource {
                 candidates.extend(self.read_file(&path, loose));
             }
             if candidates.len() > KEYSTORES_MAX {
-                return Err(SourceError::TooMany { path: self.directory.clone(), files_max: KEYSTORES_MAX });
+                return Err(SourceError::too_many(&self.directory, KEYSTORES_MAX));
             }
         }
         if candidates.is_empty() {
@@ -69,7 +66,7 @@ impl KeyConfigSource {
     #[must_use]
     pub fn named_files(&self) -> Vec<PathBuf> {
         let documents =
-            |path: &PathBuf| key_document::read::<KeyDocument>(files::read(path, FILE_BYTES_MAX)?.text(path)?);
+            |path: &PathBuf| key_document::read::<KeyDocument>(&files::read(path, FILE_BYTES_MAX)?.text(path)?);
         let paths = files::list(&self.directory).unwrap_or_default();
         let mut named = Vec::new();
         for document in paths.iter().filter(|path| is_configuration(path)).flat_map(documents).flatten() {
@@ -82,14 +79,14 @@ impl KeyConfigSource {
     fn read_file(&self, path: &Path, loose: LooseFiles) -> Vec<Candidate> {
         let origin = path.display().to_string();
         let read = files::read(path, FILE_BYTES_MAX).and_then(|content| {
-            let documents: Vec<KeyDocument> = key_document::read(content.text(path)?)?;
+            let documents: Vec<KeyDocument> = key_document::read(&content.text(path)?)?;
             if documents.is_empty() {
                 let reason = "the file is empty or holds only comments; write its key configuration, or remove it";
-                return Err(SourceError::Unsupported(reason.to_owned()));
+                return Err(SourceError::invalid(reason));
             }
             // A file that only says where keys lie is no secret.
             let secret = documents.iter().any(KeyDocument::holds_secret);
-            let open = if secret { content.open_to_others(path, loose)? } else { None };
+            let open = if secret { loose.check(path, content.loose_mode)? } else { None };
             Ok((documents, open))
         });
         let (documents, open) = match read {
@@ -99,7 +96,8 @@ impl KeyConfigSource {
         let several = documents.len() > 1;
         let one = |(index, document): (usize, &KeyDocument)| {
             let origin = if several { format!("{origin}, document {}", index + 1) } else { origin.clone() };
-            let mut candidate = self.candidate(origin, document, loose);
+            let candidate = self.candidate(&origin, document, loose);
+            let mut candidate = candidate.unwrap_or_else(|error| Candidate::failed(origin, None, error));
             // Said once for the file.
             if index == 0 {
                 candidate.warnings.extend(open.clone());
@@ -109,37 +107,36 @@ impl KeyConfigSource {
         documents.iter().enumerate().map(one).collect()
     }
 
-    fn candidate(&self, origin: String, document: &KeyDocument, loose: LooseFiles) -> Candidate {
-        match self.material(document, loose) {
-            Ok((Material::Raw(secret), _)) => Candidate::raw(origin, secret),
-            Ok((material, warnings)) => {
-                let public_key = match &material {
-                    Material::Keystore { keystore, .. } => keystore.public_key(),
-                    Material::Wallet { .. } | Material::Raw(_) | Material::Remote(_) | Material::Failed(_) => None,
-                };
-                Candidate { warnings, ..Candidate::new(origin, public_key, material) }
-            }
-            Err(error) => Candidate::failed(origin, None, error),
-        }
+    fn candidate(&self, origin: &str, document: &KeyDocument, loose: LooseFiles) -> Result<Candidate, SourceError> {
+        check_key_type(document)?;
+        let secret = match document.required("type")? {
+            "file-raw" => return Ok(Candidate::raw(origin, private_key(document)?)),
+            "file-keystore" => return self.keystore(origin, document, loose),
+            "hashicorp" => RemoteSecret::Vault(Box::new(self.vault(document)?)),
+            "aws-secret" => RemoteSecret::Aws(Box::new(aws(document)?)),
+            "azure-secret" => azure(document, &self.directory)?,
+            "gcp-secret" => gcp(document)?,
+            other => return Err(SourceError::Invalid(refusal(other))),
+        };
+        Ok(Candidate::new(origin, None, Material::Remote(secret)))
     }
 
-    fn material(&self, document: &KeyDocument, loose: LooseFiles) -> Result<(Material, Vec<Warning>), SourceError> {
-        check_key_type(document)?;
-        let plain = |material| Ok((material, Vec::new()));
-        match document.required("type")? {
-            "file-raw" => plain(Material::Raw(private_key(document)?)),
-            "file-keystore" => {
-                let keystore = self.directory.join(document.required("keystoreFile")?);
-                let password = self.directory.join(document.required("keystorePasswordFile")?);
-                let (keystore, password, warnings) = read_named(&keystore, &password, loose)?;
-                Ok((Material::Keystore { keystore: Box::new(keystore), password }, warnings))
-            }
-            "hashicorp" => plain(Material::Remote(RemoteSecret::Vault(Box::new(self.vault(document)?)))),
-            "aws-secret" => plain(Material::Remote(RemoteSecret::Aws(Box::new(aws(document)?)))),
-            "azure-secret" => plain(Material::Remote(azure(document, &self.directory)?)),
-            "gcp-secret" => plain(Material::Remote(gcp(document)?)),
-            other => Err(SourceError::Unsupported(refusal(other))),
-        }
+    fn keystore(&self, origin: &str, document: &KeyDocument, loose: LooseFiles) -> Result<Candidate, SourceError> {
+        let path = self.directory.join(document.required("keystoreFile")?);
+        let password_file = self.directory.join(document.required("keystorePasswordFile")?);
+        let content = files::read(&path, KEYSTORE_BYTES_MAX as u64)?;
+        loose.check(&path, content.loose_mode)?;
+        lock::check(&path)?;
+        let keystore = Box::new(Keystore::parse(&content.bytes)?);
+        // Web3Signer takes the first line.
+        let passwords::Found { password, warnings } = passwords::read(&password_file, loose, Lines::First)?;
+        let public_key = keystore.public_key();
+        Ok(Candidate {
+            origin: origin.to_owned(),
+            public_key,
+            material: Material::Keystore { keystore, password },
+            warnings,
+        })
     }
 
     fn vault(&self, document: &KeyDocument) -> Result<VaultSecretSpec, SourceError> {
@@ -262,7 +259,7 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
         Some(kind) if kind.eq_ignore_ascii_case("BLS") => Ok(()),
         Some(kind) if kind.eq_ignore_ascii_case("SECP256K1") => {
             let reason = "keyType SECP256K1 is no validator key; this program signs for validators (BLS) only";
-            Err(SourceError::Unsupported(reason.to_owned()))
+            Err(SourceError::invalid(reason))
         }
         Some(_) => Err(document.wrong("keyType", "neither BLS nor SECP256K1")),
     }

@@ -9,7 +9,7 @@ use consigner_keys::DecryptPool;
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
 use consigner_keys::source::{
-    AzureVaultSource, Candidate, GcpSecretsSource, KeyConfigSource, Outcome, SourceError, fetcher, load_all,
+    AzureVaultSource, Candidate, GcpSecretsSource, KeyConfigSource, Loading, Outcome, SourceError, fetcher,
 };
 use mock::{CLIENT_SECRET, TOKEN, is_login, reply};
 use serde_json::json;
@@ -76,7 +76,11 @@ fn told(error: &SourceError) -> String {
 
 /// Requires one line for each key or failure, with these words in it.
 async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
-    let loaded = load_all(candidates, DecryptPool::default(), Some(fetcher()), |_| false, |_, _| {}).await;
+    let mut loading = Loading::new(candidates, DecryptPool::default(), Some(fetcher()), |_| false);
+    let mut loaded = Vec::new();
+    while let Some(one) = loading.next().await {
+        loaded.push(one);
+    }
     assert_eq!(loaded.len(), expected.len(), "{:?}", loaded.iter().map(|one| &one.origin).collect::<Vec<_>>());
     for (one, (origin, words)) in loaded.iter().zip(expected) {
         let index = (0..8).find(|index| one.public_key == Some(interop_secret(*index).public_key()));

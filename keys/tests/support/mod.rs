@@ -3,7 +3,9 @@
 
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
-use consigner_keys::keystore::{Kdf, Keystore, KeystoreError, Password};
+use consigner_keys::keystore::{DecryptPool, Kdf, Keystore, KeystoreError, Password};
+use consigner_keys::source::{Candidate, Fetch, Loaded, Loading, Progress};
+use consigner_rules::PublicKey;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -63,4 +65,21 @@ pub fn document() -> Value {
 /// Reads a document as if it were a file.
 pub fn parse(document: &Value) -> Result<Keystore, KeystoreError> {
     Keystore::parse(document.to_string().as_bytes())
+}
+
+/// Loads all candidates; `on_progress` sees each result as it comes.
+pub async fn load_all(
+    candidates: Vec<Candidate>,
+    pool: DecryptPool,
+    fetch: Option<Fetch>,
+    known: impl Fn(&PublicKey) -> bool + Send + Sync + 'static,
+    mut on_progress: impl FnMut(&Progress, &Loaded),
+) -> Vec<Loaded> {
+    let mut loading = Loading::new(candidates, pool, fetch, known);
+    let mut all = Vec::new();
+    while let Some(loaded) = loading.next().await {
+        on_progress(&loading.progress(), &loaded);
+        all.push(loaded);
+    }
+    all
 }

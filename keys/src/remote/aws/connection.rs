@@ -4,15 +4,18 @@
 //! Credentials are fetched before the call and under a deadline of their own, so that their trouble is not blamed on
 //! the service.
 
-use super::super::config::ConfigError;
 use super::super::failure::{CallError, Failure};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, Guard, Workload};
-use super::{AwsConfig, errors};
+use super::errors;
+use crate::remote::AwsConfig;
 use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_sdk_kms::config::http::HttpResponse;
 use aws_sdk_kms::config::{Credentials, ProvideCredentials as _, SharedCredentialsProvider};
-use futures::future::{BoxFuture, FutureExt as _, Shared};
+use aws_sdk_kms::error::{ProvideErrorMetadata, SdkError};
+use consigner_base::error::{Context as _, Error};
+use futures::future::{BoxFuture, FutureExt as _, Shared, TryFutureExt as _};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -36,6 +39,8 @@ const TRUSTED_FOR: Duration = Duration::from_secs(5);
 pub(crate) struct Connection<C> {
     config: AwsConfig,
     region: String,
+    /// Where the calls go, for hints.
+    endpoint: String,
     /// In place of the chain.
     credentials: Option<Credentials>,
     make: fn(&SdkConfig) -> C,
@@ -66,20 +71,16 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         region: &str,
         make: fn(&SdkConfig) -> C,
         workload: Workload,
+        credentials: Option<Credentials>,
     ) -> Self {
         let endpoint = match &config.endpoint {
             None => format!("{title} of region {region}"),
             Some(endpoint) if config.region.as_ref().is_none_or(|own| own == region) => endpoint.clone(),
             Some(endpoint) => format!("{endpoint} (asked for region {region})"),
         };
-        let guard = Guard::new(service, endpoint, ATTEMPT_DEADLINE, workload);
+        let guard = Guard::new(service, &endpoint, ATTEMPT_DEADLINE, workload);
         let config = AwsConfig { region: Some(region.to_owned()), ..config.clone() };
-        Self { config, region: region.to_owned(), credentials: None, make, guard, build: Mutex::new(None) }
-    }
-
-    /// With these credentials, if any, in place of the chain.
-    pub(crate) fn with_credentials(self, credentials: Option<Credentials>) -> Self {
-        Self { credentials, ..self }
+        Self { config, region: region.to_owned(), endpoint, credentials, make, guard, build: Mutex::new(None) }
     }
 
     pub(crate) fn region(&self) -> &str {
@@ -88,13 +89,14 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
 
     /// Where the calls go, for hints.
     pub(crate) fn endpoint(&self) -> &str {
-        self.guard.endpoint()
+        &self.endpoint
     }
 
     /// Makes a call, and once more with new credentials if older ones are refused.
-    pub(crate) async fn call<T, F>(&self, call: Call<'_>, attempt: impl Fn(C) -> F) -> Result<T, CallError>
+    pub(crate) async fn call<T, E, F>(&self, call: Call<'_>, attempt: impl Fn(C) -> F) -> Result<T, CallError>
     where
-        F: Future<Output = Result<T, CallError>>,
+        F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
+        E: ProvideErrorMetadata + std::error::Error + 'static,
     {
         let mut is_fresh = false;
         loop {
@@ -105,7 +107,10 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
                 Ok(built) => built.client.map_err(|why| errors::no_credentials(call, why))?,
                 Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
             };
-            let result = self.guard.call(call, || attempt(client.clone())).await;
+            let result = self
+                .guard
+                .call(call, || attempt(client.clone()).map_err(|error| errors::failed(call, &self.endpoint, &error)))
+                .await;
             let age = build.began.elapsed();
             let is_suspect = result.as_ref().is_err_and(|error| {
                 (error.failure == Failure::Unauthenticated && age >= LIFE_MIN)
@@ -159,18 +164,14 @@ impl<C> Built<C> {
 
 impl AwsConfig {
     /// The configured region, or the chain's.
-    ///
-    /// # Errors
-    /// [`ConfigError::Value`] if there is none.
-    pub(crate) async fn find_region(&self) -> Result<String, ConfigError> {
+    pub(crate) async fn find_region(&self) -> Result<String, Error> {
         if let Some(region) = &self.region {
             return Ok(region.clone());
         }
         let loaded = timeout(REGION_DEADLINE, self.load()).await.ok();
-        loaded.and_then(|loaded| loaded.region().map(Region::to_string)).ok_or_else(|| ConfigError::Value {
-            what: "AWS region",
-            problem: "neither configured nor in AWS_REGION, the profile or the instance's metadata".to_owned(),
-        })
+        loaded
+            .and_then(|loaded| loaded.region().map(Region::to_string))
+            .context("AWS region: neither configured nor in AWS_REGION, the profile or the instance's metadata")
     }
 
     /// Reads the environment and the shared configuration files.

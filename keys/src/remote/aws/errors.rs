@@ -1,14 +1,12 @@
 //! What the errors of the AWS SDK mean. Response bodies never get into ours.
 
-use super::super::failure::{CallError, Failure};
+use super::super::failure::{CallError, Failure, printable};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, retry_after};
 use aws_sdk_kms::config::http::HttpResponse;
 use aws_sdk_kms::error::{ProvideErrorMetadata, SdkError};
 use std::error::Error;
 use std::time::Duration;
 
-/// Links of a chain of causes that are worth telling.
-const CAUSES_MAX: usize = 8;
 /// Longest text of a cause.
 const CAUSE_CHARACTERS_MAX: usize = 800;
 
@@ -22,7 +20,7 @@ pub(crate) fn code<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -
 }
 
 /// An error of the SDK as ours; the name of the call is its IAM action.
-pub(crate) fn failed<E>(call: Call<'_>, endpoint: &str, error: &SdkError<E, HttpResponse>) -> CallError
+pub(super) fn failed<E>(call: Call<'_>, endpoint: &str, error: &SdkError<E, HttpResponse>) -> CallError
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -151,19 +149,14 @@ fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResp
         None if matches!(error, SdkError::ResponseError(_)) => "the response could not be read".to_owned(),
         None => with_causes(error),
     };
-    text.chars().take(CAUSE_CHARACTERS_MAX).collect()
+    printable(&text, CAUSE_CHARACTERS_MAX)
 }
 
 /// An error and its causes on one line.
-pub(super) fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let text = causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": ");
+pub(super) fn with_causes(error: &dyn Error) -> String {
+    let text = consigner_base::error::one_line(error);
     // The chain and each provider in it say this before every reason.
     let text = text.replace("an error occurred while loading credentials: ", "");
     let text = text.replace("the credential provider was not enabled: ", "").replace("\n  ", "; ").replace(":;", ":");
-    text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(CAUSE_CHARACTERS_MAX).collect()
-}
-
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    // Through both references: `&dyn Error` is an error too, with a shorter life.
-    std::iter::successors(Some(error), |error| (**error).source()).take(CAUSES_MAX)
+    printable(&text, CAUSE_CHARACTERS_MAX)
 }

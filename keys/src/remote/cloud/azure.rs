@@ -1,9 +1,9 @@
 //! The logins of Microsoft Entra ID: a client secret, a managed identity, a workload identity.
 
-use super::http::{self, Variables};
+use super::request::{self, Variables};
 use super::session::{Login, MakeSecret, Proof, Service};
-use super::settings::{AzureAuthMode, AzureVault, ClientSecret, SecretText};
-use crate::remote::config::{self, ConfigError};
+use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, SecretText, config, http};
+use consigner_base::error::Error;
 use reqwest::Url;
 use reqwest::header::HeaderMap;
 use std::path::PathBuf;
@@ -16,9 +16,9 @@ pub(crate) const DOMAINS: [&str; 3] = ["vault.azure.net", "vault.azure.cn", "vau
 const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
 /// The vault and its login. Reads the files of the login, and calls nobody.
-pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, ConfigError> {
-    let usual = format!("https://{}.{}", http::name("name of the vault", &vault.name, "-")?, DOMAINS[0]);
-    let address = http::address("endpoint of the vault", vault.endpoint.as_ref().unwrap_or(&usual))?;
+pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, Error> {
+    let usual = format!("https://{}.{}", request::name("name of the vault", &vault.name, "-")?, DOMAINS[0]);
+    let address = request::address("endpoint of the vault", vault.endpoint.as_ref().unwrap_or(&usual))?;
     let host = address.host_str().unwrap_or_default();
     let domain = DOMAINS.into_iter().find(|domain| host.ends_with(domain)).unwrap_or(DOMAINS[0]);
     let identity = Identity { vault, variables, resource: format!("https://{domain}") };
@@ -51,7 +51,7 @@ struct Identity<'a> {
 }
 
 impl Identity<'_> {
-    fn by_client_secret(&self) -> Result<Login, ConfigError> {
+    fn by_client_secret(&self) -> Result<Login, Error> {
         let of_variable = || (self.variables)("AZURE_CLIENT_SECRET").map(|text| ClientSecret::Text(text.into()));
         let secret = self.vault.client_secret.clone().or_else(of_variable);
         let ways = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
@@ -64,7 +64,7 @@ impl Identity<'_> {
         self.at_authority(Vec::new(), ("client_secret", secret), hint)
     }
 
-    fn of_workload(&self) -> Result<Login, ConfigError> {
+    fn of_workload(&self) -> Result<Login, Error> {
         let ways = format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
         let path = (self.variables)(TOKEN_FILE).ok_or_else(|| missing("federated token", &ways))?;
         let kind = ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".to_owned());
@@ -78,7 +78,7 @@ impl Identity<'_> {
         mut fields: Vec<(&'static str, String)>,
         (secret_field, secret): (&'static str, MakeSecret),
         hint: &str,
-    ) -> Result<Login, ConfigError> {
+    ) -> Result<Login, Error> {
         let tenant = self.vault.tenant_id.clone().or_else(|| (self.variables)("AZURE_TENANT_ID"));
         let tenant =
             tenant.ok_or_else(|| missing("tenant id", "tenant-id (tenantId in a key file) or AZURE_TENANT_ID"))?;
@@ -86,8 +86,8 @@ impl Identity<'_> {
         let authority = authority.unwrap_or_else(|| AUTHORITY.to_owned());
         // Some of Azure's SDKs take a bare host.
         let authority = if authority.contains("://") { authority } else { format!("https://{authority}") };
-        let authority = http::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
-        let url = http::below(&authority, &[http::name("tenant id", &tenant, "-.")?, "oauth2", "v2.0", "token"], &[]);
+        let authority = request::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
+        let url = http::join(&authority, &[request::name("tenant id", &tenant, "-.")?, "oauth2", "v2.0", "token"], &[]);
         fields.push(("grant_type", "client_credentials".to_owned()));
         fields.push(("client_id", self.client_id()?));
         fields.push(("scope", format!("{}/.default", self.resource)));
@@ -95,16 +95,16 @@ impl Identity<'_> {
     }
 
     //= Azure, "Use managed identities on a virtual machine to acquire an access token", and the same for App Service.
-    fn managed(&self, client_id: Option<&str>) -> Result<Login, ConfigError> {
+    fn managed(&self, client_id: Option<&str>) -> Result<Login, Error> {
         let url = |base: Url, path: &[&str], version| {
             let mut query = vec![("api-version", version), ("resource", self.resource.as_str())];
             query.extend(client_id.map(|id| ("client_id", id)));
-            http::below(&base, path, &query)
+            http::join(&base, path, &query)
         };
         let hint = "does this node run in Azure, with this managed identity assigned? If not, use another auth-mode";
         let (url, proof) = match ((self.variables)("IDENTITY_ENDPOINT"), (self.variables)("IDENTITY_HEADER")) {
             (Some(endpoint), Some(header)) => (
-                url(http::metadata_address("IDENTITY_ENDPOINT", &endpoint)?, &[], "2019-08-01"),
+                url(request::metadata_address("IDENTITY_ENDPOINT", &endpoint)?, &[], "2019-08-01"),
                 Proof::Header { name: "x-identity-header", value: header.into(), is_secret: true },
             ),
             (Some(_), None) => {
@@ -115,7 +115,7 @@ impl Identity<'_> {
                 let host = (self.variables)(what).unwrap_or_else(|| METADATA_SERVICE.to_owned());
                 (
                     url(
-                        http::metadata_address(what, &host)?,
+                        request::metadata_address(what, &host)?,
                         &["metadata", "identity", "oauth2", "token"],
                         "2018-02-01",
                     ),
@@ -126,20 +126,20 @@ impl Identity<'_> {
         Ok(Login { url, proof, hint: hint.to_owned() })
     }
 
-    fn client_id(&self) -> Result<String, ConfigError> {
+    fn client_id(&self) -> Result<String, Error> {
         let id = self.vault.client_id.clone().or_else(|| (self.variables)("AZURE_CLIENT_ID"));
         id.ok_or_else(|| missing("client id", "client-id (clientId in a key file) or AZURE_CLIENT_ID"))
     }
 }
 
-fn from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, ConfigError> {
+fn from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, Error> {
     let read = move || config::text(what, &path).map(SecretText);
     read()?;
     Ok(Box::new(read))
 }
 
-fn missing(what: &'static str, ways: &str) -> ConfigError {
-    ConfigError::Value { what, problem: format!("missing; set {ways}") }
+fn missing(what: &'static str, ways: &str) -> Error {
+    Error::new(format!("{what}: missing; set {ways}"))
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! Google's application default credentials: a named file, gcloud's file, or the metadata server.
 
-use super::http::{self, GOOGLE_METADATA_HOST, Variables};
-use super::session::{Login, MakeSecret, Proof, Service, unix_time};
-use super::settings::{GcpProject, SecretText};
-use crate::remote::config::{self, ConfigError};
+use super::request::{self, GOOGLE_METADATA_HOST, Variables};
+use super::session::{Login, MakeSecret, Proof, Service};
+use crate::remote::{GcpProject, SecretText, config, http};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use consigner_base::error::Error;
 use reqwest::header::{HeaderMap, HeaderValue};
 use serde::Deserialize;
 use serde_json::json;
@@ -26,9 +26,9 @@ const FILE: &str = "credentials file of Google Cloud";
 
 /// Secret Manager and its login. Reads the credentials, and calls nobody.
 //= Google AIP-4110, "Application Default Credentials": the order of the places.
-pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<Service, ConfigError> {
-    http::name("project id", &project.id, "-.:")?;
-    let address = http::address("endpoint of Secret Manager", project.endpoint.as_deref().unwrap_or(ENDPOINT))?;
+pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<Service, Error> {
+    request::name("project id", &project.id, "-.:")?;
+    let address = request::address("endpoint of Secret Manager", project.endpoint.as_deref().unwrap_or(ENDPOINT))?;
     let mut headers = HeaderMap::new();
     let named = variables("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from);
     let login = match named.or_else(|| gcloud_file(variables)) {
@@ -52,12 +52,12 @@ fn gcloud_file(variables: Variables<'_>) -> Option<PathBuf> {
     Some(folder.join("application_default_credentials.json")).filter(|path| path.exists())
 }
 
-fn of_machine(variables: Variables<'_>) -> Result<Login, ConfigError> {
+fn of_machine(variables: Variables<'_>) -> Result<Login, Error> {
     let what = "GCE_METADATA_HOST";
     let host = variables(what).unwrap_or_else(|| GOOGLE_METADATA_HOST.to_owned());
-    let server = http::metadata_address(what, &if host.contains("://") { host } else { format!("http://{host}") })?;
+    let server = request::metadata_address(what, &if host.contains("://") { host } else { format!("http://{host}") })?;
     Ok(Login {
-        url: http::below(&server, &["computeMetadata", "v1", "instance", "service-accounts", "default", "token"], &[]),
+        url: http::join(&server, &["computeMetadata", "v1", "instance", "service-accounts", "default", "token"], &[]),
         proof: Proof::Header { name: "metadata-flavor", value: "Google".to_owned().into(), is_secret: false },
         hint: "does this node run in Google Cloud, with a service account attached? If not, set \
                GOOGLE_APPLICATION_CREDENTIALS"
@@ -82,17 +82,17 @@ struct Credentials {
 }
 
 impl Credentials {
-    fn read(path: &Path) -> Result<Self, ConfigError> {
+    fn read(path: &Path) -> Result<Self, Error> {
         let text = consigner_base::text::decode(&config::bytes(FILE, path)?).map_err(|why| unusable(path, why))?;
         // The parser's reason may quote a secret.
         serde_json::from_str(&text)
             .map_err(|error| unusable(path, format!("line {} is not the JSON that Google hands out", error.line())))
     }
 
-    fn login(self, path: &Path) -> Result<Login, ConfigError> {
+    fn login(self, path: &Path) -> Result<Login, Error> {
         let missing = |field: &str| unusable(path, format!("{field} is missing"));
         let token_uri = self.token_uri.unwrap_or_else(|| TOKEN_URI.to_owned());
-        let url = http::address("token_uri", &token_uri).map_err(|why| unusable(path, why))?;
+        let url = request::address("token_uri", &token_uri).map_err(|why| unusable(path, why))?;
         let (proof, hint) = match self.kind.ok_or_else(|| missing("type"))?.as_str() {
             "service_account" => {
                 let email = self.client_email.ok_or_else(|| missing("client_email"))?;
@@ -126,7 +126,7 @@ impl Credentials {
     }
 }
 
-fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, ConfigError> {
+fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, Error> {
     let wrong = || unusable(path, "private_key is not an RSA key in PEM; create a new key for the service account");
     let der = Zeroizing::new(consigner_base::pem::private_key_in(path, pem.0.as_bytes()).map_err(|_| wrong())?);
     RsaKeyPair::from_pkcs8(der.secret_der()).or_else(|_| RsaKeyPair::from_der(der.secret_der())).map_err(|_| wrong())
@@ -136,18 +136,18 @@ fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, ConfigError> {
 fn assertions(key: RsaKeyPair, key_id: Option<String>, email: String, audience: String) -> MakeSecret {
     let header = json!({"alg": "RS256", "typ": "JWT", "kid": key_id.unwrap_or_default()});
     Box::new(move || {
-        let now = unix_time();
+        let now = consigner_base::time::now_secs();
         let claims = json!({"iss": email, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + ASSERTION_SECONDS});
         let signed = [&header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let mut signature = Zeroizing::new(vec![0; key.public_modulus_len()]);
         key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature)
-            .map_err(|_| ConfigError::Value { what: FILE, problem: "private_key does not sign".to_owned() })?;
+            .map_err(|_| Error::new(format!("{FILE}: private_key does not sign")))?;
         Ok([signed.as_str(), ".", &Zeroizing::new(URL_SAFE_NO_PAD.encode(&signature))].concat().into())
     })
 }
 
-fn unusable(path: &Path, why: impl std::fmt::Display) -> ConfigError {
-    ConfigError::Value { what: FILE, problem: format!("{}: {why}", path.display()) }
+fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
+    Error::new(format!("{FILE}: {}: {why}", path.display()))
 }
 
 #[cfg(test)]

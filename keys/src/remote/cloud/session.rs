@@ -1,10 +1,13 @@
 //! A kept client of one service: its connections and its access token serve all calls.
 
-use super::http::{self, Fault};
-use super::settings::SecretText;
-use crate::remote::config::ConfigError;
-use crate::remote::failure::{CallError, Failure, causes};
+use super::request;
+use crate::remote::SecretText;
+use crate::remote::failure::{CallError, Failure};
 use crate::remote::guard::{Call, Guard, Workload};
+use crate::remote::http::{self, RequestError};
+use consigner_base::bail;
+use consigner_base::error::Error;
+use consigner_base::time::now_secs;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Client, Url};
 use serde::Deserialize;
@@ -13,7 +16,7 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// A token is renewed so long before its end, or after half of its life if that is later.
@@ -32,7 +35,7 @@ pub(crate) struct Login {
 }
 
 /// Makes the secret of a form. Called for each login: files are rotated, and assertions end.
-pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, ConfigError> + Send + Sync>;
+pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, Error> + Send + Sync>;
 
 /// What shows who we are.
 pub(super) enum Proof {
@@ -75,7 +78,7 @@ pub(crate) struct Session {
 enum State {
     LoggedOut,
     LoggedIn(Arc<Token>),
-    Refused(Fault, Instant),
+    Refused(RequestError, Instant),
 }
 
 struct Token {
@@ -88,9 +91,9 @@ struct Token {
 
 impl Session {
     /// Calls nobody yet.
-    pub(crate) fn new(service: Service) -> Result<Self, ConfigError> {
-        let client = http::client(&service.address, service.ca.as_deref())?;
-        let login_client = http::client(&service.login.url, service.ca.as_deref())?;
+    pub(crate) fn new(service: Service) -> Result<Self, Error> {
+        let client = request::client(&service.address, service.ca.as_deref())?;
+        let login_client = request::client(&service.login.url, service.ca.as_deref())?;
         let [address, login] = [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
         let endpoint = format!("{address} (with its login at {login})");
         let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
@@ -99,16 +102,16 @@ impl Session {
 
     /// Refuses to bring this machine's own token to another address than one of the vendor's `domains`, or this machine.
     /// For addresses from key files: who may add one such file must not get at all other keys.
-    pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), ConfigError> {
+    pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), Error> {
         let host = self.address().host_str().unwrap_or_default();
-        if http::is_loopback(host) || domains.iter().any(|domain| host.ends_with(&format!(".{domain}"))) {
+        if http::is_loopback(self.address()) || domains.iter().any(|domain| host.ends_with(&format!(".{domain}"))) {
             return Ok(());
         }
-        let problem = format!(
-            "{host} is not below {} and would get this machine's token; name it under keys.source instead",
+        bail!(
+            "endpointOverride: {host} is not below {} and would get this machine's token; name it under keys.source \
+             instead",
             domains.join(" or ")
-        );
-        Err(ConfigError::Value { what: "endpointOverride", problem })
+        )
     }
 
     /// Where the service is.
@@ -133,21 +136,21 @@ impl Session {
             let token = self.token(call, Some(&token)).await?;
             answer = self.send(url, &token).await;
         }
-        answer.map_err(|fault| {
+        answer.map_err(|error| {
             let hints = [
                 (Failure::Unauthenticated, "a new token is refused too: is the identity of the right tenant or cloud?"),
                 (Failure::Denied, cures.denied),
                 (Failure::NotFound, cures.not_found),
                 (Failure::Disabled, "enable its latest version, or leave the secret out"),
             ];
-            let hint = hints.iter().find(|(failure, _)| *failure == fault.failure).map_or("", |(_, hint)| hint);
-            fault.of(call, self.address(), hint)
+            let hint = hints.iter().find(|(failure, _)| *failure == error.failure).map_or("", |(_, hint)| hint);
+            call_error(error, call, self.address(), hint)
         })
     }
 
-    async fn send<T: DeserializeOwned>(&self, url: &Url, token: &Token) -> Result<T, Fault> {
+    async fn send<T: DeserializeOwned>(&self, url: &Url, token: &Token) -> Result<T, RequestError> {
         let request = self.client.get(url.clone()).headers(self.service.headers.clone());
-        let answer = http::send(request.header(AUTHORIZATION, &token.header), Some(&token.text)).await;
+        let answer = request::send(request.header(AUTHORIZATION, &token.header), Some(&token.text)).await;
         if !is_rejected(&answer) {
             token.is_doubtful.store(false, Ordering::Relaxed);
         }
@@ -158,74 +161,86 @@ impl Session {
     async fn token(&self, call: Call<'_>, rejected: Option<&Arc<Token>>) -> Result<Arc<Token>, CallError> {
         let mut state = self.state.lock().await;
         let is_good = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
-        let fault = match &*state {
+        let error = match &*state {
             State::LoggedIn(token) if Instant::now() < token.renew_at && is_good(token) => {
                 return Ok(Arc::clone(token));
             }
-            State::Refused(fault, at) if at.elapsed() < REFUSAL_KEPT => fault.clone(),
+            State::Refused(error, at) if at.elapsed() < REFUSAL_KEPT => error.clone(),
             State::LoggedOut | State::LoggedIn(_) | State::Refused(..) => match self.log_in(rejected.is_some()).await {
                 Ok(token) => {
                     *state = State::LoggedIn(Arc::clone(&token));
                     return Ok(token);
                 }
-                Err(fault) if fault.failure.retry_helps() => fault,
-                Err(fault) => {
-                    *state = State::Refused(fault.clone(), Instant::now());
-                    fault
+                Err(error) if error.failure.retry_helps() => error,
+                Err(error) => {
+                    *state = State::Refused(error.clone(), Instant::now());
+                    error
                 }
             },
         };
         let Login { url, proof, hint } = &self.service.login;
         // Where no metadata service answers, the way to log in is the wrong one.
-        let is_cure = !fault.failure.retry_helps() || matches!(proof, Proof::Header { .. });
-        let error = fault.of(call, url, if is_cure { hint } else { "" });
+        let is_cure = !error.failure.retry_helps() || matches!(proof, Proof::Header { .. });
+        let error = call_error(error, call, url, if is_cure { hint } else { "" });
         Err(CallError { call: format!("login at {}: {}", url.origin().ascii_serialization(), call.name), ..error })
     }
 
-    async fn log_in(&self, is_doubtful: bool) -> Result<Arc<Token>, Fault> {
+    async fn log_in(&self, is_doubtful: bool) -> Result<Arc<Token>, RequestError> {
         let began = Instant::now();
         let mut granted = self.ask_for_token().await;
-        if let Err(Fault { failure: failure @ (Failure::Refused | Failure::Denied | Failure::NotFound), .. }) =
-            &mut granted
+        if let Err(RequestError {
+            failure: failure @ (Failure::Refused | Failure::Denied | Failure::NotFound), ..
+        }) = &mut granted
         {
             *failure = Failure::Unauthenticated;
         }
         let granted = granted?;
-        let renew_at = began + granted.useful_life(unix_time());
+        let renew_at = began + granted.useful_life(now_secs());
         let text = granted.access_token;
         let header = http::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
-        let header = header.ok_or_else(|| Fault::new(Failure::Malformed, "the token is not one line of text"))?;
+        let header =
+            header.ok_or_else(|| RequestError::new(Failure::Malformed, "the token is not one line of text"))?;
         Ok(Arc::new(Token { text, header, renew_at, is_doubtful: is_doubtful.into() }))
     }
 
-    async fn ask_for_token(&self) -> Result<Granted, Fault> {
+    async fn ask_for_token(&self) -> Result<Granted, RequestError> {
         let Login { url, proof, .. } = &self.service.login;
         match proof {
             Proof::Header { name, value, is_secret } => {
                 let header = http::secret_header(&[&value.0]);
-                let header = header.ok_or_else(|| Fault::new(Failure::Refused, format!("{name} is not one line")))?;
-                http::send(self.login_client.get(url.clone()).header(*name, header), is_secret.then_some(value)).await
+                let header =
+                    header.ok_or_else(|| RequestError::new(Failure::Refused, &format!("{name} is not one line")))?;
+                request::send(self.login_client.get(url.clone()).header(*name, header), is_secret.then_some(value))
+                    .await
             }
             Proof::Form { fields, secret_field, secret } => {
-                let secret = secret().map_err(|error| Fault::new(Failure::Refused, causes(&error)))?;
-                let plain = fields.iter().map(|(name, value)| format!("{name}={}&", *http::form_encoded(value)));
+                let secret = secret().map_err(|error| RequestError::new(Failure::Refused, &error.to_string()))?;
+                let plain = fields.iter().map(|(name, value)| format!("{name}={}&", *request::form_encoded(value)));
                 let form =
-                    [plain.collect::<String>().as_str(), secret_field, "=", &http::form_encoded(&secret.0)].concat();
+                    [plain.collect::<String>().as_str(), secret_field, "=", &request::form_encoded(&secret.0)].concat();
                 let request =
                     self.login_client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-                http::send(request.body(form), Some(&secret)).await
+                request::send(request.body(form), Some(&secret)).await
             }
         }
     }
 }
 
-fn is_rejected<T>(answer: &Result<T, Fault>) -> bool {
-    answer.as_ref().is_err_and(|fault| fault.failure == Failure::Unauthenticated)
+/// `hint` is the remedy where only the caller knows one.
+fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> CallError {
+    let server = server.origin().ascii_serialization();
+    let hint = if matches!(error.failure, Failure::Unreachable | Failure::TimedOut(_)) && hint.is_empty() {
+        format!("is {server} right, reachable from this node, and its CA the system's or in SSL_CERT_FILE?")
+    } else if error.failure == Failure::Malformed {
+        format!("is {server} the right service, and is no proxy in the way?")
+    } else {
+        hint.to_owned()
+    };
+    error.for_call(call, hint)
 }
 
-/// Seconds since 1970.
-pub(crate) fn unix_time() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+fn is_rejected<T>(answer: &Result<T, RequestError>) -> bool {
+    answer.as_ref().is_err_and(|error| error.failure == Failure::Unauthenticated)
 }
 
 /// A whole number, which both vendors write with or without quotes.

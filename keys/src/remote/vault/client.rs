@@ -1,127 +1,154 @@
-//! The HTTP client of a login: whom it trusts, what it presents.
-//!
-//! vaultrs describes the requests; they are sent here. Its own client needs the system's CAs and trusts them beside the
-//! configured ones, follows redirects anywhere, hides `Retry-After`, and insists on fields that servers leave out.
+//! The HTTP client for Vault: which servers it trusts, and how it sends a request.
 
-use super::super::config::{self, ConfigError, unusable};
-use super::super::guard::retry_after;
-use super::errors::{Refusal, VaultError};
-use super::{Pins, VaultAuth, VaultConfig};
+use super::errors;
+use super::pinned::Pins;
+use crate::remote::config::{self, pem_error};
+use crate::remote::failure::{CallError, Failure};
+use crate::remote::guard::Call;
+use crate::remote::http::{self, Refusal};
+use crate::remote::{VaultAuth, VaultConfig};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use consigner_base::pem;
-use reqwest::header::RETRY_AFTER;
+use consigner_base::error::Error;
+use consigner_base::{bail, pem};
 use reqwest::redirect::Policy;
-use reqwest::{Identity, Url};
-use rustify::Endpoint;
+use reqwest::{Identity, Method, Url};
 use rustls::pki_types::PrivateKeyDer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::path::Path;
-use std::time::Duration;
-use vaultrs::api::EndpointMiddleware;
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroizing;
 
-/// Of an attempt's five seconds, so that an unreachable server is told from a slow one.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
-/// A standby server may send us to the active one, once, and that one may be renamed.
+/// A standby redirects to the active server, which may have been renamed.
 const REDIRECTS_MAX: usize = 2;
 /// A list of 100,000 long names fits.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
+/// A request with its path below `/v1/`, named after the capability that it needs.
+#[derive(Clone, Copy)]
+pub(crate) enum Request<'a> {
+    Read(&'a str),
+    List(&'a str),
+    /// With the fields of its JSON body.
+    Update(&'a str, &'a [(&'a str, &'a str)]),
+}
+
+impl<'a> Request<'a> {
+    const fn path_and_capability(self) -> (&'a str, &'static str) {
+        match self {
+            Self::Read(path) => (path, "read"),
+            Self::List(path) => (path, "list"),
+            Self::Update(path, _) => (path, "update"),
+        }
+    }
+}
+
+/// The envelope of most responses.
+#[derive(Deserialize)]
+pub(super) struct Data<T> {
+    pub(super) data: T,
+}
+
 /// Sends requests to one server, with a token once it has one.
-pub(crate) struct Client {
+pub(super) struct Client {
     http: reqwest::Client,
-    address: String,
-    headers: EndpointMiddleware,
+    url: Url,
+    namespace: Option<String>,
+    token: Zeroizing<String>,
 }
 
 impl Client {
-    pub(super) fn set_token(&mut self, token: &str) {
-        token.clone_into(&mut self.headers.token);
+    /// Reads the CA file, and the client certificate if that is the way to log in.
+    pub(super) fn new(config: &VaultConfig, pins: Option<&Pins>) -> Result<Self, Error> {
+        let identity =
+            if let VaultAuth::Certificate { cert, key, .. } = &config.auth { Some(identity(cert, key)?) } else { None };
+        Ok(Self {
+            http: http_client(config, pins, identity)?,
+            url: config.address.parse()?,
+            namespace: config.namespace.clone(),
+            token: Zeroizing::default(),
+        })
     }
 
-    /// The `data` of the answer to a request.
-    pub(crate) async fn data<T: DeserializeOwned>(&self, endpoint: impl Endpoint) -> Result<T, VaultError> {
-        #[derive(Deserialize)]
-        struct Answer<T> {
-            data: T,
-        }
-        self.send(endpoint).await.map(|answer: Answer<T>| answer.data)
+    pub(super) fn with_token(self, token: Zeroizing<String>) -> Self {
+        Self { token, ..self }
     }
 
-    /// The whole answer to a request.
-    pub(super) async fn send<T: DeserializeOwned>(&self, endpoint: impl Endpoint) -> Result<T, VaultError> {
-        let request = endpoint.with_middleware(&self.headers).request(&self.address);
-        let request = request.map_err(|error| VaultError::Unsent(error.to_string()))?;
-        let mut response = self.http.execute(request.try_into()?).await?;
-        let mut body = Zeroizing::new(Vec::new());
-        while let Some(chunk) = response.chunk().await? {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(VaultError::Unreadable);
+    pub(super) async fn send<T: DeserializeOwned>(&self, call: Call<'_>, request: Request<'_>) -> Result<T, CallError> {
+        self.exchange(call, request).await?.map_err(|refusal| self.refused(call, request, &refusal))
+    }
+
+    /// As [`Self::send`], but leaves a refusal to the caller.
+    pub(super) async fn exchange<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+        request: Request<'_>,
+    ) -> Result<Result<T, Refusal>, CallError> {
+        let (path, _) = request.path_and_capability();
+        let segments: Vec<&str> = std::iter::once("v1").chain(path.split('/')).collect();
+        let url = http::join(&self.url, &segments, &[]);
+        let mut builder = match request {
+            Request::Read(_) => self.http.get(url),
+            Request::List(_) => self.http.request(Method::from_bytes(b"LIST").unwrap_or_default(), url),
+            Request::Update(_, fields) => {
+                let fields: BTreeMap<&str, &str> = fields.iter().copied().collect();
+                self.http.post(url).body(serde_json::to_vec(&fields).unwrap_or_default())
             }
-            body.extend_from_slice(&chunk);
+        };
+        builder = builder.header("x-vault-request", "true");
+        if let Some(token) = http::secret_header(&[&self.token]).filter(|token| !token.is_empty()) {
+            builder = builder.header("x-vault-token", token);
         }
-        if response.status().is_success() {
-            return serde_json::from_slice(&body).map_err(|_| VaultError::Unreadable);
+        if let Some(namespace) = &self.namespace {
+            builder = builder.header("x-vault-namespace", namespace);
         }
-        let pause = response.headers().get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?));
-        Err(VaultError::Refused(Refusal::new(response.status().as_u16(), pause, &body)))
+        http::send(builder, ANSWER_BYTES_MAX).await.map_err(|error| {
+            let hint = if error.failure == Failure::Malformed {
+                String::new()
+            } else {
+                format!("is {} up, reachable from this node, and its certificate of the right CA?", self.address())
+            };
+            error.for_call(call, hint)
+        })
+    }
+
+    pub(super) fn refused(&self, call: Call<'_>, request: Request<'_>, refusal: &Refusal) -> CallError {
+        let (path, capability) = request.path_and_capability();
+        let error = errors::classify(refusal);
+        let hint = errors::hint(error.failure, refusal, self.address(), path, capability);
+        error.for_call(call, hint)
+    }
+
+    fn address(&self) -> &str {
+        self.url.as_str().trim_end_matches('/')
     }
 }
 
-impl Drop for Client {
-    fn drop(&mut self) {
-        self.headers.token.zeroize();
-    }
-}
-
-/// Checks what can be checked without a call: the address, the namespace, the CA file.
-pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), ConfigError> {
-    let wrong = |what, problem: &str| Err(ConfigError::Value { what, problem: problem.to_owned() });
-    let Ok(url) = Url::parse(&config.address) else { return wrong("Vault address", "not a URL") };
+/// Checks the address, the namespace and the CA file. Credentials may appear later.
+pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Error> {
+    let Ok(url) = Url::parse(&config.address) else { bail!("Vault address: not a URL") };
     if !matches!(url.scheme(), "https" | "http") || url.host_str().is_none() {
-        return wrong("Vault address", "neither https://host:port nor http://host:port");
+        bail!("Vault address: neither https://host:port nor http://host:port");
     }
     if !matches!(url.path(), "" | "/") || url.query().is_some() || !url.username().is_empty() {
-        return wrong("Vault address", "more than scheme, host and port");
+        bail!("Vault address: more than scheme, host and port");
     }
     if config.namespace.as_ref().is_some_and(|namespace| !namespace.bytes().all(|byte| byte.is_ascii_graphic())) {
-        return wrong("Vault namespace", "not printable ASCII");
+        bail!("Vault namespace: not printable ASCII");
     }
-    if url.scheme() == "http" && !is_loopback(&url) {
+    if url.scheme() == "http" && !http::is_loopback(&url) {
         tracing::warn!(address = %url, "tokens and secrets travel to this Vault server in clear: use https");
     }
-    // Everything that a login will need but the credentials, which may appear later.
     http_client(config, pins, None).map(drop)
-}
-
-fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-/// A client without a token, with the client certificate if that is the way to log in.
-pub(super) fn build(config: &VaultConfig, pins: Option<&Pins>) -> Result<Client, ConfigError> {
-    let identity = match &config.auth {
-        VaultAuth::Certificate { cert, key, .. } => Some(identity(cert, key)?),
-        VaultAuth::Token { .. }
-        | VaultAuth::TokenText(_)
-        | VaultAuth::AppRole { .. }
-        | VaultAuth::Kubernetes { .. } => None,
-    };
-    let http = http_client(config, pins, identity)?;
-    let namespace = config.namespace.clone();
-    let headers = EndpointMiddleware { token: String::new(), version: "v1".to_owned(), wrap: None, namespace };
-    Ok(Client { http, address: config.address.clone(), headers })
 }
 
 fn http_client(
     config: &VaultConfig,
     pins: Option<&Pins>,
     identity: Option<Identity>,
-) -> Result<reqwest::Client, ConfigError> {
+) -> Result<reqwest::Client, Error> {
     let secure = config.address.starts_with("https:");
     let redirects = Policy::custom(move |attempt| {
         // As Vault's own client: never from https to http.
@@ -131,8 +158,7 @@ fn http_client(
             attempt.follow()
         }
     });
-    let mut builder =
-        reqwest::Client::builder().tls_backend_rustls().connect_timeout(CONNECT_DEADLINE).redirect(redirects);
+    let mut builder = http::client_builder().redirect(redirects);
     if let Some(pins) = pins {
         builder = builder.tls_backend_preconfigured(pins.tls()?);
     } else if let Some(path) = &config.ca {
@@ -149,17 +175,17 @@ fn http_client(
         if secure && pins.is_none() && config.ca.is_none() {
             problem.push_str("; if this system has no CA certificates, name the server's CA (ca, --vault-ca)");
         }
-        ConfigError::Value { what: "Vault client", problem }
+        Error::new(format!("Vault client: {problem}"))
     })
 }
 
-/// reqwest takes an identity as PEM only, so it gets what was read in the plainest form.
-fn identity(cert: &Path, key: &Path) -> Result<Identity, ConfigError> {
+/// reqwest takes an identity as PEM only, so the checked chain and key are encoded again.
+fn identity(cert: &Path, key: &Path) -> Result<Identity, Error> {
     let what = "private key for Vault";
-    let private = pem::private_key_in(key, &config::bytes(what, key)?).map_err(|error| unusable(what, error))?;
+    let private = pem::private_key_in(key, &config::bytes(what, key)?).map_err(|error| pem_error(what, error))?;
     let private = Zeroizing::new(private);
     let what = "client certificate for Vault";
-    let chain = pem::certificates_in(cert, &config::bytes(what, cert)?).map_err(|error| unusable(what, error))?;
+    let chain = pem::certificates_in(cert, &config::bytes(what, cert)?).map_err(|error| pem_error(what, error))?;
     let label = match &*private {
         PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
         PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
@@ -168,8 +194,8 @@ fn identity(cert: &Path, key: &Path) -> Result<Identity, ConfigError> {
     let mut sections: Vec<_> = chain.iter().map(|der| section("CERTIFICATE", der)).collect();
     sections.push(section(label, private.secret_der()));
     let text = Zeroizing::new(sections.iter().map(|section| section.as_str()).collect::<Vec<_>>().concat());
-    let problem = "certificate and key are not a PEM pair";
-    Identity::from_pem(text.as_bytes()).map_err(|_| ConfigError::Content { what, path: cert.to_path_buf(), problem })
+    Identity::from_pem(text.as_bytes())
+        .map_err(|_| Error::new(format!("{} is not a {what}: certificate and key are not a PEM pair", cert.display())))
 }
 
 fn section(label: &str, der: &[u8]) -> Zeroizing<String> {

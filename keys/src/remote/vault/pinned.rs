@@ -1,11 +1,10 @@
-//! Servers that are trusted by the fingerprint of their certificate, as Web3Signer's `tlsKnownServersPath` does.
+//! Trusts a server by its certificate's fingerprint, as Web3Signer's `tlsKnownServersPath` does.
 //!
-//! In: a file of lines `host:port fingerprint` (SHA-256 of the certificate, hexadecimal, with or without colons; `#`
-//! begins a comment). Out: a TLS configuration that accepts these certificates of that server and no others, whatever
-//! authority or name they have: the fingerprint says more than both. Deliberately absent: learning fingerprints from
-//! the first connection.
+//! The file has lines `host:port fingerprint`: SHA-256 in hexadecimal, with or without colons; `#` begins a comment.
+//! A pinned certificate is accepted whatever its issuer and name.
 
-use super::super::config::{self, ConfigError};
+use crate::remote::config;
+use consigner_base::error::{self, Context as _};
 use consigner_base::text;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
@@ -21,12 +20,11 @@ pub(crate) struct Pins(Vec<[u8; 32]>);
 
 impl Pins {
     /// Those of `server` (`host:port`) in a file of known servers.
-    pub(crate) fn read(path: &Path, server: &str) -> Result<Self, ConfigError> {
+    pub(crate) fn read(path: &Path, server: &str) -> error::Result<Self> {
         let what = "file of known servers";
-        let content = config::bytes(what, path)?;
-        let failed = |problem| ConfigError::Value { what, problem: format!("{}: {problem}", path.display()) };
-        let text = text::decode(&content).map_err(|error| failed(error.to_string()))?;
-        Self::parse(&text, server).map_err(failed)
+        let context = format!("{what}: {}", path.display());
+        let text = text::decode(&config::bytes(what, path)?).context(&context)?;
+        Self::parse(&text, server).map_err(error::Error::new).context(&context)
     }
 
     fn parse(text: &str, server: &str) -> Result<Self, String> {
@@ -49,11 +47,11 @@ impl Pins {
     }
 
     /// For the HTTP client.
-    pub(super) fn tls(&self) -> Result<ClientConfig, ConfigError> {
+    pub(super) fn tls(&self) -> error::Result<ClientConfig> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = Pinned { pins: self.0.clone(), provider: Arc::clone(&provider) };
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let config = config.map_err(|error| ConfigError::Value { what: "TLS", problem: error.to_string() })?;
+        let config =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().context("TLS")?;
         Ok(config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
     }
 }

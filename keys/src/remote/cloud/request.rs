@@ -1,0 +1,145 @@
+//! Which addresses may get a cloud's credentials, and what the cloud's refusals mean.
+
+use crate::remote::failure::Failure;
+use crate::remote::http::{self, Refusal, RequestError};
+use crate::remote::{SecretText, config};
+use consigner_base::bail;
+use consigner_base::error::{Error, one_line};
+use reqwest::redirect::Policy;
+use reqwest::{Client, RequestBuilder, Url};
+use serde::de::DeserializeOwned;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use zeroize::Zeroizing;
+
+/// A page of 1,000 secrets with all their labels fits; a secret has 64 KiB at most.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// The name of the metadata server inside Google Cloud.
+pub(super) const GOOGLE_METADATA_HOST: &str = "metadata.google.internal";
+
+/// Looks up a variable of the environment.
+pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// A variable of this process; an empty one counts as absent.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    let value = Zeroizing::new(std::env::var(name).ok()?);
+    Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// An address that gets credentials or tokens: plain HTTP only to this machine.
+pub(super) fn address(what: &str, text: &str) -> Result<Url, Error> {
+    checked(what, text, |_| false)
+}
+
+/// The address of a machine's metadata service, which speaks plain HTTP on a link-local address.
+pub(super) fn metadata_address(what: &str, text: &str) -> Result<Url, Error> {
+    let is_link_local = |host: &str| host.parse().is_ok_and(|address: Ipv4Addr| address.is_link_local());
+    checked(what, text, |host| is_link_local(host) || host == GOOGLE_METADATA_HOST)
+}
+
+fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Result<Url, Error> {
+    const ALLOWED: &str = "allowed is https://HOST[:PORT], or http:// to this machine";
+    if text.contains(['@', '?']) {
+        bail!("{what}: an address with a password or a query does not fit; {ALLOWED}");
+    }
+    let is_local = |url: &Url| http::is_loopback(url) || may_be_plain(url.host_str().unwrap_or_default());
+    match Url::parse(text) {
+        Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && is_local(&url)) => Ok(url),
+        Ok(_) | Err(_) => bail!("{what}: {text:?} does not fit; {ALLOWED}"),
+    }
+}
+
+/// A name that becomes part of an address: letters, digits, and these `marks` after the first character.
+pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str, Error> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || marks.contains(c);
+    if (1..=255).contains(&text.len()) && text.chars().all(is_plain) && !text.starts_with('.') {
+        return Ok(text);
+    }
+    bail!("{what}: \"{:.80}\" does not fit; allowed are letters, digits and {marks}", text.escape_debug().to_string())
+}
+
+/// A client for one server. It follows no redirect, which would carry credentials elsewhere.
+pub(super) fn client(server: &Url, ca: Option<&Path>) -> Result<Client, Error> {
+    let mut builder = http::client_builder().redirect(Policy::none());
+    if server.scheme() == "http" {
+        // A proxy would read everything, and no CA is needed.
+        builder = builder.no_proxy().tls_certs_only([]);
+    } else if let Some(file) = ca {
+        builder = builder.tls_certs_only(config::authorities("CA file", file)?);
+    }
+    builder.build().map_err(|error| {
+        let cause = one_line(&error);
+        Error::new(format!("HTTPS client: {cause}; install the system's CAs, or name a file in SSL_CERT_FILE"))
+    })
+}
+
+/// A value as it stands in a form.
+pub(super) fn form_encoded(text: &str) -> Zeroizing<String> {
+    let mut encoded = Zeroizing::new(String::with_capacity(text.len() * 3));
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push('%');
+            encoded.push_str(&hex::encode_upper([byte]));
+        }
+    }
+    encoded
+}
+
+/// Sends a request that holds `secret`, and reads the JSON of the response.
+pub(super) async fn send<T: DeserializeOwned>(
+    request: RequestBuilder,
+    secret: Option<&SecretText>,
+) -> Result<T, RequestError> {
+    http::send(request, ANSWER_BYTES_MAX).await?.map_err(|refusal| classify(&refusal, secret))
+}
+
+/// Understands the error formats of Azure, Google and OAuth.
+fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
+    let Refusal { status, body, .. } = refusal;
+    let fields =
+        ["/error", "/error/code", "/error/status", "/error/innererror/code", "/error/message", "/error_description"];
+    let messages: Vec<&str> = fields.iter().filter_map(|field| body.pointer(field)?.as_str()).collect();
+    let mentions = |words: &[&str]| messages.iter().any(|text| words.iter().any(|word| text.contains(word)));
+    let failure = match status {
+        400 | 403 if mentions(&["SecretDisabled", "a disabled secret", "DISABLED state", "DESTROYED state"]) => {
+            Failure::Disabled
+        }
+        // 410: Azure's metadata service while it is updated.
+        408 | 410 => Failure::Service,
+        _ => refusal.failure(),
+    };
+    let mut cause = format!("status {status}");
+    if (300..400).contains(status) {
+        cause.push_str(": a redirect is not followed");
+    }
+    for text in messages {
+        cause.push_str(": ");
+        cause.push_str(text);
+    }
+    // A server may quote the request.
+    if let Some(SecretText(secret)) = secret.filter(|secret| !secret.0.is_empty()) {
+        cause = cause.replace(secret.as_str(), "(hidden)").replace(form_encoded(secret).as_str(), "(hidden)");
+    }
+    refusal.error(failure, &cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_stays_on_this_machine() {
+        for good in
+            ["https://a.example", "https://a.example:8443/", "http://127.0.0.1:1", "http://[::1]", "http://localhost"]
+        {
+            assert!(address("a", good).is_ok(), "{good}");
+        }
+        for bad in ["http://a.example", "http://localhost.example", "http://10.0.0.1", "a.example", "ftp://localhost"] {
+            assert!(address("a", bad).is_err() && metadata_address("a", bad).is_err(), "{bad}");
+        }
+        assert!(address("a", "http://169.254.0.1").is_err() && metadata_address("a", "http://169.254.0.1").is_ok());
+        assert!(address("a", "https://me:word@a.example").is_err_and(|error| !error.to_string().contains("me:word")));
+    }
+}

@@ -1,0 +1,129 @@
+//! Sends one request to Vault, Azure or GCP, and reads the response into memory that is wiped.
+
+use super::failure::{CallError, Failure, printable};
+use super::guard::{Call, retry_after};
+use consigner_base::error::one_line;
+use reqwest::header::{HeaderValue, RETRY_AFTER};
+use reqwest::{ClientBuilder, RequestBuilder, Url};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::net::IpAddr;
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// Shorter than an attempt, to tell an unreachable server from a slow one.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
+const INITIAL_BODY_BYTES: usize = 4 << 10;
+const CAUSE_CHARACTERS_MAX: usize = 500;
+
+/// A failed request, before it is attributed to a call.
+#[derive(Clone)]
+pub(super) struct RequestError {
+    pub(super) failure: Failure,
+    retry_after: Option<Duration>,
+    cause: String,
+}
+
+impl RequestError {
+    pub(super) fn new(failure: Failure, cause: &str) -> Self {
+        Self { failure, retry_after: None, cause: printable(cause, CAUSE_CHARACTERS_MAX) }
+    }
+
+    pub(super) fn for_call(self, call: Call<'_>, hint: String) -> CallError {
+        CallError { retry_after: self.retry_after, ..call.failed(self.failure, hint, Some(self.cause)) }
+    }
+}
+
+impl From<reqwest::Error> for RequestError {
+    fn from(error: reqwest::Error) -> Self {
+        let failure = if error.is_timeout() { Failure::TimedOut(CONNECT_DEADLINE) } else { Failure::Unreachable };
+        Self::new(failure, &one_line(&error.without_url()))
+    }
+}
+
+/// A response whose status is no success.
+pub(crate) struct Refusal {
+    pub(super) status: u16,
+    retry_after: Option<Duration>,
+    /// Null unless it is JSON. Only known error fields may be quoted: the rest might hold the secret.
+    pub(super) body: Value,
+}
+
+impl Refusal {
+    /// What the status means at every service.
+    pub(super) const fn failure(&self) -> Failure {
+        match self.status {
+            401 => Failure::Unauthenticated,
+            403 => Failure::Denied,
+            404 => Failure::NotFound,
+            429 => Failure::Throttled,
+            500.. => Failure::Service,
+            _ => Failure::Refused,
+        }
+    }
+
+    pub(super) fn error(&self, failure: Failure, cause: &str) -> RequestError {
+        RequestError { retry_after: self.retry_after, ..RequestError::new(failure, cause) }
+    }
+}
+
+pub(super) fn client_builder() -> ClientBuilder {
+    reqwest::Client::builder().tls_backend_rustls().connect_timeout(CONNECT_DEADLINE)
+}
+
+/// The JSON of a successful response, or the server's refusal.
+pub(super) async fn send<T: DeserializeOwned>(
+    request: RequestBuilder,
+    bytes_max: usize,
+) -> Result<Result<T, Refusal>, RequestError> {
+    let mut response = request.send().await?;
+    let mut body = Zeroizing::new(Vec::with_capacity(INITIAL_BODY_BYTES));
+    while let Some(chunk) = response.chunk().await? {
+        let length = body.len() + chunk.len();
+        if length > bytes_max {
+            let cause = format!("the answer is larger than {} MiB", bytes_max >> 20);
+            return Err(RequestError::new(Failure::Malformed, &cause));
+        }
+        if length > body.capacity() {
+            // A vector that grows by itself leaves unwiped copies behind.
+            let mut larger = Zeroizing::new(Vec::with_capacity(length * 2));
+            larger.extend_from_slice(&body);
+            body = larger;
+        }
+        body.extend_from_slice(&chunk);
+    }
+    if response.status().is_success() {
+        // The parser's message may quote a secret.
+        let malformed = |_| RequestError::new(Failure::Malformed, "the answer is not what this call returns");
+        return serde_json::from_slice(&body).map(Ok).map_err(malformed);
+    }
+    Ok(Err(Refusal {
+        status: response.status().as_u16(),
+        retry_after: response.headers().get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?)),
+        body: serde_json::from_slice(&body).unwrap_or_default(),
+    }))
+}
+
+/// `base` with more path segments and a query.
+pub(crate) fn join(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url {
+    let mut url = base.clone();
+    if let Ok(mut path) = url.path_segments_mut() {
+        path.pop_if_empty().extend(segments);
+    }
+    if !query.is_empty() {
+        url.query_pairs_mut().extend_pairs(query);
+    }
+    url
+}
+
+pub(super) fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+/// A header value that logs leave out. `None` if it is not one line of text.
+pub(super) fn secret_header(parts: &[&str]) -> Option<HeaderValue> {
+    let mut value = HeaderValue::from_str(&Zeroizing::new(parts.concat())).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}

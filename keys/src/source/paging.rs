@@ -1,0 +1,45 @@
+//! Lists the secrets of AWS, Azure or GCP page by page, within limits of size and time.
+
+use super::error::SourceError;
+use super::secrets::SECRETS_MAX;
+use crate::remote::CallError;
+use std::collections::HashSet;
+use std::time::Duration;
+
+/// Azure has 25 secrets to a page, and pages may be empty.
+const PAGES_MAX: usize = 20_000;
+/// For all pages together.
+const DEADLINE: Duration = Duration::from_secs(30 * 60);
+
+pub(super) struct Page {
+    /// The secrets that pass the filter.
+    pub(super) names: Vec<String>,
+    /// The token or link of the next page.
+    pub(super) next: Option<String>,
+}
+
+/// The names on all pages. `get_page` takes the previous page's `next`.
+pub(super) async fn list<F>(get_page: impl Fn(Option<String>) -> F) -> Result<Vec<String>, SourceError>
+where
+    F: Future<Output = Result<Page, CallError>>,
+{
+    let deadline = tokio::time::Instant::now() + DEADLINE;
+    let too_slow = |_| SourceError::Invalid(format!("the list of secrets takes more than {DEADLINE:?}"));
+    let mut names = Vec::new();
+    // A secret may come twice if the list changes between two pages.
+    let mut seen = HashSet::new();
+    let mut next = None;
+    for _ in 0..PAGES_MAX {
+        let page = tokio::time::timeout_at(deadline, get_page(next.clone())).await.map_err(too_slow)??;
+        names.extend(page.names.into_iter().filter(|name| seen.insert(name.clone())));
+        if names.len() > SECRETS_MAX {
+            return Err(SourceError::Invalid(format!("more than {SECRETS_MAX} secrets match; narrow the filter")));
+        }
+        match page.next.filter(|following| !following.is_empty()) {
+            None => return Ok(names),
+            following if following == next => break,
+            following => next = following,
+        }
+    }
+    Err(SourceError::invalid("the list of secrets does not end; is the endpoint right?"))
+}

@@ -1,0 +1,65 @@
+//! What the key services share: secrets with one raw key per line, as Web3Signer reads them.
+
+use super::Candidate;
+use super::error::SourceError;
+use crate::bls::SecretKey;
+use consigner_base::error::Error;
+
+/// Keeps a mistyped filter from fetching all secrets of a company.
+pub(super) const SECRETS_MAX: usize = 100_000;
+
+/// One candidate for each line that is not blank; a line that is no key becomes one that says so.
+pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
+    let lines: Vec<(usize, &str)> =
+        text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty()).collect();
+    if lines.is_empty() {
+        return vec![invalid(origin, "the secret is empty")];
+    }
+    let several = lines.len() > 1;
+    let candidate = |(index, line): (usize, &str)| {
+        let origin = if several { format!("{origin}, line {}", index + 1) } else { origin.to_owned() };
+        match line.parse::<SecretKey>() {
+            Ok(secret) => Candidate::raw(origin, secret),
+            Err(error) => Candidate::failed(origin, None, error.into()),
+        }
+    };
+    lines.into_iter().map(candidate).collect()
+}
+
+pub(super) fn invalid(origin: &str, problem: &str) -> Candidate {
+    Candidate::failed(origin, None, SourceError::invalid(problem))
+}
+
+pub(super) fn setup_failed(error: Error) -> SourceError {
+    SourceError::Invalid(format!("setting up the client failed: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::development::interop_secret;
+    use crate::source::Material;
+
+    fn fails_with(candidate: &Candidate, reason: &str) -> bool {
+        matches!(&candidate.material, Material::Failed(error) if error.to_string().starts_with(reason))
+    }
+
+    #[test]
+    fn every_line_is_a_key_or_says_why_not() {
+        let key = |index: u64| hex::encode(interop_secret(index).to_bytes().as_slice());
+        let text = format!("0x{}\r\n\n  {}  \nnonsense\n{}\n", key(1), key(2), "0".repeat(64));
+        let candidates = keys_in("secret a", &text);
+        let origins: Vec<&str> = candidates.iter().map(|candidate| candidate.origin.as_str()).collect();
+        assert_eq!(origins, ["secret a, line 1", "secret a, line 3", "secret a, line 4", "secret a, line 5"]);
+        let public_keys: Vec<_> = candidates.iter().map(|candidate| candidate.public_key).collect();
+        let [one, two] = [1, 2].map(|index| Some(interop_secret(index).public_key()));
+        assert_eq!(public_keys, [one, two, None, None]);
+        for candidate in &candidates[2..] {
+            assert!(fails_with(candidate, "the secret is not usable"), "{candidate:?}");
+        }
+        assert_eq!(keys_in("b", &key(3))[0].origin, "b");
+        for blank in ["", "\n", "  \r\n\t"] {
+            assert!(fails_with(&keys_in("c", blank)[0], "the secret is empty"));
+        }
+    }
+}
