@@ -42,9 +42,6 @@ pub struct SecretKey(blst_scalar);
 
 impl SecretKey {
     /// Takes a secret in its usual form, 32 bytes big-endian. The caller erases its own copy.
-    ///
-    /// # Errors
-    /// [`BadSecret`] for zero and for anything not below the group order.
     pub fn from_bytes(bytes: &[u8; 32]) -> Result<Self, BadSecret> {
         let mut scalar = blst_scalar::default();
         scalar.b.copy_from_slice(bytes);

@@ -1,11 +1,8 @@
 //! Turns sealed keys into signatures, only for a permit.
 //!
-//! In: [`SealedKey`](consigner_rules::SealedKey)s and the data keys that open them; later one
-//! [`SignPermit`](consigner_rules::SignPermit) per signature. Out: signatures. One narrow door, so that unsealing and
-//! signing can move into an enclave one day. Deliberately absent: any decision whether something may be signed, any
-//! network, and any public function that signs a root without a permit. What is signed otherwise is no root of anybody's
-//! choice: [`development::Yardstick`] signs with a key that everybody knows, and [`generate`] signs the deposit message
-//! of a key that it has just derived.
+//! No public function signs a root without a [`SignPermit`](consigner_rules::SignPermit). The two exceptions sign nothing
+//! of the caller's choice with a real key: [`development::Yardstick`] uses a key that everybody knows, and [`generate`]
+//! signs the deposit of a key that it has just derived.
 //!
 //! A permit cannot be built from its parts,
 //! ```compile_fail,E0451
@@ -55,12 +52,12 @@ mod vectors;
 
 pub use bls::{BadSecret, HashedRoot, SecretKey, verify};
 pub use custody::{Custody, CustodyError, CustodyStatus, DataKeyStatus};
-pub use keyring::{Inserted, Keyring, KeyringOptions, SignError, Urgency};
+pub use keyring::{Keyring, KeyringOptions, SignError, Urgency};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
 pub use memory::harden_process;
 #[cfg(feature = "aws")]
 pub use sealing::{AwsKmsConfig, AwsKmsSealer};
-pub use sealing::{LocalSealer, PlainDataKey, SealError, Sealer, SealerError, Sealers, UnsealError, seal, unseal};
+pub use sealing::{LocalSealer, PlainDataKey, Sealer, SealerError, Sealers, seal, unseal};
 #[cfg(feature = "vault")]
 pub use sealing::{VaultTransitConfig, VaultTransitSealer};
 pub use source::{Candidate, Material, SourceError};

@@ -43,17 +43,11 @@ impl SecretFile {
     }
 
     /// All lines.
-    ///
-    /// # Errors
-    /// For bytes that are no text.
     pub fn text(&self) -> Result<&str, NotText> {
         self.text.as_ref().map(|text| text.as_str()).map_err(|why| *why)
     }
 
     /// What the person typed: the secret of everything that is made anew.
-    ///
-    /// # Errors
-    /// See [`Unclear`].
     pub fn typed(&self) -> Result<&str, Unclear> {
         let text = self.text().map_err(Unclear::NotText)?;
         let first = first_line(text);

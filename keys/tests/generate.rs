@@ -4,8 +4,8 @@
 mod support;
 
 use consigner_keys::generate::{
-    AMOUNT_GWEI_DEFAULT, Address, AddressError, DepositData, DepositTerms, GenerateError, Mnemonic, Seed,
-    WithdrawalCredentials, deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
+    AMOUNT_GWEI_DEFAULT, Address, AddressError, DepositData, DepositTerms, Mnemonic, Seed, WithdrawalCredentials,
+    deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
 };
 use consigner_keys::keystore::{Keystore, Password};
 use consigner_keys::{SecretKey, verify};
@@ -207,7 +207,9 @@ fn amounts_have_bounds() {
         let terms = DepositTerms { amount_gwei, ..DepositTerms::new(credentials, &network("mainnet")) };
         match keys.deposit(&terms) {
             Ok(deposit) => assert_eq!((allowed, deposit.amount_gwei), (true, amount_gwei)),
-            Err(error) => assert!(!allowed && matches!(error, GenerateError::Amount { .. }), "{error}"),
+            Err(error) => {
+                assert!(!allowed && error.to_string().contains("is no deposit for these withdrawal"), "{error}")
+            }
         }
     }
 }

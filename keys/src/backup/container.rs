@@ -8,19 +8,22 @@
 //! key check is the hash of, so that a wrong passphrase is told from damage. Associated data of every chunk: the header.
 //! Nonce: zeros, number of the chunk (u32 big-endian), 1 for the last chunk and 0 for the others, so that no chunk can be
 //! left out, repeated, moved, or taken for the end. The salt is random, so no two files share a key.
-//! Deliberately absent: compression (sealed keys do not compress) and files.
 
 use crate::secret_file::{Reading, Readings, SecretFile};
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
 use sha2::{Digest, Sha256};
 use std::fmt;
+use std::ops::Range;
 use zeroize::Zeroizing;
 
 /// Version of the file. Readers: 1 reads 1. Writers: 1 writes 1.
 const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"CNSGNbak";
 const HEADER: usize = 88;
+const SALT: Range<usize> = 16..32;
+const KEY_CHECK: Range<usize> = 32..48;
+const CHUNK_SIZE: Range<usize> = 48..52;
 const HASHED: usize = 56;
 const TAG: usize = 16;
 
@@ -99,9 +102,6 @@ pub struct BackupPassphrase {
 
 impl BackupPassphrase {
     /// Takes a passphrase file: what was typed into it, or all bytes but a line end if that is not one line of text.
-    ///
-    /// # Errors
-    /// [`BackupFileError::PassphraseLength`].
     pub fn new(file: &SecretFile) -> Result<Self, BackupFileError> {
         let bytes = file.bytes();
         let saved = bytes.strip_suffix(b"\r\n").or_else(|| bytes.strip_suffix(b"\n")).unwrap_or(bytes);
@@ -135,9 +135,6 @@ impl fmt::Debug for BackupPassphrase {
 }
 
 /// Encrypts the content of a backup. Takes half a second and 128 MiB: for a blocking thread.
-///
-/// # Errors
-/// [`BackupFileError::Randomness`].
 pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, BackupFileError> {
     encrypt_at_cost(passphrase, plain, LOG_N)
 }
@@ -170,9 +167,6 @@ pub(super) fn encrypt_at_cost(
 
 /// Opens the file of a backup: all of its content, and the reading of the passphrase that held. Takes half a second for
 /// each reading that is tried: for a blocking thread.
-///
-/// # Errors
-/// [`BackupFileError`], a case of its own for another kind of file, a newer format, damage, and a wrong passphrase.
 pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, Reading), BackupFileError> {
     let (header, body) = split(file)?;
     let (keys, reading) = Keys::find(passphrase, header)?;
@@ -202,42 +196,26 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), BackupFileError> {
     let (header, body) = file.split_first_chunk::<HEADER>().ok_or(BackupFileError::Header)?;
     let sound = Sha256::digest(&header[..HASHED]).as_slice() == &header[HASHED..]
         && (1..=LOG_N_MAX).contains(&header[12])
-        && array::<4>(header, 48) == chunk_bytes();
+        && header[CHUNK_SIZE] == chunk_bytes();
     if sound { Ok((header, body)) } else { Err(BackupFileError::Header) }
 }
 
 fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER] {
     let mut header = [0_u8; HEADER];
-    let mut put = |at: usize, bytes: &[u8]| {
-        for (place, byte) in header.iter_mut().skip(at).zip(bytes) {
-            *place = *byte;
-        }
-    };
-    put(0, MAGIC);
-    put(8, &VERSION.to_le_bytes());
-    put(12, &[log_n]);
-    put(16, salt);
-    put(32, check);
-    put(48, &chunk_bytes());
+    header[..8].copy_from_slice(MAGIC);
+    header[8..12].copy_from_slice(&VERSION.to_le_bytes());
+    header[12] = log_n;
+    header[SALT].copy_from_slice(salt);
+    header[KEY_CHECK].copy_from_slice(check);
+    header[CHUNK_SIZE].copy_from_slice(&chunk_bytes());
     let hash = Sha256::digest(&header[..HASHED]);
-    for (place, byte) in header.iter_mut().skip(HASHED).zip(hash.iter()) {
-        *place = *byte;
-    }
+    header[HASHED..].copy_from_slice(&hash);
     header
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "64 KiB")]
 const fn chunk_bytes() -> [u8; 4] {
     (CHUNK as u32).to_le_bytes()
-}
-
-/// Bytes of the header from `at` on; the header is long enough for every caller.
-fn array<const N: usize>(header: &[u8; HEADER], at: usize) -> [u8; N] {
-    let mut bytes = [0_u8; N];
-    for (byte, value) in bytes.iter_mut().zip(header.iter().skip(at)) {
-        *byte = *value;
-    }
-    bytes
 }
 
 /// What a passphrase becomes; the cipher erases itself.
@@ -249,15 +227,15 @@ struct Keys {
 impl Keys {
     fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, Reading), BackupFileError> {
         for (reading, bytes) in passphrase.readings.iter() {
-            let keys = Self::derive(bytes, &array(header, 16), header[12])?;
-            if keys.check == array(header, 32) {
+            let keys = Self::derive(bytes, &header[SALT], header[12])?;
+            if keys.check == header[KEY_CHECK] {
                 return Ok((keys, reading));
             }
         }
         Err(BackupFileError::WrongPassphrase)
     }
 
-    fn derive(passphrase: &[u8], salt: &[u8; 16], log_n: u8) -> Result<Self, BackupFileError> {
+    fn derive(passphrase: &[u8], salt: &[u8], log_n: u8) -> Result<Self, BackupFileError> {
         let mut keys = Zeroizing::new([0_u8; 64]);
         let parameters = scrypt::Params::new(log_n, R, P).map_err(|_| BackupFileError::Header)?;
         scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice()).map_err(|_| BackupFileError::Header)?;

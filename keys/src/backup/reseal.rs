@@ -1,12 +1,9 @@
-//! Keys of one cluster, sealed anew for another: what a restore does with the keys of a lost cluster.
-//!
-//! In: wrapped data keys and sealed keys of the old cluster, the sealers that open them, the sealer of the new cluster.
-//! Out: one new data key and every key sealed under it, bound to the new cluster's id. A record that was bound to the
-//! old cluster opens for nobody afterwards. Deliberately absent: plaintext keys that outlive the call.
+//! Seals the keys of a lost cluster for the cluster that is restored from it.
 
-use crate::sealing::{PlainDataKey, SealError, SealerError, Sealers, UnsealError, seal, unseal};
+use crate::sealing::{PlainDataKey, Sealers, reseal};
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::{DataKey, SealedKey};
-use consigner_rules::primitives::{ClusterId, PublicKey};
+use consigner_rules::primitives::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,65 +24,12 @@ pub struct Resealed {
     pub keys: Vec<SealedKey>,
 }
 
-/// Why keys cannot be taken over. Names records, never secrets.
+/// Why keys cannot be taken over.
 #[derive(Debug, thiserror::Error)]
-pub enum ResealError {
-    /// Its sealer is not configured.
-    #[error(
-        "data key {} was wrapped by the sealer {sealer}, which the configuration does not set up",
-        hex::encode(data_key)
-    )]
-    NoSealer {
-        /// Id of the data key.
-        data_key: [u8; 16],
-        /// The kind that is missing.
-        sealer: String,
-    },
-    /// A key lies under a data key that did not come with it.
-    #[error("the key of {public_key} lies under data key {}, which is missing", hex::encode(data_key))]
-    NoDataKey {
-        /// The validator.
-        public_key: PublicKey,
-        /// Id of the data key.
-        data_key: [u8; 16],
-    },
-    /// A data key of the old cluster does not open.
-    #[error("data key {} of the old cluster does not open", hex::encode(data_key))]
-    Open {
-        /// Id of the data key.
-        data_key: [u8; 16],
-        /// What the sealer said.
-        source: SealerError,
-    },
-    /// The sealer of the new cluster makes no data key.
-    #[error("no data key can be made for the new cluster")]
-    NewDataKey(#[source] SealerError),
-    /// A key does not open as the old cluster's.
-    #[error(transparent)]
-    Unseal(#[from] UnsealError),
-    /// A key cannot be sealed for the new cluster.
-    #[error("the key of {public_key} cannot be sealed for the new cluster")]
-    Seal {
-        /// The validator.
-        public_key: PublicKey,
-        /// Why not.
-        source: SealError,
-    },
-    /// A record whose secret is another validator's.
-    #[error("the record of {public_key} holds the secret key of another validator")]
-    OtherSecret {
-        /// The validator.
-        public_key: PublicKey,
-    },
-    /// A bug.
-    #[error("sealing the keys anew panicked")]
-    Panicked,
-}
+#[error("{0}")]
+pub struct ResealError(Error);
 
 /// Opens every key as the old cluster's and seals it for the new one: all of them, or none.
-///
-/// # Errors
-/// [`ResealError`] on the first key or data key that cannot be taken over.
 pub async fn reseal_for(
     old: Side<'_>,
     new: Side<'_>,
@@ -95,46 +39,39 @@ pub async fn reseal_for(
     if keys.is_empty() {
         return Ok(Resealed::default());
     }
-    let opened = open_all(&old, data_keys, &keys).await?;
-    let (record, data_key) = new.sealers.in_use().generate(&new.cluster).await.map_err(ResealError::NewDataKey)?;
-    let (from, to) = (old.cluster, new.cluster);
-    let work = move || -> Result<Vec<SealedKey>, ResealError> {
-        keys.iter().map(|sealed| reseal_one(&opened, from, (&data_key, to), sealed)).collect()
+    let opened = open_all(&old, data_keys, &keys).await.map_err(ResealError)?;
+    let generated = new.sealers.in_use().generate(&new.cluster).await;
+    let (record, data_key) = generated.context("no data key can be made for the new cluster").map_err(ResealError)?;
+    let reseal_one = move |sealed: &Arc<SealedKey>| {
+        let from = opened.get(&sealed.data_key).with_context(|| {
+            let id = hex::encode(sealed.data_key);
+            format!("the key of {} lies under data key {id}, which is missing", sealed.public_key)
+        })?;
+        reseal(sealed, from, &data_key)
     };
-    let keys = tokio::task::spawn_blocking(work).await.map_err(|_| ResealError::Panicked)??;
+    let resealed = tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>()).await;
+    let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked")).flatten().map_err(ResealError)?;
     Ok(Resealed { data_keys: vec![record], keys })
 }
 
-type Opened = BTreeMap<[u8; 16], PlainDataKey>;
-
-/// The data keys that are needed; one that nothing lies under may be gone from its sealer for good.
-async fn open_all(old: &Side<'_>, data_keys: &[DataKey], keys: &[Arc<SealedKey>]) -> Result<Opened, ResealError> {
+/// Opens only the data keys in use: the master key of an unused one may be gone for good.
+async fn open_all(
+    old: &Side<'_>,
+    data_keys: &[DataKey],
+    keys: &[Arc<SealedKey>],
+) -> Result<BTreeMap<[u8; 16], PlainDataKey>, Error> {
     let needed: BTreeSet<[u8; 16]> = keys.iter().map(|sealed| sealed.data_key).collect();
-    let mut opened = Opened::new();
+    let mut opened = BTreeMap::new();
     for record in data_keys.iter().filter(|record| needed.contains(&record.id)) {
-        let data_key = record.id;
-        let sealer = old.sealers.get(&record.sealer);
-        let sealer = sealer.ok_or_else(|| ResealError::NoSealer { data_key, sealer: record.sealer.clone() })?;
+        let id = hex::encode(record.id);
+        let sealer = old.sealers.get(&record.sealer).with_context(|| {
+            format!(
+                "data key {id} was wrapped by the sealer {}, which the configuration does not set up",
+                record.sealer
+            )
+        })?;
         let open = sealer.unwrap(record, &old.cluster).await;
-        opened.insert(data_key, open.map_err(|source| ResealError::Open { data_key, source })?);
+        opened.insert(record.id, open.with_context(|| format!("data key {id} of the old cluster does not open"))?);
     }
     Ok(opened)
-}
-
-fn reseal_one(
-    opened: &Opened,
-    from: ClusterId,
-    (data_key, to): (&PlainDataKey, ClusterId),
-    sealed: &SealedKey,
-) -> Result<SealedKey, ResealError> {
-    let public_key = sealed.public_key;
-    let missing = || ResealError::NoDataKey { public_key, data_key: sealed.data_key };
-    let secret = unseal(opened.get(&sealed.data_key).ok_or_else(missing)?, &from, sealed)?;
-    let resealed = seal(data_key, &to, &secret).map_err(|source| ResealError::Seal { public_key, source })?;
-    // What was sealed must open: the record that it replaces is worth nothing in the new cluster.
-    let again = unseal(data_key, &to, &resealed)?;
-    if resealed.public_key != public_key || again.to_bytes() != secret.to_bytes() {
-        return Err(ResealError::OtherSecret { public_key });
-    }
-    Ok(resealed)
 }

@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::reseal::{ResealError, Side, reseal_for};
+use super::reseal::{Side, reseal_for};
 use crate::bls::SecretKey;
 use crate::development::interop_secret;
-use crate::sealing::{LocalSealer, SealerError, Sealers, UnsealError, UnwrapError, seal, unseal};
+use crate::sealing::tests::{altered, assert_fails};
+use crate::sealing::{LocalSealer, SealerError, Sealers, UnwrapError, seal, unseal};
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use std::sync::Arc;
@@ -50,11 +51,11 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
     let foreign = new.in_use().unwrap(&record, &NEW).await.unwrap_err();
     assert!(matches!(foreign, SealerError::Record(UnwrapError::OtherCluster { .. })), "{foreign}");
     let open = new.in_use().unwrap(&record, &OLD).await.unwrap();
-    assert!(matches!(unseal(&open, &NEW, &keys[0]), Err(UnsealError::OtherCluster { .. })));
-    assert!(matches!(unseal(&data_key, &OLD, &resealed.keys[0]), Err(UnsealError::OtherCluster { .. })));
+    assert_fails(unseal(&open, &NEW, &keys[0]), "belongs to cluster");
+    assert_fails(unseal(&data_key, &OLD, &resealed.keys[0]), "belongs to cluster");
     let mut moved = SealedKey::clone(&keys[0]);
     moved.data_key = *data_key.id();
-    assert!(matches!(unseal(&data_key, &NEW, &moved), Err(UnsealError::Altered { .. })));
+    assert_fails(unseal(&data_key, &NEW, &moved), &altered(moved.public_key));
 }
 
 #[tokio::test]
@@ -65,16 +66,16 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
     let side = |sealers, cluster| Side { sealers, cluster };
     let wrong = sealers(key_file(&dir, "other"));
     let refused = reseal_for(side(&wrong, OLD), side(&wrong, NEW), std::slice::from_ref(&record), keys.clone()).await;
-    assert!(matches!(refused, Err(ResealError::Open { .. })), "{refused:?}");
+    assert_fails(refused, "of the old cluster does not open");
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[], keys.clone()).await;
-    assert!(matches!(refused, Err(ResealError::NoDataKey { .. })), "{refused:?}");
+    assert_fails(refused, "which is missing");
     let other = DataKey { sealer: "aws-kms".to_owned(), ..record.clone() };
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[other], keys.clone()).await;
-    assert!(matches!(refused, Err(ResealError::NoSealer { .. })), "{refused:?}");
+    assert_fails(refused, "the sealer aws-kms, which the configuration does not set up");
     // Another validator's record under this validator's name.
     let swapped = SealedKey { public_key: keys[1].public_key, ..SealedKey::clone(&keys[0]) };
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[record], vec![Arc::new(swapped)]).await;
-    assert!(matches!(refused, Err(ResealError::Unseal(UnsealError::Altered { .. }))), "{refused:?}");
+    assert_fails(refused, "was altered");
 }
 
 #[tokio::test]

@@ -1,10 +1,9 @@
-//! What custody knows: data keys, open or not, and the keys that wait for them.
-//!
-//! In: what the state holds, attempts to open. Out: what is due, what is settled, the status. Deliberately absent:
-//! the keyring, sealers, waiting. Everything here happens under one short lock.
+//! The index of data keys: which are open, which keys wait for them, and when to try again.
 
 use super::{CustodyStatus, DataKeyStatus};
-use crate::sealing::{PlainDataKey, UnsealError};
+use crate::sealing::{PlainDataKey, missing_data_key};
+use consigner_base::backoff::Backoff;
+use consigner_base::error::Error;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::PublicKey;
 use std::collections::{BTreeMap, HashMap};
@@ -21,7 +20,7 @@ const FIRST_ATTEMPT_PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Books {
     data_keys: BTreeMap<[u8; 16], Entry>,
-    failed: HashMap<PublicKey, UnsealError>,
+    failed: HashMap<PublicKey, Error>,
     /// Removed keys whose signing calls have not all ended.
     pub(super) releasing: usize,
     /// By kind; none is forgotten, so that its gauge does not stay at the last failure.
@@ -42,17 +41,14 @@ struct Entry {
     /// Whether the state holds it; one that was made here may be on its way there.
     in_state: bool,
     waiting: HashMap<PublicKey, Arc<SealedKey>>,
-    attempt: Attempt,
+    /// When to try to open it; `None` during an attempt, and once that is pointless.
+    next_attempt: Option<Instant>,
+    failures: u32,
+    /// Why the last attempt failed.
+    error: Option<String>,
     arrived: Instant,
     /// Why it did not open again at the last trial.
     lapse: Option<String>,
-}
-
-/// Where the opening of a data key stands.
-enum Attempt {
-    Due,
-    UnderWay { failures: u32, last: Option<String> },
-    Failed { failures: u32, why: String, next: Option<Instant> },
 }
 
 impl Books {
@@ -62,14 +58,14 @@ impl Books {
             open: None,
             in_state: false,
             waiting: HashMap::new(),
-            attempt: Attempt::Due,
+            next_attempt: Some(Instant::now()),
+            failures: 0,
+            error: None,
             arrived: Instant::now(),
             lapse: None,
         });
         entry.in_state |= in_state;
-        if !self.sealers.contains_key(&record.sealer) {
-            self.sealers.insert(record.sealer.clone(), Trial::default());
-        }
+        self.sealers.entry(record.sealer.clone()).or_default();
     }
 
     pub(super) fn remove_data_key(&mut self, id: &[u8; 16]) {
@@ -131,9 +127,8 @@ impl Books {
         if let Some(entry) = self.data_keys.get_mut(&sealed.data_key) {
             entry.waiting.insert(sealed.public_key, sealed);
         } else {
-            // The state never holds a key without its data key; said rather than assumed.
-            let (public_key, data_key) = (sealed.public_key, sealed.data_key);
-            self.failed(public_key, UnsealError::OtherDataKey { public_key, data_key });
+            // Unreachable: the state holds no key without its data key.
+            self.failed(sealed.public_key, missing_data_key(&sealed));
         }
     }
 
@@ -145,7 +140,7 @@ impl Books {
         }
     }
 
-    pub(super) fn failed(&mut self, public_key: PublicKey, error: UnsealError) {
+    pub(super) fn failed(&mut self, public_key: PublicKey, error: Error) {
         self.failed.insert(public_key, error);
     }
 
@@ -164,26 +159,13 @@ impl Books {
 
     /// Data keys to open now; they count as under way from here on.
     pub(super) fn due(&mut self, now: Instant) -> Vec<DataKey> {
-        let mut due = Vec::new();
-        for entry in self.data_keys.values_mut().filter(|entry| entry.open.is_none()) {
-            let (failures, last) = match &entry.attempt {
-                Attempt::Due => (0, None),
-                Attempt::Failed { failures, why, next: Some(next) } if *next <= now => (*failures, Some(why.clone())),
-                Attempt::UnderWay { .. } | Attempt::Failed { .. } => continue,
-            };
-            entry.attempt = Attempt::UnderWay { failures, last };
-            due.push(entry.record.clone());
-        }
-        due
+        let closed = self.data_keys.values_mut().filter(|entry| entry.open.is_none());
+        closed.filter_map(|entry| entry.next_attempt.take_if(|at| *at <= now).map(|_| entry.record.clone())).collect()
     }
 
     /// When [`Self::due`] has something again, if nothing else happens.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let next = |entry: &Entry| match &entry.attempt {
-            Attempt::Failed { next, .. } if entry.open.is_none() => *next,
-            Attempt::Due | Attempt::UnderWay { .. } | Attempt::Failed { .. } => None,
-        };
-        self.data_keys.values().filter_map(next).min()
+        self.data_keys.values().filter(|entry| entry.open.is_none()).filter_map(|entry| entry.next_attempt).min()
     }
 
     pub(super) fn opened(&mut self, id: &[u8; 16], open: Arc<PlainDataKey>) {
@@ -195,24 +177,14 @@ impl Books {
     /// Notes a failed attempt, and up to which pause it is worth another one; whether it is news.
     pub(super) fn not_opened(&mut self, id: &[u8; 16], why: String, again: Option<Duration>, now: Instant) -> bool {
         let Some(entry) = self.data_keys.get_mut(id) else { return false };
-        let (before, last) = match &entry.attempt {
-            Attempt::UnderWay { failures, last } => (*failures, last.clone()),
-            Attempt::Due | Attempt::Failed { .. } => (0, None),
-        };
-        let pause = RETRY_FIRST.saturating_mul(2_u32.saturating_pow(before));
-        let next = again.map(|longest| now + pause.min(longest));
-        let is_news = last.as_ref() != Some(&why);
-        entry.attempt = Attempt::Failed { failures: before.saturating_add(1), why, next };
-        is_news
+        entry.failures = entry.failures.saturating_add(1);
+        entry.next_attempt = again.map(|longest| now + Backoff::new(RETRY_FIRST, longest).pause_after(entry.failures));
+        entry.error.replace(why) != entry.error
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        // A key whose data key has failed is known not to open now; nobody waits for what may take for ever.
-        let can_open = |entry: &Entry| match &entry.attempt {
-            Attempt::Failed { .. } => entry.open.is_some(),
-            Attempt::UnderWay { last, .. } => entry.open.is_some() || last.is_none(),
-            Attempt::Due => true,
-        };
+        // Nobody waits for a data key that has failed once: that may take for ever.
+        let can_open = |entry: &Entry| entry.open.is_some() || entry.error.is_none();
         self.releasing == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }
 
@@ -223,12 +195,7 @@ impl Books {
             current: current(&entry.record),
             open: entry.open.is_some(),
             waiting_keys: entry.waiting.len(),
-            error: match &entry.attempt {
-                _ if entry.open.is_some() => entry.lapse.clone(),
-                Attempt::Due => None,
-                Attempt::UnderWay { last, .. } => last.clone(),
-                Attempt::Failed { why, .. } => Some(why.clone()),
-            },
+            error: if entry.open.is_some() { entry.lapse.clone() } else { entry.error.clone() },
         };
         let data_keys: Vec<_> = self.data_keys.values().filter(|entry| entry.in_state).map(one).collect();
         let sealer = |(kind, trial): (&String, &Trial)| {
@@ -236,8 +203,7 @@ impl Books {
             (kind.clone(), wrapped.filter_map(|data_key| data_key.error.clone()).next().or_else(|| trial.fault.clone()))
         };
         let opens_soon = |entry: &Entry| {
-            let is_first = matches!(entry.attempt, Attempt::Due | Attempt::UnderWay { last: None, .. });
-            entry.open.is_some() || (is_first && entry.arrived.elapsed() < FIRST_ATTEMPT_PATIENCE)
+            entry.open.is_some() || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_PATIENCE)
         };
         CustodyStatus {
             is_opening: self.data_keys.values().any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),

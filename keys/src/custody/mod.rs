@@ -1,12 +1,7 @@
-//! Custody: brings the sealed keys of the replicated state into the keyring, and makes new sealed keys.
+//! Loads the sealed keys of the replicated state into the keyring, and seals new ones.
 //!
-//! ```text
-//! apply --add, remove, replace--> books --run: Sealer::unwrap--> open data keys --unseal--> keyring
-//! ```
-//! In: data keys and sealed keys as the state has them, synchronously and in log order; secrets to seal. Out: keys in
-//! the keyring; sealed keys; what waits and why. A sealer may be far away, so opening a data key never happens inside
-//! `apply`: keys wait in the books meanwhile, and a key that is in the keyring stays there whatever happens to the
-//! sealer (L2). Deliberately absent: proposing anything to the cluster, and any secret in an error.
+//! Changes arrive synchronously and in log order. A sealer may be slow or down, so data keys are unwrapped by a
+//! background task while their keys wait. A key that is in the keyring stays there whatever happens to the sealer.
 
 mod books;
 mod opening;
@@ -16,8 +11,9 @@ mod trial;
 
 use crate::bls::SecretKey;
 use crate::keyring::Keyring;
-use crate::sealing::{PlainDataKey, SealError, SealerError, Sealers, UnsealError, seal, unseal};
+use crate::sealing::{PlainDataKey, Sealer, SealerError, Sealers, reseal, seal, unseal};
 use books::Books;
+use consigner_base::error::Error;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
@@ -44,12 +40,9 @@ pub enum CustodyError {
     /// The sealer could not make or open a data key.
     #[error(transparent)]
     Sealer(#[from] SealerError),
-    /// A secret could not be sealed.
-    #[error(transparent)]
-    Seal(#[from] SealError),
-    /// A sealed key does not open.
-    #[error(transparent)]
-    Unseal(#[from] UnsealError),
+    /// A key could not be sealed or unsealed.
+    #[error("{0}")]
+    Seal(Error),
 }
 
 /// What custody has and what it waits for.
@@ -98,7 +91,8 @@ impl CustodyStatus {
     pub fn trouble(&self) -> Option<String> {
         let waits = self.data_keys.iter().find(|data_key| data_key.waiting_keys > 0);
         let waiting = waits.map(|data_key| {
-            let (id, sealer) = (hex::encode(data_key.id), &data_key.sealer);
+            let id = hex::encode(data_key.id);
+            let sealer = &data_key.sealer;
             let why = data_key.error.as_deref().unwrap_or("being opened");
             format!("{} keys wait for data key {id} of sealer {sealer}: {why}", self.waiting_keys)
         });
@@ -194,9 +188,6 @@ impl Custody {
 
     /// Makes a data key by the sealer of a kind, or by the one in use, and keeps it open. It counts for nothing before
     /// the state holds it.
-    ///
-    /// # Errors
-    /// [`CustodyError::NoSealer`], or what the sealer said.
     pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, CustodyError> {
         let sealer = match kind {
             None => self.sealers.in_use(),
@@ -215,14 +206,11 @@ impl Custody {
     }
 
     /// Opens a data key of the state now, if it is not open yet.
-    ///
-    /// # Errors
-    /// [`CustodyError::NoSealer`], or what the sealer said.
     pub async fn open_data_key(&self, data_key: &DataKey) -> Result<(), CustodyError> {
         if self.books().open(&data_key.id).is_some() {
             return Ok(());
         }
-        let open = self.sealer(&data_key.sealer)?.unwrap(data_key, &self.cluster_id).await?;
+        let open = self.unwrap(data_key).await?;
         // Not brought back if it was removed from the state meanwhile.
         self.books().opened(&data_key.id, Arc::new(open));
         // Keys may have been waiting for it.
@@ -231,31 +219,16 @@ impl Custody {
     }
 
     /// Seals a secret under an open data key.
-    ///
-    /// # Errors
-    /// [`CustodyError::NotOpen`], or [`CustodyError::Seal`].
     pub fn seal(&self, data_key: &[u8; 16], secret: &SecretKey) -> Result<SealedKey, CustodyError> {
-        Ok(seal(&*self.open(data_key)?, &self.cluster_id, secret)?)
+        seal(&*self.open(data_key)?, &self.cluster_id, secret).map_err(CustodyError::Seal)
     }
 
     /// Seals keys under another data key. Computes for about 120 us per key: for a blocking thread.
-    ///
-    /// # Errors
-    /// [`CustodyError::NotOpen`] for the new data key or the one of any key; [`CustodyError::Unseal`].
     pub fn reseal(&self, keys: &[Arc<SealedKey>], to: &[u8; 16]) -> Result<Vec<SealedKey>, CustodyError> {
         let to = self.open(to)?;
-        let reseal = |sealed: &Arc<SealedKey>| -> Result<SealedKey, CustodyError> {
-            let secret = unseal(&*self.open(&sealed.data_key)?, &self.cluster_id, sealed)?;
-            let resealed = seal(&to, &self.cluster_id, &secret)?;
-            // A record whose secret is another key's never signs; it must not become another key's record either.
-            // And what was sealed must open: the record that it replaces is gone for ever.
-            let opened = unseal(&to, &self.cluster_id, &resealed)?;
-            if resealed.public_key != sealed.public_key || opened.to_bytes() != secret.to_bytes() {
-                return Err(UnsealError::Altered { public_key: sealed.public_key }.into());
-            }
-            Ok(resealed)
-        };
-        keys.iter().map(reseal).collect()
+        keys.iter()
+            .map(|sealed| reseal(sealed, &*self.open(&sealed.data_key)?, &to).map_err(CustodyError::Seal))
+            .collect()
     }
 
     /// Whether a data key is open here.
@@ -298,8 +271,12 @@ impl Custody {
             .filter(|_| status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty())
     }
 
-    fn sealer(&self, kind: &str) -> Result<&Arc<dyn crate::sealing::Sealer>, CustodyError> {
+    fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, CustodyError> {
         self.sealers.get(kind).ok_or_else(|| CustodyError::NoSealer { kind: kind.to_owned() })
+    }
+
+    async fn unwrap(&self, data_key: &DataKey) -> Result<PlainDataKey, CustodyError> {
+        Ok(self.sealer(&data_key.sealer)?.unwrap(data_key, &self.cluster_id).await?)
     }
 
     fn open(&self, data_key: &[u8; 16]) -> Result<Arc<PlainDataKey>, CustodyError> {
@@ -319,7 +296,7 @@ impl Custody {
         }
     }
 
-    fn hold(&self, books: &mut Books, sealed: &SealedKey, opened: Result<SecretKey, UnsealError>) {
+    fn hold(&self, books: &mut Books, sealed: &SealedKey, opened: Result<SecretKey, Error>) {
         match opened {
             Ok(secret) => {
                 self.keyring.hold(sealed.public_key, &secret);
@@ -336,7 +313,8 @@ impl Custody {
 
     /// The first poll makes the key unusable; the rest waits for signing calls under way, whose result is dropped.
     fn release(self: &Arc<Self>, books: &mut Books, public_key: &PublicKey) {
-        let (keyring, public_key) = (Arc::clone(&self.keyring), *public_key);
+        let keyring = Arc::clone(&self.keyring);
+        let public_key = *public_key;
         let mut removal = async move { keyring.remove(&public_key).await }.boxed();
         if (&mut removal).now_or_never().is_some() {
             return;

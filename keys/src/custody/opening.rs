@@ -1,10 +1,10 @@
-//! The task that opens data keys and then the keys that wait for them.
+//! The task that unwraps data keys and unseals the keys that wait for them.
 //!
-//! In: what the books say is due. Out: keys in the keyring, or a reason in the books and one log line for it.
-//! Deliberately absent: giving up. Access that was revoked may be restored; only a record that can never open is left.
+//! It gives up only on a record that can never open: revoked access may be restored.
 
 use super::{Custody, CustodyError};
 use crate::sealing::{SealerError, unseal_with};
+use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::sync::Arc;
@@ -46,19 +46,15 @@ impl Custody {
     }
 
     async fn attempt(&self, record: DataKey) {
-        let opened = match self.sealer(&record.sealer) {
-            Ok(sealer) => sealer.unwrap(&record, &self.cluster_id).await.map_err(CustodyError::from),
-            Err(missing) => Err(missing),
-        };
         let id = hex::encode(record.id);
-        match opened {
+        match self.unwrap(&record).await {
             Ok(open) => {
                 self.books().opened(&record.id, Arc::new(open));
                 tracing::info!(data_key = id, sealer = record.sealer, "data key opened");
             }
             Err(error) => {
                 let again = again(&error);
-                let why = with_causes(&error);
+                let why = one_line(&error);
                 if self.books().not_opened(&record.id, why.clone(), again, Instant::now()) {
                     let again_s = again.map(|pause| pause.as_secs());
                     tracing::error!(data_key = id, sealer = record.sealer, why, again_s, "a data key does not open");
@@ -102,24 +98,6 @@ const fn again(error: &CustodyError) -> Option<Duration> {
     match error {
         CustodyError::Sealer(SealerError::Record(_)) | CustodyError::NoSealer { .. } => None,
         CustodyError::Sealer(error) if error.may_pass() => Some(RETRY_MAX),
-        CustodyError::Sealer(_) | CustodyError::NotOpen { .. } | CustodyError::Seal(_) | CustodyError::Unseal(_) => {
-            Some(REFUSED_RETRY_MAX)
-        }
+        CustodyError::Sealer(_) | CustodyError::NotOpen { .. } | CustodyError::Seal(_) => Some(REFUSED_RETRY_MAX),
     }
-}
-
-/// An error and its causes on one line.
-pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let next = error.to_string();
-        // Transparent errors say the same twice.
-        if !text.ends_with(&next) {
-            text.push_str(": ");
-            text.push_str(&next);
-        }
-        cause = error.source();
-    }
-    text
 }

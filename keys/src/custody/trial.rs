@@ -1,9 +1,9 @@
 //! Tries regularly what the next start must do: a node that has its keys open would not notice otherwise that it
 //! lost access to its sealer.
 
-use super::opening::with_causes;
 use super::{Custody, CustodyError};
 use crate::sealing::Sealer;
+use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Custody {
         let open = self.books().open_of(kind);
         let tried = open.iter().map(|record| async move {
             let lapse = match file_fault(sealer, Some(record.clone())).await {
-                None => self.try_data_key(record).await.err().map(|error| with_causes(&error)),
+                None => self.try_data_key(record).await.err().map(|error| one_line(&error)),
                 fault => fault,
             };
             (record.id, lapse)
@@ -40,7 +40,7 @@ impl Custody {
             open.iter().zip(&lapses).any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
         let mut fault = file_fault(sealer, None).await;
         if fault.is_none() && !current_fails && kind == self.sealers.in_use().kind() {
-            fault = self.try_master_key(sealer).await.err().map(|error| with_causes(&error));
+            fault = self.try_master_key(sealer).await.err().map(|error| one_line(&error));
         }
         let news = self.books().tried(kind, fault, lapses);
         match news {
@@ -59,12 +59,8 @@ impl Custody {
     }
 
     /// Has the sealer unwrap a data key, even if it is open here: the right to make one is not the right to open it.
-    ///
-    /// # Errors
-    /// [`CustodyError::NoSealer`], or what the sealer said.
     pub async fn try_data_key(&self, record: &DataKey) -> Result<(), CustodyError> {
-        self.sealer(&record.sealer)?.unwrap(record, &self.cluster_id).await?;
-        Ok(())
+        self.unwrap(record).await.map(drop)
     }
 
     /// A master key that wraps nothing yet is tried on a data key that is thrown away.
@@ -82,5 +78,5 @@ impl Custody {
 async fn file_fault(sealer: &Arc<dyn Sealer>, only_for: Option<DataKey>) -> Option<String> {
     let sealer = Arc::clone(sealer);
     let checked = tokio::task::spawn_blocking(move || sealer.check_files(only_for.as_ref())).await;
-    checked.ok()?.err().map(|error| with_causes(&error))
+    checked.ok()?.err().map(|error| one_line(&error))
 }

@@ -1,7 +1,4 @@
-//! Deposits: what the deposit contract takes to make a key a validator, signed, as the launchpad reads it.
-//!
-//! In: a signing key, withdrawal credentials, an amount, a network. Out: deposit data with its roots. Deliberately
-//! absent: a way to sign anything but a deposit message, and deposits for keys of others.
+//! Signed deposits, in the format that the launchpad reads.
 
 use super::address::Address;
 use super::error::GenerateError;
@@ -90,15 +87,20 @@ impl DepositTerms {
     /// Terms for a full validator of a network.
     #[must_use]
     pub fn new(credentials: WithdrawalCredentials, network: &Network) -> Self {
-        let (network_name, genesis_fork_version) = (network.name().to_owned(), network.genesis_fork_version());
+        let network_name = network.name().to_owned();
+        let genesis_fork_version = network.genesis_fork_version();
         Self { credentials, amount_gwei: AMOUNT_GWEI_DEFAULT, network_name, genesis_fork_version }
     }
 
     fn check_amount(&self) -> Result<(), GenerateError> {
-        let (least, most) = (AMOUNT_GWEI_MIN, self.credentials.amount_gwei_max());
-        let amount_gwei = self.amount_gwei;
-        let allowed = (least..=most).contains(&amount_gwei);
-        if allowed { Ok(()) } else { Err(GenerateError::Amount { amount_gwei, least, most }) }
+        let most = self.credentials.amount_gwei_max();
+        if (AMOUNT_GWEI_MIN..=most).contains(&self.amount_gwei) {
+            return Ok(());
+        }
+        Err(GenerateError(format!(
+            "{} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {most} Gwei",
+            self.amount_gwei
+        )))
     }
 }
 
@@ -168,13 +170,14 @@ impl DepositData {
         terms: &DepositTerms,
     ) -> Result<Self, GenerateError> {
         terms.check_amount()?;
-        let (credentials, amount_gwei) = (terms.credentials.to_bytes(withdrawal), terms.amount_gwei);
+        let credentials = terms.credentials.to_bytes(withdrawal);
+        let amount_gwei = terms.amount_gwei;
         let message = DepositMessage { public_key: secret.public_key(), credentials, amount_gwei };
         let signing_root = message.signing_root(terms.genesis_fork_version);
         let signature = sign_hashed(secret, &hash_to_curve(&signing_root));
         // The contract takes a deposit with a wrong signature and keeps the stake.
         if !verify(&message.public_key, &signing_root, &signature) {
-            return Err(GenerateError::Unreliable);
+            return Err(GenerateError::unreliable());
         }
         Ok(Self {
             public_key: message.public_key,

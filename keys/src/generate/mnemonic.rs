@@ -1,7 +1,4 @@
-//! Mnemonics of BIP-39.
-//!
-//! In: randomness or words. Out: words for a person to write down, and the seed of a tree of keys. Deliberately absent:
-//! storage; nobody but the operator keeps a mnemonic.
+//! BIP-39 mnemonics and their seeds.
 
 use super::error::GenerateError;
 use super::validator::ValidatorKeys;
@@ -22,38 +19,34 @@ pub struct Mnemonic(bip39::Mnemonic);
 
 impl Mnemonic {
     /// A new one of 24 English words from the system's randomness.
-    ///
-    /// # Errors
-    /// [`GenerateError::Randomness`].
     pub fn generate() -> Result<Self, GenerateError> {
         let mut entropy = Zeroizing::new([0_u8; ENTROPY_BYTES]);
-        getrandom::fill(entropy.as_mut_slice()).map_err(GenerateError::Randomness)?;
+        getrandom::fill(entropy.as_mut_slice())
+            .map_err(|cause| GenerateError(format!("the operating system gives no random bytes: {cause}")))?;
         // The length is one that BIP-39 knows, so nothing else can be wrong.
         bip39::Mnemonic::from_entropy(entropy.as_slice()).map(Self).map_err(|error| refusal(&error))
     }
 
     /// Reads words of any of BIP-39's languages as people write them down: in any case, with any space or punctuation
     /// between them, numbered, or cut to their first four letters.
-    ///
-    /// # Errors
-    /// [`GenerateError`] that names the number of words, the place of the wrong word, or the checksum.
     pub fn parse(text: &str) -> Result<Self, GenerateError> {
         let lower = Zeroizing::new(normalize(text).to_lowercase());
         let words = written_words(&lower)?;
         // Word lists share words, so a mnemonic may be one of several languages; its seed depends on the words alone.
         // The refusal that says most is the one of the language that knows the most words.
-        let mut nearest = GenerateError::UnknownWord { position: 1 };
+        let mut nearest = bip39::Error::UnknownWord(0);
         for is_cut in [false, true] {
             for language in Language::ALL {
                 let whole: Vec<&str> =
                     words.iter().map(|word| if is_cut { completed(word, *language) } else { word }).collect();
                 match bip39::Mnemonic::parse_in_normalized(*language, &Zeroizing::new(whole.join(" "))) {
                     Ok(mnemonic) => return Ok(Self(mnemonic)),
-                    Err(error) => nearest = further(nearest, refusal(&error)),
+                    Err(error) if progress(&error) > progress(&nearest) => nearest = error,
+                    Err(_) => {}
                 }
             }
         }
-        Err(nearest)
+        Err(refusal(&nearest))
     }
 
     /// The words, separated by spaces.
@@ -89,12 +82,9 @@ pub struct Seed(Zeroizing<[u8; SEED_BYTES]>);
 
 impl Seed {
     /// The keys of one validator.
-    ///
-    /// # Errors
-    /// [`GenerateError::Unreliable`], which a sound machine never reports.
     pub fn validator(&self, index: u32) -> Result<ValidatorKeys, GenerateError> {
-        let master = SecretKey::derive_master(self.0.as_slice()).ok_or(GenerateError::Unreliable)?;
-        ValidatorKeys::derive(&master, index).ok_or(GenerateError::Unreliable)
+        let master = SecretKey::derive_master(self.0.as_slice()).ok_or_else(GenerateError::unreliable)?;
+        ValidatorKeys::derive(&master, index).ok_or_else(GenerateError::unreliable)
     }
 }
 
@@ -128,7 +118,9 @@ fn written_words(text: &str) -> Result<Vec<&str>, GenerateError> {
         words.sort_by_key(|(number, _)| number.unwrap_or(usize::MAX));
         let is_once = |position: &usize| words.iter().filter(|(number, _)| *number == Some(*position)).count() == 1;
         if let Some(position) = (1..=words.len()).find(|position| !is_once(position)) {
-            return Err(GenerateError::Numbering { position });
+            return Err(GenerateError(format!(
+                "the words of the mnemonic are numbered, but not exactly one has the number {position}: number all, or none"
+            )));
         }
     }
     Ok(words.into_iter().map(|(_, word)| word).collect())
@@ -144,33 +136,24 @@ fn completed(start: &str, language: Language) -> &str {
 }
 
 fn refusal(error: &bip39::Error) -> GenerateError {
-    match *error {
-        bip39::Error::BadWordCount(words) => GenerateError::WordCount { words },
-        bip39::Error::UnknownWord(index) => GenerateError::UnknownWord { position: index + 1 },
-        bip39::Error::InvalidChecksum => GenerateError::MnemonicChecksum,
+    GenerateError(match *error {
+        bip39::Error::BadWordCount(words) => format!("a mnemonic has 12, 15, 18, 21 or 24 words, not {words}"),
+        bip39::Error::UnknownWord(index) => {
+            format!("word {} of the mnemonic is in no word list of BIP-39 that has the words before it", index + 1)
+        }
+        bip39::Error::InvalidChecksum => {
+            "the checksum of the mnemonic does not match: a word is wrong, or two are exchanged".to_owned()
+        }
         // Neither a length nor a language is guessed here.
-        bip39::Error::BadEntropyBitCount(_) | bip39::Error::AmbiguousLanguages(_) => GenerateError::Unreliable,
-    }
+        bip39::Error::BadEntropyBitCount(_) | bip39::Error::AmbiguousLanguages(_) => {
+            return GenerateError::unreliable();
+        }
+    })
 }
 
-/// The refusal that is nearer to a mnemonic: any other one than an unknown word, else the later word.
-fn further(one: GenerateError, other: GenerateError) -> GenerateError {
-    let place = |error: &GenerateError| match error {
-        GenerateError::UnknownWord { position } => Some(*position),
-        GenerateError::WordCount { .. }
-        | GenerateError::Numbering { .. }
-        | GenerateError::MnemonicChecksum
-        | GenerateError::Randomness(_)
-        | GenerateError::Amount { .. }
-        | GenerateError::Unreliable
-        | GenerateError::Keystore(_)
-        | GenerateError::Write { .. } => None,
-    };
-    match (place(&one), place(&other)) {
-        (Some(_), None) => other,
-        (Some(first), Some(second)) if second > first => other,
-        (Some(_) | None, Some(_) | None) => one,
-    }
+/// How many words were recognised before the error.
+const fn progress(error: &bip39::Error) -> usize {
+    if let bip39::Error::UnknownWord(index) = error { *index } else { usize::MAX }
 }
 
 #[cfg(test)]

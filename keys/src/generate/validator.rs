@@ -1,7 +1,4 @@
-//! The keys of one validator and where they lie in the tree of keys.
-//!
-//! In: the master key of a mnemonic. Out: the signing key, its keystore and its deposit; the withdrawal public key.
-//! Deliberately absent: the withdrawal secret, which nobody needs before a change of BLS credentials.
+//! The keys of one validator, derived as EIP-2334 says. The withdrawal secret is not kept.
 
 use super::deposit::{DepositData, DepositTerms};
 use super::error::GenerateError;
@@ -65,17 +62,12 @@ impl ValidatorKeys {
     }
 
     /// The keystore of the signing key; takes the time and memory of the key derivation.
-    ///
-    /// # Errors
-    /// [`GenerateError::Keystore`].
     pub fn keystore(&self, password: &Password, kdf: Kdf) -> Result<Keystore, GenerateError> {
-        Ok(Keystore::encrypt(&self.signing, password, &self.path(), kdf)?)
+        Keystore::encrypt(&self.signing, password, &self.path(), kdf)
+            .map_err(|cause| GenerateError(format!("the keystore could not be made: {cause}")))
     }
 
     /// The signed deposit that makes this key a validator.
-    ///
-    /// # Errors
-    /// [`GenerateError::Amount`] for an amount that the credentials do not allow.
     pub fn deposit(&self, terms: &DepositTerms) -> Result<DepositData, GenerateError> {
         DepositData::sign(&self.signing, &self.withdrawal, terms)
     }

@@ -1,13 +1,9 @@
-//! The keys that are held, and who is using them.
-//!
-//! In: secrets to hold. Out: [`Hold`]s, which keep a removal waiting. Deliberately absent: signing.
+//! The keys in locked memory, and a count of the signing calls that use each.
 
-use super::Inserted;
 use crate::bls::SecretKey;
 use crate::locked::{Arena, Slot};
 use consigner_rules::PublicKey;
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -55,18 +51,14 @@ impl Keys {
         Some(Hold::count(key, Arc::clone(self)))
     }
 
-    pub(super) fn insert(&self, public_key: PublicKey, secret: &SecretKey) -> Inserted {
-        match self.write().entry(public_key) {
-            Entry::Occupied(held) if !held.get().is_mismatch() => Inserted::AlreadyHeld,
-            Entry::Occupied(mut held) => {
-                held.insert(Arc::new(Key::new(&self.arena, secret)));
-                Inserted::Added
-            }
-            Entry::Vacant(vacant) => {
-                vacant.insert(Arc::new(Key::new(&self.arena, secret)));
-                Inserted::Added
-            }
+    /// Returns whether the key was stored. An existing one is replaced only if its secret proved wrong.
+    pub(super) fn insert(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
+        let mut map = self.write();
+        let is_needed = map.get(&public_key).is_none_or(|key| key.is_mismatch());
+        if is_needed {
+            map.insert(public_key, Arc::new(Key::new(&self.arena, secret)));
         }
+        is_needed
     }
 
     /// Takes the key out, so that nobody can start a use of it, and marks it for those under way.

@@ -1,11 +1,6 @@
-//! The keyring: holds unsealed keys in locked memory and signs for whoever brings a permit.
+//! The keyring: keeps unsealed keys in locked memory and signs for whoever brings a permit.
 //!
-//! ```text
-//! SealedKey --insert--> locked memory
-//! SignPermit --sign--> bounded queue, urgent first --> signing threads --> Signature
-//! ```
-//! In: sealed keys with their open data keys; permits. Out: signatures. Deliberately absent: any other way to a
-//! signature than [`Keyring::sign`], any way to read a secret, and any question whether something may be signed.
+//! There is no other way to a signature, and no way to read a secret back.
 
 mod held;
 mod pool;
@@ -14,7 +9,8 @@ mod tests;
 
 use crate::bls::SecretKey;
 use crate::root_cache::{HASHED_ROOTS_DEFAULT, RootCache};
-use crate::sealing::{PlainDataKey, UnsealError, unseal};
+use crate::sealing::{PlainDataKey, unseal};
+use consigner_base::error::Error;
 use consigner_rules::SignPermit;
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey, Signature};
@@ -69,15 +65,6 @@ pub enum SignError {
     Stopped,
 }
 
-/// What [`Keyring::insert`] did.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Inserted {
-    /// The key is held now.
-    Added,
-    /// It was held already and goes on unchanged.
-    AlreadyHeld,
-}
-
 /// The keys of one node.
 pub struct Keyring {
     keys: Arc<Keys>,
@@ -86,9 +73,6 @@ pub struct Keyring {
 
 impl Keyring {
     /// Starts the signing threads. Dropping the keyring ends them after the signature at hand.
-    ///
-    /// # Errors
-    /// When the system gives no thread.
     pub fn new(options: &KeyringOptions) -> io::Result<Self> {
         let roots = RootCache::new(options.hashed_roots);
         Ok(Self { keys: Arc::new(Keys::new()), pool: Pool::start(options.threads, options.queue, roots)? })
@@ -98,17 +82,11 @@ impl Keyring {
     ///
     /// Waits for a signing thread without blocking. Dropping the future withdraws the work. The future keeps
     /// [`Self::remove`] of its key waiting, so poll it or drop it.
-    ///
-    /// # Errors
-    /// [`SignError`]; the same permit's request may be authorised and tried again after `Overloaded`.
     pub async fn sign(&self, permit: SignPermit) -> Result<Signature, SignError> {
         self.sign_with(permit, Urgency::default()).await
     }
 
     /// [`Self::sign`], before what waits and is less urgent.
-    ///
-    /// # Errors
-    /// As there.
     pub async fn sign_with(&self, permit: SignPermit, urgency: Urgency) -> Result<Signature, SignError> {
         let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
         let (reply, answer) = oneshot::channel();
@@ -124,22 +102,14 @@ impl Keyring {
 
     /// Opens a sealed key and holds it. Its public key is compared before its first signature, not here: 113 us saved.
     ///
-    /// A key that is held already stays as it is, except one whose secret proved wrong: that one is replaced.
-    ///
-    /// # Errors
-    /// [`UnsealError`] when the record does not open.
-    pub fn insert(
-        &self,
-        sealed: &SealedKey,
-        data_key: &PlainDataKey,
-        cluster_id: &ClusterId,
-    ) -> Result<Inserted, UnsealError> {
+    /// Returns whether it was stored: an existing key is replaced only if its secret proved wrong.
+    pub fn insert(&self, sealed: &SealedKey, data_key: &PlainDataKey, cluster_id: &ClusterId) -> Result<bool, Error> {
         let secret = unseal(data_key, cluster_id, sealed)?;
         Ok(self.hold(sealed.public_key, &secret))
     }
 
     /// Holds a secret that custody has opened; as [`Self::insert`].
-    pub(crate) fn hold(&self, public_key: PublicKey, secret: &SecretKey) -> Inserted {
+    pub(crate) fn hold(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
         self.keys.insert(public_key, secret)
     }
 

@@ -1,8 +1,6 @@
-//! The signing threads and the bounded queue before them.
+//! The signing threads and their bounded priority queue.
 //!
-//! In: permits with a hold on their key. Out: signatures, through the reply of each work item. Threads of their own,
-//! because a signature is 200 to 400 us of computation and async threads must stay free for the network. Deliberately
-//! absent: waiting for room (the caller is told at once), and what is urgent (the caller says so).
+//! A signature is 200 to 400 us of computation, too long for the threads that serve the network.
 
 use super::SignError;
 use super::held::Hold;
@@ -51,35 +49,26 @@ struct State {
     open: bool,
 }
 
-/// Work in the order of its urgency, and of its arrival.
-struct Waiting<T> {
-    high: VecDeque<T>,
-    middle: VecDeque<T>,
-    low: VecDeque<T>,
-}
+/// One FIFO queue for each [`Urgency`], the most urgent first.
+struct Waiting<T>([VecDeque<T>; 3]);
 
 impl<T> Default for Waiting<T> {
     fn default() -> Self {
-        Self { high: VecDeque::new(), middle: VecDeque::new(), low: VecDeque::new() }
+        Self(Default::default())
     }
 }
 
 impl<T> Waiting<T> {
     fn len(&self) -> usize {
-        self.high.len() + self.middle.len() + self.low.len()
+        self.0.iter().map(VecDeque::len).sum()
     }
 
     fn push(&mut self, work: T, urgency: Urgency) {
-        let queue = match urgency {
-            Urgency::High => &mut self.high,
-            Urgency::Middle => &mut self.middle,
-            Urgency::Low => &mut self.low,
-        };
-        queue.push_back(work);
+        self.0[urgency as usize].push_back(work);
     }
 
     fn pop(&mut self) -> Option<T> {
-        self.high.pop_front().or_else(|| self.middle.pop_front()).or_else(|| self.low.pop_front())
+        self.0.iter_mut().find_map(VecDeque::pop_front)
     }
 }
 
@@ -90,7 +79,8 @@ impl Pool {
         // Built before the first thread starts, so that a failure half-way ends those already running.
         let mut pool = Self { queue, roots: Arc::new(roots), threads: Vec::new() };
         for number in 0..threads.max(1) {
-            let (queue, roots) = (Arc::clone(&pool.queue), Arc::clone(&pool.roots));
+            let queue = Arc::clone(&pool.queue);
+            let roots = Arc::clone(&pool.roots);
             let thread = thread::Builder::new().name(format!("consigner-sign-{number}"));
             pool.threads.push(thread.spawn(move || queue.serve(&roots))?);
         }

@@ -5,7 +5,7 @@ use super::*;
 use crate::bls::{hash_to_curve, sign_hashed, verify};
 use crate::development::interop_secret;
 use crate::sealing::seal;
-use crate::sealing::tests::{CLUSTER, data_key, sealed_under_a_foreign_name};
+use crate::sealing::tests::{CLUSTER, altered, assert_fails, data_key, sealed_under_a_foreign_name};
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Root, Unslashable};
 use std::pin::{Pin, pin};
@@ -34,7 +34,7 @@ fn keyring(threads: usize, queue: usize, keys: u64) -> (Keyring, Vec<PublicKey>)
     let data_key = data_key();
     let insert = |index| {
         let sealed = seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap();
-        assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(Inserted::Added));
+        assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(true));
         sealed.public_key
     };
     let names = (0..keys).map(insert).collect();
@@ -104,10 +104,9 @@ async fn a_key_can_be_inserted_again_and_a_record_that_does_not_open_cannot() {
     let (keyring, names) = keyring(1, 4, 1);
     let data_key = data_key();
     let mut sealed = seal(&data_key, &CLUSTER, &interop_secret(0)).unwrap();
-    assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(Inserted::AlreadyHeld));
+    assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(false));
     sealed.nonce[0] ^= 1;
-    let error = UnsealError::Altered { public_key: names[0] };
-    assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Err(error));
+    assert_fails(keyring.insert(&sealed, &data_key, &CLUSTER), &altered(names[0]));
     assert_eq!(keyring.len(), 1);
 }
 
@@ -116,12 +115,12 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
     let (keyring, _) = keyring(1, 4, 0);
     let (data_key, name) = (data_key(), interop_secret(5).public_key());
     let wrong = sealed_under_a_foreign_name(name, &data_key, &interop_secret(6));
-    assert_eq!(keyring.insert(&wrong, &data_key, &CLUSTER), Ok(Inserted::Added));
+    assert_eq!(keyring.insert(&wrong, &data_key, &CLUSTER), Ok(true));
     for _ in 0..2 {
         assert_eq!(within(keyring.sign(permit(name, root(1)))).await, Err(SignError::Mismatch));
     }
     let right = seal(&data_key, &CLUSTER, &interop_secret(5)).unwrap();
-    assert_eq!(keyring.insert(&right, &data_key, &CLUSTER), Ok(Inserted::Added));
+    assert_eq!(keyring.insert(&right, &data_key, &CLUSTER), Ok(true));
     assert_eq!(within(keyring.sign(permit(name, root(1)))).await, Ok(expected(5, &root(1))));
 }
 
@@ -202,7 +201,7 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
         for call in storm {
             within(call).await.unwrap();
         }
-        assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(Inserted::Added));
+        assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(true));
     }
     assert_eq!(within(keyring.sign(permit(name, root(99)))).await, Ok(expected(0, &root(99))));
 }

@@ -11,9 +11,6 @@ pub(super) struct Field<'v> {
 }
 
 /// Parses the text. The limit is checked before a byte is read.
-///
-/// # Errors
-/// [`KeystoreError`] for a text that is too large, empty, truncated or no JSON.
 pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError> {
     if json.len() > bytes_max {
         let bytes = json.len();

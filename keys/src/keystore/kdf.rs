@@ -87,9 +87,6 @@ impl Kdf {
     }
 
     /// Derives the key material; the caller has the memory and the time.
-    ///
-    /// # Errors
-    /// [`KeystoreError::Cost`] for parameters beyond the bounds.
     pub(super) fn derive(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; DERIVED_BYTES]>, KeystoreError> {
         let mut derived = Zeroizing::new([0_u8; DERIVED_BYTES]);
         match *self {

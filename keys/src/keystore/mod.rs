@@ -16,6 +16,7 @@ mod room;
 mod tests;
 
 use crate::bls::SecretKey;
+use crate::sealing::random;
 use crate::secret_file::Reading;
 use aes::Aes128;
 use consigner_rules::PublicKey;
@@ -66,9 +67,6 @@ pub struct Keystore {
 
 impl Keystore {
     /// Reads a keystore of at most [`KEYSTORE_BYTES_MAX`] bytes.
-    ///
-    /// # Errors
-    /// [`KeystoreError`] that names the field, function or parameter at fault.
     pub fn parse(json: &[u8]) -> Result<Self, KeystoreError> {
         Self::parse_up_to(json, KEYSTORE_BYTES_MAX)
     }
@@ -99,9 +97,6 @@ impl Keystore {
 
     /// Makes a keystore of a secret, with fresh salt, initialisation vector and uuid. Takes the time and memory of the
     /// key derivation.
-    ///
-    /// # Errors
-    /// [`KeystoreError::Randomness`], or [`KeystoreError::Cost`] for parameters that [`Self::parse`] would refuse.
     pub fn encrypt(secret: &SecretKey, password: &Password, path: &str, kdf: Kdf) -> Result<Self, KeystoreError> {
         let payload = secret.to_bytes();
         let mut keystore = Self::encrypt_payload(payload.as_slice(), password, kdf)?;
@@ -112,9 +107,9 @@ impl Keystore {
 
     /// Encrypts any bytes; a keystore for tests of wallets, and the core of [`Self::encrypt`].
     pub(crate) fn encrypt_payload(payload: &[u8], password: &Password, kdf: Kdf) -> Result<Self, KeystoreError> {
-        let salt = random::<SALT_BYTES>()?;
-        let iv = random::<IV_BYTES>()?;
-        let uuid = uuid::Builder::from_random_bytes(random()?).into_uuid();
+        let salt = random::<SALT_BYTES>().map_err(KeystoreError::other)?;
+        let iv = random::<IV_BYTES>().map_err(KeystoreError::other)?;
+        let uuid = uuid::Builder::from_random_bytes(random().map_err(KeystoreError::other)?).into_uuid();
         let key = kdf.derive(password.readings().first(), &salt)?;
         let mut ciphertext = payload.to_vec();
         apply_cipher(&key, &iv, &mut ciphertext);
@@ -133,9 +128,6 @@ impl Keystore {
 
     /// Opens the keystore: up to a second of computation, and [`Self::memory_bytes`] of memory. Use a
     /// [`DecryptPool`] wherever something else has to go on.
-    ///
-    /// # Errors
-    /// [`KeystoreError::WrongPassword`], or why what was decrypted is not the named validator's key.
     pub fn decrypt(&self, password: &Password) -> Result<SecretKey, KeystoreError> {
         self.open(password).map(|(secret, _)| secret)
     }
@@ -279,10 +271,4 @@ fn checksum(key: &[u8; DERIVED_BYTES], ciphertext: &[u8]) -> [u8; CHECKSUM_BYTES
     hasher.update(&key[DERIVED_BYTES / 2..]);
     hasher.update(ciphertext);
     hasher.finalize().into()
-}
-
-fn random<const N: usize>() -> Result<[u8; N], KeystoreError> {
-    let mut bytes = [0_u8; N];
-    getrandom::fill(&mut bytes).map_err(|_| KeystoreError::other("the operating system gives no random bytes"))?;
-    Ok(bytes)
 }

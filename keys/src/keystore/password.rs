@@ -35,9 +35,6 @@ impl Password {
     }
 
     /// The password in a file. What is neither UTF-8 nor UTF-16 is tried as Windows-1252.
-    ///
-    /// # Errors
-    /// For bytes that are no text in any code page.
     pub(crate) fn of_file(file: &SecretFile, lines: Lines) -> Result<Self, NotText> {
         let saved = file.bytes();
         match (file.text(), std::str::from_utf8(saved)) {

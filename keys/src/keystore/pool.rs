@@ -83,10 +83,6 @@ impl DecryptPool {
     ///
     /// A caller that goes away while it waits leaves no trace; one that goes away later does not stop the work, which
     /// keeps its share of the bound until it is done.
-    ///
-    /// # Errors
-    /// As [`Keystore::decrypt`], and [`KeystoreError::Memory`] or [`KeystoreError::NoRoom`] when the pool's bound or the
-    /// limit of the process is too small for this keystore.
     pub async fn decrypt(&self, keystore: Keystore, password: Password) -> Result<(SecretKey, Reading), KeystoreError> {
         self.run(keystore, move |keystore| keystore.open(&password)).await
     }

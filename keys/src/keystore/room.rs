@@ -55,9 +55,6 @@ impl Room {
     }
 
     /// Whether `needed` bytes fit, with `spare` bytes left over.
-    ///
-    /// # Errors
-    /// [`NoRoom`], with the numbers.
     pub fn admits(self, needed: u64, spare: u64) -> Result<(), NoRoom> {
         if needed.saturating_add(spare) <= self.free() { Ok(()) } else { Err(NoRoom { needed, room: self }) }
     }

@@ -98,9 +98,6 @@ impl Guard {
     }
 
     /// Makes a call, again where that can help. Takes at most [`ATTEMPTS_MAX`] deadlines and the patience of its workload.
-    ///
-    /// # Errors
-    /// That of the last attempt; [`Failure::CircuitOpen`] without any attempt.
     pub(crate) async fn call<T, F>(&self, call: Call<'_>, mut attempt: impl FnMut() -> F) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, CallError>>,

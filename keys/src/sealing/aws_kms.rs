@@ -52,9 +52,6 @@ pub struct AwsKmsSealer {
 
 impl AwsKmsSealer {
     /// Sets up the client; makes no call to KMS, so a node starts while KMS is away.
-    ///
-    /// # Errors
-    /// [`SealerError::Config`] without a region.
     pub async fn connect(config: AwsKmsConfig) -> Result<Self, SealerError> {
         if config.key_id.trim().is_empty() {
             let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";

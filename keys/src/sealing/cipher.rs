@@ -1,10 +1,8 @@
-//! AES-256-GCM over secrets of 32 bytes with random nonces: the one cipher of this crate.
-//!
-//! In: keys, contexts, secrets. Out: nonces and ciphertexts, and back. Deliberately absent: what the context says.
+//! AES-256-GCM over 32-byte secrets, with random nonces.
 
-use super::SealError;
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
+use consigner_base::error::{Context as _, Error};
 use zeroize::Zeroizing;
 
 /// Encrypted secret (32) and authentication tag (16).
@@ -25,13 +23,13 @@ impl Cipher {
         &self,
         context: &[u8],
         secret: &[u8; SECRET_BYTES],
-    ) -> Result<([u8; NONCE_BYTES], [u8; CIPHERTEXT_BYTES]), SealError> {
+    ) -> Result<([u8; NONCE_BYTES], [u8; CIPHERTEXT_BYTES]), Error> {
         let nonce: [u8; NONCE_BYTES] = random()?;
         let mut body = Zeroizing::new(*secret);
         let tag = self
             .0
             .encrypt_inout_detached(&Nonce::from(nonce), context, body.as_mut_slice().into())
-            .map_err(|_| SealError::Encryption)?;
+            .map_err(|_| Error::new("AES-GCM could not encrypt"))?;
         let mut ciphertext = [0_u8; CIPHERTEXT_BYTES];
         concatenate(&mut ciphertext, &[body.as_slice(), &tag]);
         Ok((nonce, ciphertext))
@@ -53,9 +51,9 @@ impl Cipher {
 }
 
 /// Random bytes of the operating system.
-pub(super) fn random<const N: usize>() -> Result<[u8; N], SealError> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0_u8; N];
-    getrandom::fill(&mut bytes).map_err(SealError::Randomness)?;
+    getrandom::fill(&mut bytes).context("the operating system gives no random bytes")?;
     Ok(bytes)
 }
 

@@ -9,14 +9,15 @@
 //! encrypted data key (32), tag (16). Fingerprint and cluster id stand in clear so that a wrong file and a wrong
 //! cluster are told apart from damage; both are authenticated too.
 
+use super::PlainDataKey;
 use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
 use super::key_file::{self, KeyFileError};
 use super::passphrase::{self, PASSPHRASE_MEMORY_BYTES, Passphrase};
 use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
-use super::{PlainDataKey, SealError};
 use crate::keystore::{Room, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
+use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
@@ -64,26 +65,17 @@ struct MasterKey {
 
 impl LocalSealer {
     /// Creates a key file with 32 random bytes in hexadecimal, mode 600, durable before the call returns.
-    ///
-    /// # Errors
-    /// [`KeyFileError::Create`] when the file exists or cannot be made durable; a partial file is removed.
     pub fn create_key_file(path: &Path) -> Result<(), KeyFileError> {
         key_file::create(path)
     }
 
     /// Reads a key file: 32 raw bytes, or 64 hexadecimal digits with an optional `0x` and line end.
-    ///
-    /// # Errors
-    /// [`KeyFileError`] when it cannot be read, is open to other users, or holds something else.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
         Ok(Self::of(path, &*key_file::read(path)?, None))
     }
 
     /// Reads a passphrase of at least 16 bytes (a line end does not count) and stretches it with scrypt, N 2^17, r 8,
     /// p 1, salted with the cluster id: 128 MiB and about half a second on the calling thread.
-    ///
-    /// # Errors
-    /// [`KeyFileError`] when the file cannot be read, is open to other users, or holds no passphrase.
     pub fn from_passphrase_file(path: &Path, cluster_id: &ClusterId) -> Result<Self, KeyFileError> {
         let passphrase = Passphrase::read(path)?;
         let stretched = Stretched {
@@ -128,10 +120,7 @@ impl LocalSealer {
     }
 
     /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
-    ///
-    /// # Errors
-    /// [`SealError::Randomness`].
-    pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealError> {
+    pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), Error> {
         let id: [u8; 16] = cipher::random()?;
         let secret = Zeroizing::new(cipher::random::<32>()?);
         let master = &self.current.key;
@@ -146,15 +135,13 @@ impl LocalSealer {
     }
 
     /// Opens a wrapped data key of a cluster.
-    ///
-    /// # Errors
-    /// [`UnwrapError`], a case of its own for another sealer, key file, cluster, version, length, and for damage.
     pub fn unwrap_data_key(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, UnwrapError> {
         let id = data_key.id;
         let wrapped = Wrapped::parse(data_key)?;
-        let (_, master) = self.master_key(&wrapped.fingerprint).ok_or_else(|| {
-            let (wrapped, own) = (hex::encode(wrapped.fingerprint), self.fingerprint());
-            UnwrapError::OtherKeyFile { data_key: id, wrapped, own }
+        let (_, master) = self.master_key(&wrapped.fingerprint).ok_or_else(|| UnwrapError::OtherKeyFile {
+            data_key: id,
+            wrapped: hex::encode(wrapped.fingerprint),
+            own: self.fingerprint(),
         })?;
         record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
         let context = master.context(cluster_id, &id);
@@ -221,7 +208,13 @@ impl MasterFile {
             Some(stretched) => Passphrase::read(&self.path)?.digest() == stretched.digest.read(),
             None => fingerprint(&*key_file::read(&self.path)?) == self.key.fingerprint,
         };
-        if is_same { Ok(()) } else { Err(KeyFileError::Changed { path: self.path.clone() }) }
+        if is_same {
+            return Ok(());
+        }
+        let path = self.path.display();
+        Err(KeyFileError::Unusable(format!(
+            "{path} holds another key than when this node started; keep a copy of the old one"
+        )))
     }
 }
 

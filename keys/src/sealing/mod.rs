@@ -1,10 +1,8 @@
-//! Sealed keys: what may rest on disks and travel between nodes.
+//! Sealed keys: the only form in which a validator key rests on disk or travels between nodes.
 //!
 //! ```text
 //! key file (or KMS, Vault) --wraps--> data key --seals--> validator keys
 //! ```
-//! In: secrets and the data key to seal them under; sealed keys. Out: sealed keys; secrets. Deliberately absent: where
-//! sealed keys rest (the replicated state) and where secrets are kept (the keyring).
 
 #[cfg(feature = "aws")]
 mod aws_kms;
@@ -21,11 +19,13 @@ pub(crate) mod tests;
 #[cfg(feature = "vault")]
 mod vault_transit;
 
-use crate::bls::{BadSecret, SecretKey};
+use crate::bls::SecretKey;
 use crate::locked::{Arena, Slot};
 #[cfg(feature = "aws")]
 pub use aws_kms::{AWS_KMS_SEALER, AwsKmsConfig, AwsKmsSealer};
-pub(crate) use cipher::Cipher;
+pub(crate) use cipher::{Cipher, random};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey};
 pub use key_file::KeyFileError;
@@ -48,91 +48,6 @@ pub const SEALS_PER_DATA_KEY_MAX: u64 = 1 << 20;
 
 const SEALED_KEY_LABEL: &[u8; 20] = b"consigner sealed key";
 const SEALED_KEY_CONTEXT_BYTES: usize = 20 + 1 + ClusterId::LENGTH + PublicKey::LENGTH + 16;
-
-/// Why a secret could not be sealed.
-#[derive(Debug, thiserror::Error)]
-pub enum SealError {
-    /// No nonce or key without randomness.
-    #[error("the operating system gives no random bytes")]
-    Randomness(#[source] getrandom::Error),
-    /// Cannot happen with 32 bytes; said rather than assumed.
-    #[error("AES-GCM could not encrypt")]
-    Encryption,
-    /// The data key did its share; random nonces must not repeat.
-    #[error(
-        "data key {} has sealed {SEALS_PER_DATA_KEY_MAX} keys, its limit; create a new data key",
-        hex::encode(data_key)
-    )]
-    Exhausted {
-        /// Id of the data key.
-        data_key: [u8; 16],
-    },
-    /// Sealing for one cluster under the data key of another.
-    #[error("data key {} belongs to cluster {data_key_cluster}, not to {cluster}", hex::encode(data_key))]
-    OtherCluster {
-        /// Id of the data key.
-        data_key: [u8; 16],
-        /// The cluster for which it was made.
-        data_key_cluster: ClusterId,
-        /// The cluster for which it was used.
-        cluster: ClusterId,
-    },
-}
-
-/// Why a sealed key does not open. Names records, never secrets.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnsealError {
-    /// Written by a later version.
-    #[error("the sealed key of {public_key} has format {format}; this version reads {SEALED_KEY_FORMAT}")]
-    Format {
-        /// The validator.
-        public_key: PublicKey,
-        /// What the record says.
-        format: u8,
-    },
-    /// Another data key than the one that sealed it, or none.
-    #[error("the sealed key of {public_key} needs data key {}, which is not open", hex::encode(data_key))]
-    OtherDataKey {
-        /// The validator.
-        public_key: PublicKey,
-        /// The data key that the record names.
-        data_key: [u8; 16],
-    },
-    /// The data key was made for another cluster.
-    #[error("the data key of {public_key} belongs to cluster {data_key_cluster}, not to {cluster}")]
-    OtherCluster {
-        /// The validator.
-        public_key: PublicKey,
-        /// The cluster for which the data key was made.
-        data_key_cluster: ClusterId,
-        /// The cluster for which it was used.
-        cluster: ClusterId,
-    },
-    /// Cut or padded.
-    #[error("the sealed key of {public_key} has {got} bytes instead of {expected}")]
-    Length {
-        /// The validator.
-        public_key: PublicKey,
-        /// Bytes of ciphertext and tag.
-        expected: usize,
-        /// Bytes found.
-        got: usize,
-    },
-    /// The authentication tag does not fit: AES-GCM cannot tell a flipped bit from another validator's record.
-    #[error("the sealed key of {public_key} was altered, or is the record of another validator or cluster")]
-    Altered {
-        /// The validator.
-        public_key: PublicKey,
-    },
-    /// Authentic, but no secret key: sealed by something else than this program.
-    #[error("what was sealed for {public_key} is not a secret key")]
-    NotASecret {
-        /// The validator.
-        public_key: PublicKey,
-        /// Why not.
-        source: BadSecret,
-    },
-}
 
 /// An opened data key, in locked memory, bound to its cluster.
 pub struct PlainDataKey {
@@ -172,33 +87,27 @@ impl fmt::Debug for PlainDataKey {
 }
 
 /// Seals a secret key for a cluster; derives the public key, so the record names the right validator.
-///
-/// # Errors
-/// [`SealError`] when the data key is another cluster's or used up, or randomness fails.
-pub fn seal(data_key: &PlainDataKey, cluster_id: &ClusterId, secret: &SecretKey) -> Result<SealedKey, SealError> {
+pub fn seal(data_key: &PlainDataKey, cluster_id: &ClusterId, secret: &SecretKey) -> Result<SealedKey, Error> {
     if data_key.cluster_id != *cluster_id {
-        let (data_key, data_key_cluster) = (data_key.id, data_key.cluster_id);
-        return Err(SealError::OtherCluster { data_key, data_key_cluster, cluster: *cluster_id });
+        bail!("data key {} belongs to cluster {}, not to {cluster_id}", hex::encode(data_key.id), data_key.cluster_id);
     }
     if data_key.seals.fetch_add(1, Ordering::Relaxed) >= SEALS_PER_DATA_KEY_MAX {
-        return Err(SealError::Exhausted { data_key: data_key.id });
+        let id = hex::encode(data_key.id);
+        bail!("data key {id} has sealed {SEALS_PER_DATA_KEY_MAX} keys, its limit; create a new data key");
     }
     seal_as(secret.public_key(), data_key, secret)
 }
 
 /// Seals under a given name; tests use it to make the record that [`seal`] never makes.
-fn seal_as(public_key: PublicKey, data_key: &PlainDataKey, secret: &SecretKey) -> Result<SealedKey, SealError> {
-    let (format, data_key_id) = (SEALED_KEY_FORMAT, data_key.id);
-    let context = sealed_key_context(format, &data_key.cluster_id, &public_key, &data_key_id);
+fn seal_as(public_key: PublicKey, data_key: &PlainDataKey, secret: &SecretKey) -> Result<SealedKey, Error> {
+    let format = SEALED_KEY_FORMAT;
+    let context = sealed_key_context(format, &data_key.cluster_id, &public_key, &data_key.id);
     let (nonce, ciphertext) = data_key.cipher().encrypt(&context, &secret.to_bytes())?;
-    Ok(SealedKey { format, public_key, data_key: data_key_id, nonce, ciphertext: ciphertext.to_vec() })
+    Ok(SealedKey { format, public_key, data_key: data_key.id, nonce, ciphertext: ciphertext.to_vec() })
 }
 
 /// Opens a sealed key. Does not derive the public key (113 us): the keyring compares it before the first signature.
-///
-/// # Errors
-/// [`UnsealError`] when the record was not sealed by this data key for this cluster and validator, or was altered.
-pub fn unseal(data_key: &PlainDataKey, cluster_id: &ClusterId, sealed: &SealedKey) -> Result<SecretKey, UnsealError> {
+pub fn unseal(data_key: &PlainDataKey, cluster_id: &ClusterId, sealed: &SealedKey) -> Result<SecretKey, Error> {
     unseal_with(&data_key.cipher(), data_key, cluster_id, sealed)
 }
 
@@ -208,28 +117,46 @@ pub(crate) fn unseal_with(
     data_key: &PlainDataKey,
     cluster_id: &ClusterId,
     sealed: &SealedKey,
-) -> Result<SecretKey, UnsealError> {
+) -> Result<SecretKey, Error> {
     let public_key = sealed.public_key;
     if sealed.format != SEALED_KEY_FORMAT {
-        return Err(UnsealError::Format { public_key, format: sealed.format });
+        bail!("the sealed key of {public_key} has format {}; this version reads {SEALED_KEY_FORMAT}", sealed.format);
     }
     if sealed.data_key != data_key.id {
-        return Err(UnsealError::OtherDataKey { public_key, data_key: sealed.data_key });
+        return Err(missing_data_key(sealed));
     }
     if data_key.cluster_id != *cluster_id {
-        let data_key_cluster = data_key.cluster_id;
-        return Err(UnsealError::OtherCluster { public_key, data_key_cluster, cluster: *cluster_id });
+        bail!("the data key of {public_key} belongs to cluster {}, not to {cluster_id}", data_key.cluster_id);
     }
-    let (expected, got) = (cipher::CIPHERTEXT_BYTES, sealed.ciphertext.len());
-    let ciphertext = sealed.ciphertext.as_slice().try_into();
-    let ciphertext = ciphertext.map_err(|_| UnsealError::Length { public_key, expected, got })?;
+    let Ok(ciphertext) = sealed.ciphertext.as_slice().try_into() else {
+        let length = sealed.ciphertext.len();
+        bail!("the sealed key of {public_key} has {length} bytes instead of {}", cipher::CIPHERTEXT_BYTES);
+    };
     let context = sealed_key_context(sealed.format, cluster_id, &public_key, &sealed.data_key);
-    let secret = cipher.decrypt(&sealed.nonce, &context, ciphertext).ok_or(UnsealError::Altered { public_key })?;
-    SecretKey::from_bytes(&secret).map_err(|source| UnsealError::NotASecret { public_key, source })
+    let Some(secret) = cipher.decrypt(&sealed.nonce, &context, ciphertext) else {
+        bail!("the sealed key of {public_key} was altered, or is the record of another validator or cluster");
+    };
+    SecretKey::from_bytes(&secret).with_context(|| format!("what was sealed for {public_key} is not a secret key"))
+}
+
+pub(crate) fn missing_data_key(sealed: &SealedKey) -> Error {
+    let data_key = hex::encode(sealed.data_key);
+    Error::new(format!("the sealed key of {} needs data key {data_key}, which is not open", sealed.public_key))
+}
+
+/// Moves a key to another data key, each in its own cluster. The new record is verified, as the old one will be lost.
+pub(crate) fn reseal(sealed: &SealedKey, from: &PlainDataKey, to: &PlainDataKey) -> Result<SealedKey, Error> {
+    let public_key = sealed.public_key;
+    let secret = unseal(from, &from.cluster_id, sealed)?;
+    let resealed =
+        seal(to, &to.cluster_id, &secret).with_context(|| format!("the key of {public_key} cannot be sealed"))?;
+    if resealed.public_key != public_key || unseal(to, &to.cluster_id, &resealed)?.to_bytes() != secret.to_bytes() {
+        bail!("the record of {public_key} holds the secret key of another validator");
+    }
+    Ok(resealed)
 }
 
 /// Associated data of a sealed key; all parts have fixed lengths, so no two contexts share their bytes.
-//= DESIGN section 4: "Associated data of a sealed key: format version, cluster id, public key, data-key id"
 fn sealed_key_context(
     format: u8,
     cluster_id: &ClusterId,

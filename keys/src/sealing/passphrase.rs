@@ -1,8 +1,7 @@
-//! A passphrase instead of a key file: stretched with scrypt into the same 32 bytes on every node.
+//! A passphrase instead of a key file, stretched with scrypt.
 //!
-//! In: a file that only its owner may read, and the cluster id. Out: a key. The salt is the cluster id, not random:
-//! every node must derive the same key from the same passphrase without having met another node, and no two clusters
-//! share a salt. Deliberately absent: what the key is used for.
+//! The salt is the cluster id: every node must derive the same key without having met another, and no two clusters
+//! share a salt.
 
 use super::key_file::{self, KeyFileError};
 use crate::secret_file::{Readings, SecretFile};
@@ -36,13 +35,14 @@ pub(super) struct Passphrase {
 }
 
 impl Passphrase {
-    /// # Errors
-    /// [`KeyFileError`] when the file cannot be read, is open to other users, or holds too short or too long a text.
     pub(super) fn read(path: &Path) -> Result<Self, KeyFileError> {
         let file = SecretFile::new(key_file::read_private_file(path, PASSPHRASE_BYTES_MAX)?);
         let saved = without_line_end(file.bytes());
         if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&saved.len()) {
-            return Err(KeyFileError::Passphrase { path: path.to_path_buf(), bytes_min: PASSPHRASE_BYTES_MIN });
+            return Err(KeyFileError::Unusable(format!(
+                "the passphrase in {} is shorter than {PASSPHRASE_BYTES_MIN} bytes, or no passphrase at all",
+                path.display()
+            )));
         }
         let is_plain = file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
         Ok(Self { readings: file.passphrases(None, saved), is_plain })

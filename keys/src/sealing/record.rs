@@ -67,9 +67,6 @@ pub enum UnwrapError {
 }
 
 /// The wrapped bytes after the version, if the record is one of this kind and version.
-///
-/// # Errors
-/// [`UnwrapError::OtherSealer`], [`UnwrapError::Format`], and [`UnwrapError::Length`] when there is nothing at all.
 pub(super) fn body<'a>(data_key: &'a DataKey, own: &'static str, version: u8) -> Result<&'a [u8], UnwrapError> {
     let id = data_key.id;
     if data_key.sealer != own {

@@ -1,12 +1,7 @@
-//! What every sealer can do: make wrapped data keys and open them.
+//! What every sealer can do: wrap new data keys and unwrap existing ones.
 //!
-//! In: a cluster id, wrapped data keys of the replicated state. Out: wrapped data keys for that state, and open ones.
-//! There is one sealer of each kind, and [`DataKey::sealer`] names the kind. All configured kinds open; the one in use
-//! wraps what is new. Deliberately absent: which data keys there are, when they are opened and how often that is
-//! repeated (custody), and the public key of a validator: one data key seals the keys of many, so the public key is
-//! bound by the associated data of each sealed key, and a wrapped data key is bound to its cluster and its own id.
+//! All configured sealers unwrap; only the one in use wraps. A wrapped data key is bound to its cluster and its own id.
 
-use super::SealError;
 use super::{KeyFileError, PlainDataKey, UnwrapError};
 use crate::remote::CallError;
 use consigner_base::error::Error;
@@ -32,9 +27,6 @@ pub trait Sealer: Send + Sync {
 
     /// Whether the files that a start reads, or only the one that opens a data key, still hold what they held at this
     /// start. Blocks on the file system.
-    ///
-    /// # Errors
-    /// [`KeyFileError`] of the first that does not.
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
         Ok(())
     }
@@ -44,24 +36,15 @@ pub trait Sealer: Send + Sync {
 
     /// Asks the service which master key is current, for [`is_current`](Self::is_current): an alias may have been moved,
     /// a key rotated. To be called before `rewrap` decides; a sealer whose master key lies here has nothing to ask.
-    ///
-    /// # Errors
-    /// [`SealerError::Call`]; what was known before stays.
     fn refresh<'a>(&'a self, _cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
     /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
-    ///
-    /// # Errors
-    /// [`SealerError`] when randomness or the call to the sealer's service fails.
     fn generate<'a>(&'a self, cluster_id: &'a ClusterId)
     -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>>;
 
     /// Opens a wrapped data key of a cluster.
-    ///
-    /// # Errors
-    /// [`SealerError`]; [`may_pass`](SealerError::may_pass) tells whether it is worth another attempt later.
     fn unwrap<'a>(
         &'a self,
         data_key: &'a DataKey,
@@ -76,8 +59,8 @@ pub enum SealerError {
     #[error(transparent)]
     Record(#[from] UnwrapError),
     /// No new data key without randomness.
-    #[error("cannot make a data key")]
-    NewDataKey(#[source] SealError),
+    #[error("cannot make a data key: {0}")]
+    NewDataKey(Error),
     /// The sealer cannot be set up with these settings.
     #[error("the sealer cannot be set up: {0}")]
     Config(Error),

@@ -99,13 +99,13 @@ fn a_passphrase_that_others_can_read_or_that_is_too_short_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let read = |path: &PathBuf| LocalSealer::from_passphrase_file(path, &CLUSTER).map(drop).unwrap_err();
     let good = "correct horse battery staple";
-    assert!(matches!(read(&passphrase(&folder, good, 0o640)), KeyFileError::Mode { mode: 0o640, .. }));
+    assert!(read(&passphrase(&folder, good, 0o640)).to_string().contains("has mode 640;"));
     for text in ["", "\n", "fifteen charact\n", &"long".repeat(300)] {
         let error = read(&passphrase(&folder, text, 0o600));
-        assert!(matches!(error, KeyFileError::Passphrase { .. }), "{error}");
+        assert!(error.to_string().contains("is shorter than 16 bytes, or no passphrase"), "{error}");
         assert!(text.trim().is_empty() || !error.to_string().contains(text.trim()), "{error}");
     }
-    assert!(matches!(read(&folder.path().join("none")), KeyFileError::Read { .. }));
+    assert!(read(&folder.path().join("none")).to_string().contains("cannot read the key file"));
 }
 
 #[test]

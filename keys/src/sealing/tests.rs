@@ -12,6 +12,18 @@ use tempfile::TempDir;
 pub(crate) const CLUSTER: ClusterId = ClusterId([0xC1; 16]);
 const OTHER_CLUSTER: ClusterId = ClusterId([0xC2; 16]);
 
+/// Requires a failure with these words.
+#[track_caller]
+pub(crate) fn assert_fails<T>(result: Result<T, impl fmt::Display>, words: &str) {
+    let error = result.err().unwrap().to_string();
+    assert!(error.contains(words), "{words}: {error}");
+}
+
+/// What is said of a sealed key whose tag does not match.
+pub(crate) fn altered(public_key: PublicKey) -> String {
+    format!("the sealed key of {public_key} was altered")
+}
+
 /// An open data key of [`CLUSTER`], by the real way.
 pub(crate) fn data_key() -> PlainDataKey {
     sealer().1.new_data_key(&CLUSTER).unwrap().1
@@ -49,10 +61,7 @@ fn a_sealed_key_opens_to_its_secret() {
 fn every_flipped_bit_of_a_sealed_key_is_noticed() {
     let data_key = data_key();
     let sealed = seal(&data_key, &CLUSTER, &interop_secret(1)).unwrap();
-    let altered = |sealed: &SealedKey| {
-        let public_key = sealed.public_key;
-        assert_eq!(unseal(&data_key, &CLUSTER, sealed).map(drop), Err(UnsealError::Altered { public_key }));
-    };
+    let altered = |sealed: &SealedKey| assert_fails(unseal(&data_key, &CLUSTER, sealed), &altered(sealed.public_key));
     for bit in 0..8 * sealed.ciphertext.len() {
         let mut flipped = sealed.clone();
         flipped.ciphertext[bit / 8] ^= 1 << (bit % 8);
@@ -75,8 +84,7 @@ fn swapped_records_do_not_open() {
     let data_key = data_key();
     let [first, second] = [1, 2].map(|index| seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap());
     let swapped = SealedKey { public_key: first.public_key, ..second };
-    let error = UnsealError::Altered { public_key: first.public_key };
-    assert_eq!(unseal(&data_key, &CLUSTER, &swapped).map(drop), Err(error));
+    assert_fails(unseal(&data_key, &CLUSTER, &swapped), &altered(first.public_key));
 }
 
 #[test]
@@ -86,24 +94,24 @@ fn wrong_data_key_cluster_format_and_length_are_told_apart() {
     let public_key = sealed.public_key;
     let opened = |sealed: &SealedKey, data_key, cluster| unseal(data_key, cluster, sealed).map(drop);
 
-    let error = UnsealError::OtherDataKey { public_key, data_key: data_key.id };
-    assert_eq!(opened(&sealed, &other, &CLUSTER), Err(error));
+    let error = format!("{public_key} needs data key {}, which is not open", hex::encode(data_key.id));
+    assert_fails(opened(&sealed, &other, &CLUSTER), &error);
     let forged = SealedKey { data_key: other.id, ..sealed.clone() };
-    assert_eq!(opened(&forged, &other, &CLUSTER), Err(UnsealError::Altered { public_key }));
+    assert_fails(opened(&forged, &other, &CLUSTER), &altered(public_key));
 
-    let error = UnsealError::OtherCluster { public_key, data_key_cluster: CLUSTER, cluster: OTHER_CLUSTER };
-    assert_eq!(opened(&sealed, &data_key, &OTHER_CLUSTER), Err(error));
+    let error = format!("{public_key} belongs to cluster {CLUSTER}, not to {OTHER_CLUSTER}");
+    assert_fails(opened(&sealed, &data_key, &OTHER_CLUSTER), &error);
     // Even an equal data key of another cluster does not open it: the cluster is part of the context.
     let twin = PlainDataKey::new(data_key.id, OTHER_CLUSTER, &data_key.secret.read());
-    assert_eq!(opened(&sealed, &twin, &OTHER_CLUSTER), Err(UnsealError::Altered { public_key }));
+    assert_fails(opened(&sealed, &twin, &OTHER_CLUSTER), &altered(public_key));
 
     let later = SealedKey { format: 2, ..sealed.clone() };
-    assert_eq!(opened(&later, &data_key, &CLUSTER), Err(UnsealError::Format { public_key, format: 2 }));
+    assert_fails(opened(&later, &data_key, &CLUSTER), "has format 2; this version reads 1");
     for got in [0, 15, 16, 47, 49] {
         let mut cut = sealed.clone();
         cut.ciphertext.resize(got, 0);
-        let error = UnsealError::Length { public_key, expected: 48, got };
-        assert_eq!(opened(&cut, &data_key, &CLUSTER), Err(error));
+        let error = format!("{public_key} has {got} bytes instead of 48");
+        assert_fails(opened(&cut, &data_key, &CLUSTER), &error);
     }
 }
 
@@ -111,19 +119,18 @@ fn wrong_data_key_cluster_format_and_length_are_told_apart() {
 fn an_authentic_record_without_a_secret_is_refused() {
     let (data_key, public_key) = (data_key(), PublicKey([7; 48]));
     let sealed = seal_as(public_key, &data_key, &SecretKey::from_scalar(&[0; 32])).unwrap();
-    let error = UnsealError::NotASecret { public_key, source: BadSecret::Zero };
-    assert_eq!(unseal(&data_key, &CLUSTER, &sealed).map(drop), Err(error));
+    let error = format!("{public_key} is not a secret key: {}", crate::BadSecret::Zero);
+    assert_fails(unseal(&data_key, &CLUSTER, &sealed).map(drop), &error);
 }
 
 #[test]
 fn sealing_needs_the_right_cluster_and_stops_at_the_limit() {
     let (data_key, secret) = (data_key(), interop_secret(1));
     let error = seal(&data_key, &OTHER_CLUSTER, &secret).unwrap_err();
-    assert!(matches!(error, SealError::OtherCluster { cluster: OTHER_CLUSTER, .. }), "{error}");
+    assert!(error.to_string().ends_with(&format!("belongs to cluster {CLUSTER}, not to {OTHER_CLUSTER}")), "{error}");
     data_key.seals.store(SEALS_PER_DATA_KEY_MAX - 1, Ordering::Relaxed);
     seal(&data_key, &CLUSTER, &secret).unwrap();
     let error = seal(&data_key, &CLUSTER, &secret).unwrap_err();
-    assert!(matches!(error, SealError::Exhausted { .. }), "{error}");
     assert!(error.to_string().contains("has sealed 1048576 keys, its limit"), "{error}");
 }
 
@@ -197,9 +204,7 @@ fn a_created_key_file_is_private_random_and_never_overwritten() {
     assert_ne!(text, fs::read_to_string(&second).unwrap());
 
     let error = LocalSealer::create_key_file(&first).unwrap_err();
-    assert!(
-        matches!(&error, KeyFileError::Create { source, .. } if source.kind() == std::io::ErrorKind::AlreadyExists)
-    );
+    assert!(error.to_string().contains("File exists"), "{error}");
     assert_eq!(fs::read_to_string(&first).unwrap(), text);
 }
 
@@ -236,7 +241,7 @@ fn a_key_file_that_others_can_read_or_that_holds_no_key_is_refused() {
     for mode in [0o644, 0o640, 0o604, 0o660, 0o601, 0o620] {
         let path = write_file(&folder, &format!("{mode:o}"), good.as_bytes(), mode);
         let error = LocalSealer::from_key_file(&path).unwrap_err();
-        assert!(matches!(error, KeyFileError::Mode { mode: found, .. } if found == mode), "{error}");
+        assert!(error.to_string().contains(&format!("has mode {mode:o};")), "{error}");
         assert!(error.to_string().contains("chmod 600"), "{error}");
     }
     let half_a_key = "4f".repeat(16);
@@ -245,15 +250,15 @@ fn a_key_file_that_others_can_read_or_that_holds_no_key_is_refused() {
     for (number, content) in contents.iter().enumerate() {
         let path = write_file(&folder, &format!("content {number}"), content, 0o600);
         let error = LocalSealer::from_key_file(&path).unwrap_err();
-        assert!(matches!(error, KeyFileError::Content { .. }), "{number}: {error}");
+        assert!(error.to_string().contains("holds neither 32 raw bytes"), "{number}: {error}");
     }
     for (number, content) in [vec![0; 32], "11".repeat(32).into_bytes()].iter().enumerate() {
         let path = write_file(&folder, &format!("placeholder {number}"), content, 0o600);
         let error = LocalSealer::from_key_file(&path).unwrap_err();
-        assert!(matches!(error, KeyFileError::NotRandom { .. }), "{error}");
+        assert!(error.to_string().contains("one byte repeated"), "{error}");
     }
     let error = LocalSealer::from_key_file(folder.path()).unwrap_err();
-    assert!(matches!(error, KeyFileError::NotAFile { .. }), "{error}");
+    assert!(error.to_string().contains("is not a regular file"), "{error}");
     let error = LocalSealer::from_key_file(&folder.path().join("missing")).unwrap_err();
-    assert!(matches!(error, KeyFileError::Read { .. }), "{error}");
+    assert!(error.to_string().contains("cannot read the key file"), "{error}");
 }

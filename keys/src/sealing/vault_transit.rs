@@ -58,9 +58,6 @@ pub struct VaultTransitSealer {
 impl VaultTransitSealer {
     /// Sets up the client and starts to log in; waits for no answer, so a node starts while Vault is away. Must be
     /// called on a runtime.
-    ///
-    /// # Errors
-    /// [`SealerError::Config`] for an address, CA file or name that cannot be used.
     pub fn connect(config: VaultTransitConfig) -> Result<Self, SealerError> {
         let path = format!("{}/{}", config.mount.trim_matches('/'), config.key);
         let Some(path) = KeyPath::parse(&path).filter(|path| path.key == config.key) else {
@@ -169,7 +166,7 @@ impl Sealer for VaultTransitSealer {
                 0 => Err(std::io::Error::other("it is empty")),
                 _ => Ok(()),
             });
-            has_content.map_err(|source| KeyFileError::Read { path: path.clone(), source })
+            has_content.map_err(|cause| KeyFileError::Read(path.clone(), cause))
         })
     }
 

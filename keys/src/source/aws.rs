@@ -47,17 +47,11 @@ pub struct AwsSecretsSource {
 
 impl AwsSecretsSource {
     /// Lists and fetches. The candidates come in the order of the list.
-    ///
-    /// # Errors
-    /// [`SourceError`] without a region, when the list cannot be had, or when it is longer than 100,000.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_as(None).await
     }
 
     /// As [`Self::read`], with the id and secret of an access key, if any, in place of the standard chain.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
     pub async fn read_as(&self, access_key: Option<&(SecretText, SecretText)>) -> Result<Vec<Candidate>, SourceError> {
         let credentials = access_key
             .map(|(id, secret)| Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line"));

@@ -28,17 +28,11 @@ const CURES: Cures<'_> = Cures {
 
 impl AzureVaultSource {
     /// Whether all that a login needs is there. Calls nobody.
-    ///
-    /// # Errors
-    /// What is missing or wrong.
     pub fn check(&self) -> Result<(), Error> {
         azure::service(&self.vault, &request::variable).map(drop)
     }
 
     /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
-    ///
-    /// # Errors
-    /// [`SourceError`] without credentials, or when the list cannot be had.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         let client = Client::new(&self.vault).map_err(setup_failed)?;
         let names = paging::list(|next| client.page(&self.tags, next)).await?;

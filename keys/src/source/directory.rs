@@ -23,9 +23,6 @@ pub struct DirectorySource {
 
 impl DirectorySource {
     /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
-    ///
-    /// # Errors
-    /// As [`Self::read_with`].
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_with(LooseFiles::Warn)
     }
@@ -36,10 +33,6 @@ impl DirectorySource {
     /// unless `loose` lets it pass, one with which another signer runs, and one that Lighthouse has disabled, unless it
     /// is named itself. Documents that are evidently something else (a JSON list, an EIP-3076 interchange) are passed
     /// over.
-    ///
-    /// # Errors
-    /// [`SourceError`] when the directory, the one password file, the directory of passwords or the definitions of
-    /// Lighthouse cannot be read, and [`SourceError::NoKeystores`] when there is nothing to read.
     pub fn read_with(&self, loose: LooseFiles) -> Result<Vec<Candidate>, SourceError> {
         let files = layout::find(&self.keystores)?;
         let roots = distinct(files.iter().flat_map(roots));

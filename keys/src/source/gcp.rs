@@ -28,17 +28,11 @@ const ACCESS_CURES: Cures<'_> = Cures {
 
 impl GcpSecretsSource {
     /// Whether the credentials can be used, as far as that shows without a call.
-    ///
-    /// # Errors
-    /// What is missing or wrong.
     pub fn check(&self) -> Result<(), Error> {
         gcp::service(&self.project, &request::variable).map(drop)
     }
 
     /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
-    ///
-    /// # Errors
-    /// [`SourceError`] without credentials, or when the list cannot be had.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         let client = Client::new(&self.project).map_err(setup_failed)?;
         let names = paging::list(|next| client.page(self.filter.as_deref(), next)).await?;

@@ -44,9 +44,6 @@ pub(super) struct Found {
 
 impl Passwords {
     /// Prepares the search for keystores of `roots`, the nearest first.
-    ///
-    /// # Errors
-    /// [`SourceError`] when the one file or the given directory cannot be read: that concerns every keystore.
     pub(super) fn finder(&self, roots: &[&Path], loose: LooseFiles) -> Result<Finder, SourceError> {
         match self {
             Self::File(path) => read(path, loose, Lines::All).map(Finder::One),

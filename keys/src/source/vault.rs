@@ -47,10 +47,6 @@ pub struct VaultKvSource {
 impl VaultKvSource {
     /// Lists and reads, folders inside folders too. Of each secret the field `value`, and every field if there is none
     /// of that name. Must be called on a runtime.
-    ///
-    /// # Errors
-    /// [`SourceError`] when the settings cannot be used, the engine is not KV version 2, a folder cannot be listed, or
-    /// there are more than 100,000 secrets or eight levels.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         let mount = self.mount.trim_matches('/');
         let path = self.path.trim_matches('/');

@@ -32,20 +32,12 @@ pub struct KeyConfigSource {
 
 impl KeyConfigSource {
     /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
-    ///
-    /// # Errors
-    /// As [`Self::read_with`].
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_with(LooseFiles::Warn)
     }
 
     /// Reads all files, and the keystores and passwords that they name; decrypts and fetches nothing. Blocks on files:
     /// not for a thread of the runtime.
-    ///
-    /// # Errors
-    /// [`SourceError`] when the directory cannot be read, and [`SourceError::NoKeystores`] when there is nothing to
-    /// read. A file or document that cannot be used becomes a failed candidate; so does a file with a secret that other
-    /// users can read, unless `loose` lets it pass.
     pub fn read_with(&self, loose: LooseFiles) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for path in files::list(&self.directory)? {
