@@ -1,17 +1,17 @@
-//! `keys.import`: development keys that the cluster shall hold, sealed here and proposed until it holds them.
+//! `keys.import`: development keys, which the leader imports while the other nodes wait for them.
 //!
-//! In: interop numbers and raw secrets. Out: sealed keys in the replicated state, and a marker in the data directory,
-//! so that a key that an operator deletes later is not brought back by the next start. Deliberately absent: keystores.
-//! Every node knows which keys are wanted; the leader imports what is missing, the others wait until they see them.
+//! A marker in the data directory saves later starts from deriving the keys again.
 
 use crate::config::ImportConfig;
-use crate::files::{PrivateFileError, open_secret};
+use crate::files::open_secret;
 use consigner_api::{KeyFloor, current_data_key};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use consigner_keys::development::interop_secret;
 use consigner_keys::source::LooseFiles;
-use consigner_keys::{Custody, CustodyError, SecretKey};
-use consigner_raft::{Cluster, Leadership, ProposeError};
-use consigner_rules::command::{Proposal, Rejection, proposal};
+use consigner_keys::{Custody, SecretKey};
+use consigner_raft::{Cluster, Leadership};
+use consigner_rules::command::{Rejection, proposal};
 use consigner_rules::primitives::PublicKey;
 use consigner_rules::state::Validator;
 use sha2::{Digest as _, Sha256};
@@ -29,7 +29,7 @@ const BATCH: usize = 500;
 /// For one batch, an election included.
 const BATCH_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How often a node that does not lead looks whether the keys have arrived, and the leader tries again.
+/// How often followers check for the keys, and the leader retries.
 const POLL: Duration = Duration::from_millis(100);
 
 /// A sealer that is down is not asked more often.
@@ -41,17 +41,6 @@ const MARKER: &str = "import.done";
 /// Why keys cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// The file of secrets, or the marker.
-    #[error("{} cannot be used", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// The file of secrets cannot be opened, or is not its owner's alone.
-    #[error(transparent)]
-    Private(#[from] PrivateFileError),
     /// A line is no secret key. Never holds the line.
     #[error("{}:{line}", path.display())]
     Secret {
@@ -62,21 +51,18 @@ pub enum ImportError {
         /// What is wrong.
         source: consigner_keys::BadSecret,
     },
-    /// Sealing failed.
-    #[error("a key cannot be sealed")]
-    Seal(#[from] CustodyError),
-    /// The cluster refused.
-    #[error("the cluster refused a key: {0}")]
-    Rejected(Rejection),
-    /// The work was interrupted.
-    #[error("the computation of public keys was interrupted")]
-    Interrupted(#[from] tokio::task::JoinError),
+    /// Anything else.
+    #[error("{0}")]
+    Other(Error),
 }
 
-/// What is wanted, in memory until it is imported.
-struct Wanted {
-    keys: Vec<(PublicKey, SecretKey)>,
+impl From<Error> for ImportError {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
 }
+
+type Key = (PublicKey, SecretKey);
 
 /// Brings the keys of a configuration into a cluster.
 pub struct Importer {
@@ -100,10 +86,7 @@ impl Importer {
         Self { config, cluster, custody, floor, marker: data_dir.join(MARKER) }
     }
 
-    /// Returns once this node sees every wanted key in its state.
-    ///
-    /// # Errors
-    /// See [`ImportError`]; a cluster that is not available is waited for.
+    /// Returns once every wanted key is in this node's state. It waits for a cluster that is unavailable.
     pub async fn run(self) -> Result<(), ImportError> {
         if self.config.interop_count == 0 && self.config.raw_keys_file.is_none() {
             return Ok(());
@@ -113,105 +96,83 @@ impl Importer {
         if std::fs::read_to_string(&self.marker).is_ok_and(|done| done == fingerprint) {
             return Ok(());
         }
-        let wanted = tokio::task::spawn_blocking(move || wanted(&config)).await??;
-        loop {
-            let missing = self.missing(&wanted);
-            if missing.is_empty() {
-                break;
-            }
+        let wanted = tokio::task::spawn_blocking(move || wanted(&config)).await;
+        let wanted = wanted.context("the computation of public keys was interrupted")??;
+        while !self.missing(&wanted).is_empty() {
             // A leader is elected a moment before the cluster has its identity, and without one it takes no keys.
             let initialised = self.cluster.read(|state| state.identity().is_some());
             let leads = initialised && self.cluster.leadership() == Leadership::This;
-            // What was agreed before this node led counts as held: a floor would silence it for an epoch.
+            // Keys that an earlier leader imported must count as present: a floor would silence them for an epoch.
             if leads && self.cluster.barrier(BATCH_DEADLINE).await.is_ok() {
-                let missing = self.missing(&wanted);
-                if missing.is_empty() {
-                    break;
-                }
-                let count = missing.len();
-                match self.import(&missing).await {
-                    Ok(()) => tracing::info!(count, "development keys imported"),
-                    Err(Interruption::Fatal(error)) => return Err(error),
-                    Err(Interruption::Unavailable(error)) => {
-                        tracing::warn!(%error, "key import goes on later");
-                        tokio::time::sleep(POLL).await;
-                    }
-                    Err(Interruption::Sealer(error)) => {
-                        tracing::warn!(error, "key import goes on when every member's sealer works");
-                        tokio::time::sleep(SEALER_PAUSE).await;
-                    }
-                }
+                self.try_import(&self.missing(&wanted)).await?;
             } else {
                 tokio::time::sleep(POLL).await;
             }
         }
-        crate::files::replace(&self.marker, fingerprint.as_bytes(), crate::files::PUBLIC)
-            .map_err(|source| ImportError::File { path: self.marker.clone(), source })
+        let written = crate::files::replace(&self.marker, fingerprint.as_bytes(), crate::files::PUBLIC);
+        Ok(written.with_context(|| format!("{} cannot be used", self.marker.display()))?)
     }
 
-    fn missing<'w>(&self, wanted: &'w Wanted) -> Vec<&'w (PublicKey, SecretKey)> {
+    fn missing<'w>(&self, wanted: &'w [Key]) -> Vec<&'w Key> {
         self.cluster.read(|state| {
-            // One that was deleted was imported before.
+            // A deleted key was imported before, and does not come back.
             let done = |validator: &Validator| validator.key.is_some() || validator.deletions > 0;
-            let missing = |key: &PublicKey| !state.validator(key).is_some_and(done);
-            wanted.keys.iter().filter(|(key, _)| missing(key)).collect()
+            wanted.iter().filter(|(key, _)| !state.validator(key).is_some_and(done)).collect()
         })
     }
 
-    async fn import(&self, missing: &[&(PublicKey, SecretKey)]) -> Result<(), Interruption> {
-        let data_key = current_data_key(&self.cluster, &self.custody).await.map_err(Interruption::Sealer)?;
+    /// Fails only if retrying is pointless; after a temporary failure it pauses and returns.
+    async fn try_import(&self, missing: &[&Key]) -> Result<(), Error> {
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let data_key = match current_data_key(&self.cluster, &self.custody).await {
+            Ok(data_key) => data_key,
+            Err(error) => {
+                tracing::warn!(error, "key import goes on when every member's sealer works");
+                tokio::time::sleep(SEALER_PAUSE).await;
+                return Ok(());
+            }
+        };
         for batch in missing.chunks(BATCH) {
             let names: Vec<PublicKey> = batch.iter().map(|(public_key, _)| *public_key).collect();
             let mut beginnings = self.floor.of(&self.cluster, &names).await;
-            let mut commands = Vec::with_capacity(batch.len());
+            let mut imports = Vec::with_capacity(batch.len());
             for (public_key, secret) in batch {
-                let sealed = self.custody.seal(&data_key, secret).map_err(ImportError::from)?;
+                let sealed = self.custody.seal(&data_key, secret).context("a key cannot be sealed")?;
                 let history = beginnings.remove(public_key).and_then(|beginning| beginning.history);
-                commands.push(proposal::import_key(sealed, history, 0));
-                // Sealing derives the public key: 100 us each, so others get their turn.
+                imports.push(proposal::import_key(sealed, history, 0));
+                // Sealing derives the public key, which takes 100 us.
                 tokio::task::yield_now().await;
             }
-            self.propose(commands).await?;
+            let answers = match self.cluster.commit_all(imports, BATCH_DEADLINE).await {
+                Ok(answers) => answers,
+                Err(error) => {
+                    tracing::warn!(%error, "key import goes on later");
+                    tokio::time::sleep(POLL).await;
+                    return Ok(());
+                }
+            };
+            let mut rejections = answers.into_iter().filter_map(|logged| logged.answer.err());
+            // A key that was deleted meanwhile is not missing any more.
+            if let Some(rejection) = rejections.find(|why| !matches!(why, Rejection::DeletedMeanwhile { .. })) {
+                bail!("the cluster refused a key: {rejection}");
+            }
         }
+        tracing::info!(count = missing.len(), "development keys imported");
         Ok(())
     }
-
-    async fn propose(&self, imports: Vec<Proposal<()>>) -> Result<(), Interruption> {
-        let answers = self.cluster.commit_all(imports, BATCH_DEADLINE).await.map_err(Interruption::Unavailable)?;
-        let mut rejections = answers.into_iter().filter_map(|logged| logged.answer.err());
-        // A key that was deleted meanwhile is not missing any more.
-        let rejected = rejections.find(|rejection| !matches!(rejection, Rejection::DeletedMeanwhile { .. }));
-        rejected.map_or(Ok(()), |rejection| Err(ImportError::Rejected(rejection).into()))
-    }
 }
 
-/// Why a try ended.
-enum Interruption {
-    Unavailable(ProposeError),
-    /// The sealer of some member, which may be back later.
-    Sealer(String),
-    Fatal(ImportError),
-}
-
-impl From<ImportError> for Interruption {
-    fn from(error: ImportError) -> Self {
-        Self::Fatal(error)
-    }
-}
-
-fn wanted(config: &ImportConfig) -> Result<Wanted, ImportError> {
+fn wanted(config: &ImportConfig) -> Result<Vec<Key>, ImportError> {
     let mut secrets: Vec<SecretKey> = (0..config.interop_count).map(interop_secret).collect();
     if let Some(path) = &config.raw_keys_file {
         secrets.extend(raw_secrets(path, config.loose)?);
     }
-    Ok(Wanted { keys: secrets.into_iter().map(|secret| (secret.public_key(), secret)).collect() })
+    Ok(secrets.into_iter().map(|secret| (secret.public_key(), secret)).collect())
 }
 
-/// The secrets of a file: hexadecimal, one per line; empty lines and lines that begin with `#` are passed over.
-///
-/// # Errors
-/// [`ImportError::Private`] (also if others can read it, unless `loose` lets that pass), [`ImportError::File`], or
-/// [`ImportError::Secret`] with the line's number.
+/// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are skipped.
 pub fn raw_secrets(path: &Path, loose: LooseFiles) -> Result<Vec<SecretKey>, ImportError> {
     let text = read(path, loose)?;
     let lines = text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
@@ -223,14 +184,14 @@ pub fn raw_secrets(path: &Path, loose: LooseFiles) -> Result<Vec<SecretKey>, Imp
         .collect()
 }
 
-/// The text is erased when dropped. That a loose file is used was said when the configuration was checked.
-fn read(path: &Path, loose: LooseFiles) -> Result<Zeroizing<String>, ImportError> {
-    let failed = |source| ImportError::File { path: path.to_owned(), source };
-    let (file, _said) = open_secret(path, loose)?;
-    consigner_base::text::read_open(&file, RAW_KEYS_BYTES_MAX).map_err(failed)
+/// The configuration check has already warned of loose permissions.
+fn read(path: &Path, loose: LooseFiles) -> Result<Zeroizing<String>, Error> {
+    let (file, _warning) = open_secret(path, loose)?;
+    consigner_base::text::read_open(&file, RAW_KEYS_BYTES_MAX)
+        .with_context(|| format!("{} cannot be used", path.display()))
 }
 
-/// Names what was imported without telling it: a hash of the count and of the file.
+/// Identifies the wanted keys without revealing them.
 fn fingerprint(config: &ImportConfig) -> Result<String, ImportError> {
     let mut hash = Sha256::new();
     hash.update(b"consigner import 1");

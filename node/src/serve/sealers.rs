@@ -1,7 +1,6 @@
-//! From `keys.sealer.*` to the sealers of this node.
+//! Builds the sealers of `keys.sealer.*`.
 //!
-//! In: the checked configuration. Out: one sealer per section that is set up. A file that cannot be used stops the
-//! start; a service that cannot be reached does not: custody asks it again until it answers.
+//! An unusable file stops the start. An unreachable service does not: it is retried until it answers.
 
 use crate::config::SealerConfig;
 use crate::config::sealer::{LocalConfig, LocalSecret};
@@ -30,15 +29,12 @@ pub enum SealersError {
         /// What is wrong with it.
         source: consigner_keys::SealerError,
     },
-    /// Cannot happen after the checks of the configuration; said rather than assumed.
+    /// The configuration check rules this out.
     #[error("keys.sealer.use is {0}, but keys.sealer.{0} is not set up")]
     NotSetUp(&'static str),
 }
 
 /// Builds what is set up.
-///
-/// # Errors
-/// See [`SealersError`].
 pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Sealers, SealersError> {
     let mut sealers: Vec<Arc<dyn Sealer>> = Vec::new();
     if let Some(local) = config.local.clone() {
@@ -50,43 +46,25 @@ pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Seale
         }
         sealers.push(Arc::new(sealer));
     }
-    aws_kms(config, &mut sealers).await?;
-    vault_transit(config, &mut sealers)?;
+    #[cfg(feature = "aws")]
+    if let Some(kms) = &config.aws_kms {
+        let kms = consigner_keys::AwsKmsConfig { key_id: kms.key_id.clone(), aws: kms.access.to_config() };
+        let sealer = consigner_keys::AwsKmsSealer::connect(kms).await;
+        sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "aws-kms", source })?));
+    }
+    #[cfg(feature = "vault")]
+    if let Some(transit) = &config.vault_transit {
+        let sealer = consigner_keys::VaultTransitSealer::connect(consigner_keys::VaultTransitConfig {
+            vault: transit.access.to_config(),
+            mount: transit.mount.clone(),
+            key: transit.key.clone(),
+        });
+        sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "vault-transit", source })?));
+    }
     let in_use = config.in_use.word();
     let position = sealers.iter().position(|sealer| sealer.kind() == in_use);
     let in_use = sealers.swap_remove(position.ok_or(SealersError::NotSetUp(in_use))?);
     Ok(Sealers::new(in_use, sealers))
-}
-
-#[cfg(feature = "aws")]
-async fn aws_kms(config: &SealerConfig, sealers: &mut Vec<Arc<dyn Sealer>>) -> Result<(), SealersError> {
-    let Some(kms) = &config.aws_kms else { return Ok(()) };
-    let made = consigner_keys::AwsKmsConfig { key_id: kms.key_id.clone(), aws: kms.access.to_config() };
-    let sealer = consigner_keys::AwsKmsSealer::connect(made).await;
-    sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "aws-kms", source })?));
-    Ok(())
-}
-
-/// The configuration has refused the section already.
-#[cfg(not(feature = "aws"))]
-async fn aws_kms(_: &SealerConfig, _: &mut Vec<Arc<dyn Sealer>>) -> Result<(), SealersError> {
-    Ok(())
-}
-
-#[cfg(feature = "vault")]
-fn vault_transit(config: &SealerConfig, sealers: &mut Vec<Arc<dyn Sealer>>) -> Result<(), SealersError> {
-    let Some(transit) = &config.vault_transit else { return Ok(()) };
-    let (mount, key) = (transit.mount.clone(), transit.key.clone());
-    let made = consigner_keys::VaultTransitConfig { vault: transit.access.to_config(), mount, key };
-    let sealer = consigner_keys::VaultTransitSealer::connect(made);
-    sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "vault-transit", source })?));
-    Ok(())
-}
-
-/// The configuration has refused the section already.
-#[cfg(not(feature = "vault"))]
-fn vault_transit(_: &SealerConfig, _: &mut Vec<Arc<dyn Sealer>>) -> Result<(), SealersError> {
-    Ok(())
 }
 
 fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSealer, SealersError> {
@@ -113,8 +91,6 @@ fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSeal
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use crate::files;
     use std::path::PathBuf;

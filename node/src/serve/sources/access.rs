@@ -1,8 +1,6 @@
-//! Every access to files with keys, for the audit: one line for a source with what it offered, one for each file that was
-//! refused because other users can read it, one for each secret file that the start opened.
+//! Audits access to key files: one record for each source, each refused file and each secret file opened at the start.
 //!
-//! In: what was read. Out: lines. Deliberately absent: contents, and lines for the single keystores of a directory: a
-//! source may have 100,000.
+//! Single keystores get no record: a source may have 100,000.
 
 use crate::config::Config;
 use crate::config::sealer::LocalSecret;
@@ -10,25 +8,25 @@ use crate::source::SourceRead;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use std::path::Path;
 
-/// Refused files that are named after one read; the number of the others is told.
+/// Refused files that are audited by name; the rest are only counted.
 const NAMED_MAX: usize = 20;
 
 /// A source was read, or could not be.
 pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     let SourceRead { source, offered, loose, error, .. } = read;
     let actor = Actor::node();
-    let tell = |outcome, reason: &str| audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason));
+    let record = |outcome, reason: &str| audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason));
     match error {
-        Some(why) => tell(Outcome::Failed, &format!("key source {source}: {why}")),
+        Some(why) => record(Outcome::Failed, &format!("key source {source}: {why}")),
         None => {
             let refused = loose.len();
             let reason = format!("key source {source}: {offered} key(s) offered, {refused} refused by permissions");
-            tell(Outcome::Done, &reason);
+            record(Outcome::Done, &reason);
         }
     }
-    loose.iter().take(NAMED_MAX).for_each(|file| tell(Outcome::Refused, file));
+    loose.iter().take(NAMED_MAX).for_each(|file| record(Outcome::Refused, file));
     if let Some(more) = loose.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
-        tell(
+        record(
             Outcome::Refused,
             &format!("key source {source}: {more} more file(s) that other users can read or change"),
         );
@@ -65,8 +63,6 @@ fn opened(config: &Config) -> Vec<(&'static str, &Path)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use consigner_api::audit::{AuditLine, AuditSink};
     use futures::future::BoxFuture;

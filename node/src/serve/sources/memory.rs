@@ -58,8 +58,6 @@ fn needed(candidate: &Candidate) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use crate::config::source::KeystoresConfig;
     use consigner_keys::development::interop_secret;

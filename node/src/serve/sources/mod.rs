@@ -1,13 +1,7 @@
-//! A node's own key sources: what is new there is imported, at the start, on `POST /reload`, when a directory changes.
+//! Imports new keys from a node's own sources: at the start, on `POST /reload`, and when files change.
 //!
-//! ```text
-//! start, POST /reload, changed files -> gather -> skip what is held or was deleted -> decrypt -> import_secrets
-//! ```
-//! In: `keys.source.*`. Out: keys in the cluster; the status of the last run; a line per key that cannot be imported.
-//! Nothing is ever disabled or removed from here, whatever happens to a source, and a key that was ever deleted from the
-//! cluster does not come back from one. Every node may have sources, the same or others: the cluster decides, and a
-//! duplicate is none. Deliberately absent: histories, for which [`KeyFloor`] stands in; and which keys the cluster should
-//! not have.
+//! A source never removes or disables a key, and never brings back one that was deleted from the cluster. Sources have
+//! no slashing history, so [`KeyFloor`] stands in for it.
 
 mod access;
 mod fingerprint;
@@ -23,12 +17,11 @@ use consigner_keys::{Custody, DecryptPool};
 use consigner_raft::Cluster;
 use run::Summary;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 
-/// Before the cluster has its identity it takes no keys; how often that is looked at.
+/// How often to check whether the cluster has its identity; before that it takes no keys.
 const POLL_CLUSTER: Duration = Duration::from_millis(100);
 
 /// The sources of a node.
@@ -39,23 +32,50 @@ pub struct Sources {
     key_floor: Arc<KeyFloor>,
     decrypt: DecryptPool,
     audit: Auditor,
-    status: Mutex<ReloadStatus>,
-    /// Sources and keys that the last run could not import.
-    failures: AtomicUsize,
-    bulk_loads: Mutex<Vec<BulkLoad>>,
-    asked: Notify,
+    last_run: Mutex<LastRun>,
+    reload_requested: Notify,
+}
+
+#[derive(Default)]
+struct LastRun {
+    status: ReloadStatus,
+    /// Sources and keys that could not be imported.
+    failures: usize,
+    bulk_loads: Vec<BulkLoad>,
+}
+
+impl LastRun {
+    fn set_running(&mut self) {
+        self.status.state = ReloadState::Running;
+        self.status.last_operation = Some(SystemTime::now());
+    }
+}
+
+impl From<Summary> for LastRun {
+    fn from(summary: Summary) -> Self {
+        let status = ReloadStatus {
+            state: summary.state(),
+            last_operation: Some(SystemTime::now()),
+            last_error: summary.error_text(),
+        };
+        Self { status, failures: summary.failures(), bulk_loads: summary.bulk_loads }
+    }
 }
 
 impl Sources {
-    /// Tells the audit which secret files the start has opened; nothing else happens before [`Self::run`].
+    /// Audits the secret files that the start has opened. Nothing else happens before [`Self::run`].
     pub(super) fn new(config: &Config, cluster: Cluster, parts: &Parts, key_floor: Arc<KeyFloor>) -> Arc<Self> {
         access::of_start(&parts.audit, config);
-        let (custody, decrypt) = (parts.custody.clone(), DecryptPool::clone(&parts.decrypt));
-        let (config, status, asked) = (config.keys.source.clone(), Mutex::default(), Notify::new());
-        let audit = parts.audit.clone();
-        let failures = AtomicUsize::new(0);
-        let bulk_loads = Mutex::default();
-        Arc::new(Self { config, cluster, custody, key_floor, decrypt, audit, status, failures, bulk_loads, asked })
+        Arc::new(Self {
+            config: config.keys.source.clone(),
+            cluster,
+            custody: parts.custody.clone(),
+            key_floor,
+            decrypt: DecryptPool::clone(&parts.decrypt),
+            audit: parts.audit.clone(),
+            last_run: Mutex::default(),
+            reload_requested: Notify::new(),
+        })
     }
 
     /// Whether there is anything to read.
@@ -72,28 +92,28 @@ impl Sources {
         while !self.cluster.read(|state| state.identity().is_some()) {
             tokio::time::sleep(POLL_CLUSTER).await;
         }
-        self.set_running();
         loop {
+            self.last_run().set_running();
             // Before the sources are read: what changes meanwhile counts as changed afterwards.
             let watched = self.watched().await;
             let before = fingerprint_of(&watched).await;
             let summary = self.import_new().await;
-            let again = summary.may_pass;
-            self.finish(&summary);
-            self.wait(&watched, before, again).await;
-            self.set_running();
+            let retry = summary.may_pass;
+            summary.log();
+            *self.last_run() = LastRun::from(summary);
+            self.wait(&watched, before, retry).await;
         }
     }
 
     /// Returns when the sources should be read again.
-    async fn wait(&self, watched: &Arc<[PathBuf]>, before: [u8; 32], again: bool) {
+    async fn wait(&self, watched: &Arc<[PathBuf]>, before: [u8; 32], retry: bool) {
         let mut poll = tokio::time::interval(self.config.poll_interval);
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         poll.tick().await;
         loop {
             tokio::select! {
-                () = self.asked.notified() => return,
-                _ = poll.tick() => if again || fingerprint_of(watched).await != before { return },
+                () = self.reload_requested.notified() => return,
+                _ = poll.tick() => if retry || fingerprint_of(watched).await != before { return },
             }
         }
     }
@@ -112,25 +132,8 @@ impl Sources {
         paths.into()
     }
 
-    fn set_running(&self) {
-        let mut status = self.reload_status();
-        status.state = ReloadState::Running;
-        status.last_operation = Some(SystemTime::now());
-    }
-
-    fn finish(&self, summary: &Summary) {
-        summary.tell();
-        self.failures.store(summary.failures(), Ordering::Relaxed);
-        self.bulk_loads.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&summary.bulk_loads);
-        *self.reload_status() = ReloadStatus {
-            state: summary.state(),
-            last_operation: Some(SystemTime::now()),
-            last_error: summary.error_text(),
-        };
-    }
-
-    fn reload_status(&self) -> MutexGuard<'_, ReloadStatus> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_run(&self) -> MutexGuard<'_, LastRun> {
+        self.last_run.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -141,25 +144,24 @@ async fn fingerprint_of(paths: &Arc<[PathBuf]>) -> [u8; 32] {
 
 impl Reloader for Sources {
     fn start(&self) -> Result<(), AlreadyRunning> {
-        let mut status = self.reload_status();
-        if status.state == ReloadState::Running {
+        let mut last_run = self.last_run();
+        if last_run.status.state == ReloadState::Running {
             return Err(AlreadyRunning);
         }
-        status.state = ReloadState::Running;
-        status.last_operation = Some(SystemTime::now());
-        self.asked.notify_one();
+        last_run.set_running();
+        self.reload_requested.notify_one();
         Ok(())
     }
 
     fn status(&self) -> ReloadStatus {
-        self.reload_status().clone()
+        self.last_run().status.clone()
     }
 
     fn failures(&self) -> usize {
-        self.failures.load(Ordering::Relaxed)
+        self.last_run().failures
     }
 
     fn bulk_loads(&self) -> Vec<BulkLoad> {
-        self.bulk_loads.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last_run().bulk_loads.clone()
     }
 }

@@ -1,14 +1,13 @@
 //! One run over all sources.
 //!
-//! In: the configuration. Out: a [`Summary`]. Keys are imported in batches while later ones are still decrypted, so a
-//! run that is cut short loses nothing.
+//! Keys are imported in batches while later ones are still being decrypted, so an interrupted run loses nothing.
 
 use super::{Sources, access};
 use crate::source::{self, Gathered, SourceRead};
 use consigner_api::audit::{self, AuditError};
 use consigner_api::{BulkLoad, ImportResult, ImportStatus, Origin, ReloadState, Wish, import_secrets};
 use consigner_base::error::one_line;
-use consigner_keys::source::{Candidate, Loaded, Loading, LooseFiles, Outcome, Progress, SourceError, fetcher};
+use consigner_keys::source::{Candidate, Loaded, Loading, Outcome, Progress, SourceError, fetcher};
 use consigner_keys::{KeystoreError, SecretKey};
 use consigner_rules::PublicKey;
 use std::collections::HashMap;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 /// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one command batch.
 const BATCH: usize = 100;
 
-/// Keys that are named in the log of one run; the number of the others is told.
+/// Keys that one run logs by name; the rest are only counted.
 const NAMED_MAX: usize = 20;
 
 /// What a run did.
@@ -32,22 +31,22 @@ pub(super) struct Summary {
     first_error: Option<String>,
     /// Whether a failure may pass by itself.
     pub(super) may_pass: bool,
-    named: usize,
     pub(super) bulk_loads: Vec<BulkLoad>,
-    /// For the name of such a source and the origins of its keys: its position there.
+    /// The index in `bulk_loads`, by the name of a source and by the origin of each of its keys.
     bulk_of: HashMap<String, usize>,
 }
 
-/// A secret on its way, with its origin.
-type Ready = (String, PublicKey, SecretKey);
+/// A secret to import, with its origin.
+type Ready = (String, SecretKey);
 
 impl Sources {
     pub(super) async fn import_new(self: &Arc<Self>) -> Summary {
         let mut summary = Summary::default();
-        let Gathered { candidates, failures, reads } = source::gather_with(&self.config, self.loose_files()).await;
+        let Gathered { candidates, failures, reads } =
+            source::gather_with(&self.config, self.config.loose_files()).await;
         reads.iter().for_each(|read| access::of_source(&self.audit, read));
-        summary.expect(&reads, &candidates);
-        // A source without keys is where an operator will put some.
+        summary.count_bulk_loads(&reads, &candidates);
+        // An empty source is no failure: keys may be added later.
         for failure in failures.iter().filter(|failure| !failure.is_empty_source()) {
             summary.sources_failed += 1;
             summary.may_pass |= failure.may_pass();
@@ -60,7 +59,7 @@ impl Sources {
         let mut loading = Loading::new(candidates, self.decrypt.clone(), Some(fetcher()), known);
         let mut batch: Vec<Ready> = Vec::new();
         while let Some(loaded) = loading.next().await {
-            batch.extend(self.sort(loaded, &mut summary));
+            batch.extend(self.select(loaded, &mut summary));
             if batch.len() >= BATCH {
                 self.import(std::mem::take(&mut batch), &mut summary).await;
                 let Progress { done, total, .. } = loading.progress();
@@ -72,7 +71,7 @@ impl Sources {
     }
 
     /// The secret that is to be imported, if the result is one.
-    fn sort(&self, loaded: Loaded, summary: &mut Summary) -> Option<Ready> {
+    fn select(&self, loaded: Loaded, summary: &mut Summary) -> Option<Ready> {
         let Loaded { origin, public_key, warnings, outcome } = loaded;
         for warning in warnings {
             tracing::warn!(origin, "{warning}");
@@ -89,18 +88,16 @@ impl Sources {
                     tracing::info!(validator = %known, origin, why, "a key of a source is left alone");
                 }
             }
-            (Outcome::Secret(secret), Some(public_key)) => return Some((origin, public_key, secret)),
-            (Outcome::Secret(secret), None) => return Some((origin, secret.public_key(), secret)),
+            (Outcome::Secret(secret), _) => return Some((origin, secret)),
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
-                summary.may_pass |= matches!(
+                let may_pass = matches!(
                     error,
                     SourceError::Remote { may_pass: true, .. }
                         | SourceError::InUse { .. }
                         | SourceError::Keystore(KeystoreError::NoRoom(_))
                 );
-                summary.keys_failed += 1;
-                summary.failed(&origin, &one_line(&error));
+                summary.key_failed(&origin, &one_line(&error), may_pass);
             }
         }
         None
@@ -111,7 +108,7 @@ impl Sources {
             return;
         }
         let (origins, secrets): (Vec<_>, Vec<_>) =
-            batch.into_iter().map(|(origin, _, secret)| (origin, (secret, None))).unzip();
+            batch.into_iter().map(|(origin, secret)| (origin, (secret, None))).unzip();
         let actor = audit::Actor::node();
         let origin = Origin { audit: &self.audit, actor: &actor, reason: "from a source of this node" };
         let imported =
@@ -119,32 +116,21 @@ impl Sources {
         let imported = imported.await;
         let results = match imported {
             Ok(results) => results,
-            Err(why) => return self.not_imported(&origins, &why, summary),
+            Err(why) => return origins.iter().for_each(|origin| summary.key_failed(origin, &one_line(&why), true)),
         };
-        // In the log it stands already if it cannot be kept; the keys are read again with the next run.
-        summary.may_pass |= self.conclude(&actor, &origins, &results).await.is_err();
+        // A failed audit write is logged already; the next run reads the keys again.
+        summary.may_pass |= self.audit_results(&actor, &origins, &results).await.is_err();
         for (origin, result) in origins.iter().zip(results) {
             match result.status {
                 ImportStatus::Imported => summary.imported += 1,
                 ImportStatus::Duplicate => summary.held += 1,
-                ImportStatus::Failed(why) => {
-                    summary.may_pass = true;
-                    summary.keys_failed += 1;
-                    summary.failed(origin, &why);
-                }
+                ImportStatus::Failed(why) => summary.key_failed(origin, &why, true),
             }
         }
     }
 
-    fn not_imported(&self, origins: &[String], why: &AuditError, summary: &mut Summary) {
-        summary.may_pass = true;
-        summary.keys_failed += origins.len();
-        let why = one_line(why);
-        origins.iter().for_each(|origin| summary.failed(origin, &why));
-    }
-
-    /// For the audit: the node itself did it.
-    async fn conclude(
+    /// Audits each import, with the node as the actor.
+    async fn audit_results(
         &self,
         actor: &audit::Actor,
         origins: &[String],
@@ -163,11 +149,6 @@ impl Sources {
         self.audit.conclude_all(events).await
     }
 
-    /// What becomes of files that other users can read.
-    const fn loose_files(&self) -> LooseFiles {
-        self.config.loose_files()
-    }
-
     fn was_deleted(&self, public_key: &PublicKey) -> bool {
         self.cluster.read(|state| state.deletions(public_key) > 0)
     }
@@ -179,7 +160,7 @@ impl Sources {
 
 impl Summary {
     /// Counts every key of a bulk source as loaded until it fails. The candidates are in the order of the reads.
-    fn expect(&mut self, reads: &[SourceRead], candidates: &[Candidate]) {
+    fn count_bulk_loads(&mut self, reads: &[SourceRead], candidates: &[Candidate]) {
         let mut origins = candidates.iter().map(|candidate| &candidate.origin);
         for read in reads {
             let names: Vec<&String> = origins.by_ref().take(read.offered).chain([&read.source]).collect();
@@ -190,14 +171,19 @@ impl Summary {
         }
     }
 
+    fn key_failed(&mut self, origin: &str, why: &str, may_pass: bool) {
+        self.may_pass |= may_pass;
+        self.keys_failed += 1;
+        self.failed(origin, why);
+    }
+
     fn failed(&mut self, origin: &str, why: &str) {
         if let Some(load) = self.bulk_of.get(origin).and_then(|position| self.bulk_loads.get_mut(*position)) {
             load.loaded = load.loaded.saturating_sub(1);
             load.errors += 1;
         }
         self.first_error.get_or_insert_with(|| format!("{origin}: {why}"));
-        self.named += 1;
-        if self.named <= NAMED_MAX {
+        if self.failures() <= NAMED_MAX {
             tracing::error!(origin, why, "a key source, or a key of one, cannot be imported");
         }
     }
@@ -220,7 +206,7 @@ impl Summary {
         Some(format!("{sources} sources and {keys} keys failed; the first: {first}"))
     }
 
-    pub(super) fn tell(&self) {
+    pub(super) fn log(&self) {
         for (outcome, count) in [("imported", self.imported), ("failed", self.keys_failed)] {
             metrics::counter!("consigner_source_keys_total", "outcome" => outcome).increment(count as u64);
         }
