@@ -14,7 +14,7 @@ pub struct SecretFile {
 
 /// Why nobody can tell what was typed into a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unclear {
+pub enum AmbiguousSecret {
     /// Bytes of an unknown encoding.
     #[error(transparent)]
     NotText(NotText),
@@ -48,41 +48,41 @@ impl SecretFile {
     }
 
     /// What the person typed: the secret of everything that is made anew.
-    pub fn typed(&self) -> Result<&str, Unclear> {
-        let text = self.text().map_err(Unclear::NotText)?;
+    pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
+        let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
         match text[first.len()..].lines().position(|line| !line.trim().is_empty()) {
-            Some(index) => Err(Unclear::SecondLine((index + 1).max(2))),
+            Some(index) => Err(AmbiguousSecret::SecondLine((index + 1).max(2))),
             None => Ok(first),
         }
     }
 
     /// The readings of a passphrase, the `plain` one first. `saved` is the bytes without what the caller takes for a
     /// line end.
-    pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Readings {
-        let mut readings = Readings::default();
+    pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
+        let mut variants = Variants::default();
         if let Some(plain) = plain {
-            readings.add(Reading::Plain, plain);
+            variants.add(Reading::Plain, plain);
         }
-        readings.add(Reading::Saved, saved);
-        let Ok(text) = self.text() else { return readings };
+        variants.add(Reading::Saved, saved);
+        let Ok(text) = self.text() else { return variants };
         let line = first_line(text);
         if self.typed().is_err() {
-            readings.add(Reading::FirstLine, line.as_bytes());
+            variants.add(Reading::FirstLine, line.as_bytes());
             let lines: Vec<&str> = text.trim_end_matches(['\r', '\n']).lines().collect();
-            readings.add(Reading::AllLines, Zeroizing::new(lines.join("\n")).as_bytes());
-            return readings;
+            variants.add(Reading::AllLines, Zeroizing::new(lines.join("\n")).as_bytes());
+            return variants;
         }
-        readings.add(Reading::Typed, line.as_bytes());
+        variants.add(Reading::Typed, line.as_bytes());
         // The file that was used may be lost, and its passphrase written down.
-        readings.add(Reading::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
+        variants.add(Reading::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
         for line_end in ["\r\n", "", "\n"] {
             let mut bytes = Zeroizing::new(Vec::with_capacity(2 * line.len() + 6));
             let units = [BYTE_ORDER_MARK, line, line_end].into_iter().flat_map(str::encode_utf16);
             bytes.extend(units.flat_map(u16::to_le_bytes));
-            readings.add(Reading::Utf16, &bytes);
+            variants.add(Reading::Utf16, &bytes);
         }
-        readings
+        variants
     }
 }
 
@@ -137,13 +137,13 @@ impl fmt::Display for Reading {
 
 /// The different readings of one secret, in the order in which they are tried: each costs a key derivation.
 #[derive(Default)]
-pub(crate) struct Readings(Vec<(Reading, Zeroizing<Vec<u8>>)>);
+pub(crate) struct Variants(Vec<(Reading, Zeroizing<Vec<u8>>)>);
 
-impl Readings {
+impl Variants {
     /// Adds a reading, unless an earlier one has the same bytes.
-    pub(crate) fn add(&mut self, reading: Reading, bytes: &[u8]) {
+    pub(crate) fn add(&mut self, variant: Reading, bytes: &[u8]) {
         if self.iter().all(|(_, known)| known != bytes) {
-            self.0.push((reading, Zeroizing::new(bytes.to_vec())));
+            self.0.push((variant, Zeroizing::new(bytes.to_vec())));
         }
     }
 
@@ -152,7 +152,7 @@ impl Readings {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Reading, &[u8])> {
-        self.0.iter().map(|(reading, bytes)| (*reading, bytes.as_slice()))
+        self.0.iter().map(|(variant, bytes)| (*variant, bytes.as_slice()))
     }
 }
 
@@ -168,7 +168,7 @@ mod tests {
             assert_eq!(SecretFile::new(bytes.to_vec().into()).typed(), Ok(" a ü "), "{bytes:?}");
         }
         for (text, line) in [("a\nb", 2), ("a\rb", 2), ("\nb", 2), ("a\r\n\r\n# b\r\n", 3)] {
-            assert_eq!(SecretFile::of_text(text).typed(), Err(Unclear::SecondLine(line)), "{text:?}");
+            assert_eq!(SecretFile::of_text(text).typed(), Err(AmbiguousSecret::SecondLine(line)), "{text:?}");
         }
     }
 }

@@ -62,7 +62,7 @@ async fn sealer(address: &str, key_id: &str, profile: Option<&str>) -> AwsKmsSea
 const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node")];
 
 fn record_error(error: SealerError) -> UnwrapError {
-    assert!(!error.may_pass(), "{error}");
+    assert!(!error.is_transient(), "{error}");
     match error {
         SealerError::Record(error) => error,
         SealerError::Call(_) | SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
@@ -174,7 +174,7 @@ async fn a_key_that_is_not_there_is_not_found() {
     let sealer = moto.sealer("alias/nowhere").await;
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::NotFound, "{error}");
-    assert!(error.may_pass(), "it may be created");
+    assert!(error.is_transient(), "it may be created");
     assert!(error.to_string().contains("kms:GenerateDataKey for alias/nowhere"), "{error}");
     let error = AwsKmsSealer::connect(AwsKmsConfig { key_id: " ".into(), aws: AwsConfig::default() }).await;
     assert!(matches!(error, Err(SealerError::Config(_))));
@@ -272,7 +272,7 @@ async fn without_credentials_the_error_says_where_they_are_looked_for() {
     let error = generates(&address, None).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
     assert!(error.to_string().contains("environment, profile, web identity (IRSA)"), "{error}");
-    assert!(error.may_pass());
+    assert!(error.is_transient());
 }
 
 #[tokio::test]

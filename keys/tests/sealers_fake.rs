@@ -91,7 +91,7 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
         assert!(text.starts_with(&format!("kms:GenerateDataKey for {ARN} was refused")), "{text}");
         assert!(text.contains(hint), "{text}");
         assert!(error.to_string().contains(&format!("{code}: said by the server")), "{error}");
-        assert_eq!(error.failure.may_pass(), expected != Failure::Refused, "{code}");
+        assert_eq!(error.failure.is_transient(), expected != Failure::Refused, "{code}");
         assert_eq!(server.requests().len(), 1, "{code} is not tried again");
     }
 }
@@ -155,7 +155,7 @@ async fn a_kms_that_fails_opens_the_circuit() {
     let third = failure(sealer.generate(&CLUSTER).await);
     assert!(matches!(third.failure, Failure::CircuitOpen(_)), "{third}");
     assert!(third.to_string().contains("last failure: kms:GenerateDataKey"), "{third}");
-    assert!(third.failure.may_pass());
+    assert!(third.failure.is_transient());
     assert_eq!(server.requests().len(), 5, "nothing was sent");
 }
 
@@ -224,7 +224,7 @@ async fn a_foreign_blob_is_damage_and_not_an_outage() {
         let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
         for _ in 0..6 {
             let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
-            assert!(!error.may_pass());
+            assert!(!error.is_transient());
             assert!(matches!(&error, SealerError::Record(UnwrapError::Altered { data_key: id }) if *id == data_key.id));
         }
     }
@@ -257,7 +257,7 @@ async fn vault_refusals_name_call_key_and_cure() {
         assert!(said.contains(hint), "{said}");
         assert!(error.to_string().contains(text), "{error}");
         let calls = server.requests().iter().filter(|request| request.path.contains("encrypt")).count();
-        assert_eq!(calls, if expected.retry_helps() { 4 } else { 1 }, "{text}");
+        assert_eq!(calls, if expected.is_retryable() { 4 } else { 1 }, "{text}");
     }
 }
 
@@ -342,7 +342,7 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
     let sealers: [Box<dyn Sealer>; 2] = [Box::new(kms(&aws).await), Box::new(vault(&bao))];
     for sealer in sealers {
         let error = failure(sealer.generate(&CLUSTER).await);
-        assert!(error.to_string().contains("is throttled; raise the") && error.failure.may_pass(), "{error}");
+        assert!(error.to_string().contains("is throttled; raise the") && error.failure.is_transient(), "{error}");
         for _ in 0..10 {
             let error = failure(sealer.generate(&CLUSTER).await);
             assert!(error.failure == Failure::Throttled && error.hint.contains("asks for a pause"), "{error}");

@@ -151,9 +151,9 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
         assert_eq!(found(&fetch(RemoteSecret::Aws(Box::new(spec("mine", true)))).await), [public_key(7)].into());
     }
     let failed = errors(fetch(RemoteSecret::Aws(Box::new(spec("missing", true)))).await);
-    let [(origin, SourceError::Remote { error, may_pass })] = &failed[..] else { panic!("{failed:?}") };
+    let [(origin, SourceError::Remote { error, is_transient })] = &failed[..] else { panic!("{failed:?}") };
     assert_eq!([origin, &error.call, &error.key], ["missing", "secretsmanager:GetSecretValue", "missing"]);
-    assert!(may_pass);
+    assert!(is_transient);
     let failed = errors(fetch(RemoteSecret::Aws(Box::new(spec("mine", false)))).await);
     let [(_, error @ SourceError::Remote { .. })] = &failed[..] else { panic!("{failed:?}") };
     assert!(error.to_string().contains("no valid AWS credentials in the standard chain"), "{error}");

@@ -169,7 +169,7 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
     assert_eq!(found(&fetch_vault_secret(&spec).await), [public_key(1)].into());
     known(&"00:".repeat(31).add("00")).unwrap();
     let failed = errors(fetch_vault_secret(&spec).await);
-    let [(_, error @ SourceError::Remote { may_pass: true, .. })] = &failed[..] else { panic!("{failed:?}") };
+    let [(_, error @ SourceError::Remote { is_transient: true, .. })] = &failed[..] else { panic!("{failed:?}") };
     assert!(error.to_string().contains("is not reachable"), "{error}");
     std::fs::write(&file, "another:8200 00").unwrap();
     let failed = errors(fetch_vault_secret(&spec).await);

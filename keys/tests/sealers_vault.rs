@@ -55,7 +55,7 @@ fn app_role(bao: &Bao, life: &str) -> VaultAuth {
 }
 
 fn record_error(error: SealerError) -> UnwrapError {
-    assert!(!error.may_pass(), "{error}");
+    assert!(!error.is_transient(), "{error}");
     match error {
         SealerError::Record(error) => error,
         SealerError::Call(error) => panic!("{error}"),
@@ -150,7 +150,7 @@ async fn a_missing_right_is_named_and_helps_once_it_is_granted() {
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Denied, "{error}");
-    assert!(error.may_pass());
+    assert!(error.is_transient());
     let text = error.to_string();
     assert!(text.starts_with("vault:transit/decrypt for transit/signer was refused: access denied"), "{text}");
     assert!(text.contains("path \"transit/decrypt/signer\" { capabilities = [\"update\"] }"), "{text}");
@@ -177,7 +177,7 @@ async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
     let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Sealed, "{error}");
     assert!(error.to_string().contains(&format!("unseal the Vault at {}", bao.address)), "{error}");
-    assert!(error.may_pass());
+    assert!(error.is_transient());
     bao.unseal();
     let opens = async || sealer.unwrap(&data_key, &CLUSTER).await.map(drop);
     until("it opens again", opens, Result::is_ok).await.unwrap();
@@ -192,7 +192,7 @@ async fn a_server_that_comes_later_is_found() {
     let failure = call_failure(&error);
     assert!(matches!(failure, Failure::Unreachable | Failure::CircuitOpen(_)), "{error}");
     assert!(error.to_string().contains(&bao.address), "{error}");
-    assert!(error.may_pass());
+    assert!(error.is_transient());
     bao.start_again();
     let generates = async || sealer.generate(&CLUSTER).await.map(drop);
     until("it answers again", generates, Result::is_ok).await.unwrap();
@@ -210,7 +210,7 @@ async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
     assert!(error.to_string().starts_with("vault:auth/approle/login for auth/approle was refused"), "{error}");
-    assert!(error.may_pass());
+    assert!(error.is_transient());
     fs::remove_file(&file).unwrap();
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert!(error.to_string().contains(&format!("cannot read the AppRole secret id {}", file.display())), "{error}");
@@ -399,7 +399,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
         let shown = format!("{config:?}");
         let error = VaultTransitSealer::connect(config).unwrap_err();
         assert!(matches!(error, SealerError::Config(_)), "{shown}: {error}");
-        assert!(!error.may_pass() && !shown.contains("root"), "{shown}");
+        assert!(!error.is_transient() && !shown.contains("root"), "{shown}");
     }
 }
 
@@ -438,7 +438,10 @@ async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
     bao.policy("any", "path \"transit/+/later\" { capabilities = [\"update\"] }");
     let sealer = connect(&bao, token(&bao, &bao.field("token", &["token", "create", "-policy=any"])), "later");
     let is = |error: SealerError, failure: Failure, words: &str| {
-        assert!(call_failure(&error) == failure && error.may_pass() && error.to_string().contains(words), "{error}");
+        assert!(
+            call_failure(&error) == failure && error.is_transient() && error.to_string().contains(words),
+            "{error}"
+        );
     };
     is(sealer.generate(&CLUSTER).await.unwrap_err(), Failure::NotFound, "vault write -f transit/keys/later");
     bao.run(&["write", "-f", "transit/keys/later", "exportable=true", "allow_plaintext_backup=true"]);

@@ -48,8 +48,8 @@ impl SourceFailure {
 
     /// Whether reading it later may succeed without anybody's doing.
     #[must_use]
-    pub const fn may_pass(&self) -> bool {
-        matches!(self.error, SourceError::Remote { may_pass: true, .. } | SourceError::Read(..))
+    pub const fn is_transient(&self) -> bool {
+        matches!(self.error, SourceError::Remote { is_transient: true, .. } | SourceError::Read(..))
     }
 }
 

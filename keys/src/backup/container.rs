@@ -9,7 +9,7 @@
 //! Nonce: zeros, number of the chunk (u32 big-endian), 1 for the last chunk and 0 for the others, so that no chunk can be
 //! left out, repeated, moved, or taken for the end. The salt is random, so no two files share a key.
 
-use crate::secret_file::{Reading, Readings, SecretFile};
+use crate::secret_file::{Reading, SecretFile, Variants};
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
 use sha2::{Digest, Sha256};
@@ -96,7 +96,7 @@ pub enum BackupFileError {
 
 /// A passphrase for backups, erased when dropped.
 pub struct BackupPassphrase {
-    readings: Readings,
+    variants: Variants,
     is_as_typed: bool,
 }
 
@@ -108,7 +108,7 @@ impl BackupPassphrase {
         let fits = |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
         let typed = file.typed().ok().map(str::as_bytes).filter(|typed| fits(typed));
         let plain = typed.or(fits(saved).then_some(saved)).ok_or(BackupFileError::PassphraseLength)?;
-        Ok(Self { readings: file.passphrases(Some(plain), saved), is_as_typed: typed.is_some() })
+        Ok(Self { variants: file.passphrases(Some(plain), saved), is_as_typed: typed.is_some() })
     }
 
     /// Whether a new backup opens with the line that was typed into the file.
@@ -122,9 +122,9 @@ impl BackupPassphrase {
 impl BackupPassphrase {
     /// Exactly these bytes, as earlier versions took them from a file.
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
-        let mut readings = Readings::default();
-        readings.add(Reading::Plain, bytes);
-        Self { readings, is_as_typed: true }
+        let mut variants = Variants::default();
+        variants.add(Reading::Plain, bytes);
+        Self { variants, is_as_typed: true }
     }
 }
 
@@ -146,7 +146,7 @@ pub(super) fn encrypt_at_cost(
 ) -> Result<Vec<u8>, BackupFileError> {
     let mut salt = [0_u8; 16];
     getrandom::fill(&mut salt).map_err(|error| BackupFileError::Randomness(error.to_string()))?;
-    let keys = Keys::derive(passphrase.readings.first(), &salt, log_n)?;
+    let keys = Keys::derive(passphrase.variants.first(), &salt, log_n)?;
     let header = header(log_n, &salt, &keys.check);
     // A backup of nothing still has an end to authenticate.
     let parts = plain.len().div_ceil(CHUNK).max(1);
@@ -169,7 +169,7 @@ pub(super) fn encrypt_at_cost(
 /// each reading that is tried: for a blocking thread.
 pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, Reading), BackupFileError> {
     let (header, body) = split(file)?;
-    let (keys, reading) = Keys::find(passphrase, header)?;
+    let (keys, variant) = Keys::find(passphrase, header)?;
     let parts = body.len().div_ceil(CHUNK + TAG) as u64;
     let mut plain = Zeroizing::new(Vec::with_capacity(body.len()));
     for (part, chunk) in (0_u64..).zip(body.chunks(CHUNK + TAG)) {
@@ -180,7 +180,7 @@ pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<
             None => return Err(keys.blame(header, chunk, part, parts)?),
         }
     }
-    if parts == 0 { Err(BackupFileError::CutShort { parts }) } else { Ok((plain, reading)) }
+    if parts == 0 { Err(BackupFileError::CutShort { parts }) } else { Ok((plain, variant)) }
 }
 
 fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), BackupFileError> {
@@ -226,10 +226,10 @@ struct Keys {
 
 impl Keys {
     fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, Reading), BackupFileError> {
-        for (reading, bytes) in passphrase.readings.iter() {
+        for (variant, bytes) in passphrase.variants.iter() {
             let keys = Self::derive(bytes, &header[SALT], header[12])?;
             if keys.check == header[KEY_CHECK] {
-                return Ok((keys, reading));
+                return Ok((keys, variant));
             }
         }
         Err(BackupFileError::WrongPassphrase)

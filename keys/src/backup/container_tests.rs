@@ -126,7 +126,7 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
     let utf16 = |text: String| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let of = |bytes: &[u8]| BackupPassphrase::new(&SecretFile::new(bytes.to_vec().into())).unwrap();
     let made = |passphrase: &BackupPassphrase| encrypt_at_cost(passphrase, b"plain", LOG_N);
-    let held = |passphrase: &BackupPassphrase, file: &[u8]| decrypt(passphrase, file).map(|(_, reading)| reading);
+    let held = |passphrase: &BackupPassphrase, file: &[u8]| decrypt(passphrase, file).map(|(_, variant)| variant);
     for (saved, without_the_file) in [
         (format!("\u{feff}{typed}").into_bytes(), Ok(Reading::Marked)),
         (utf16(format!("\u{feff}{typed}\r\n")), Ok(Reading::Utf16)),

@@ -3,20 +3,20 @@
 //! Changes arrive synchronously and in log order. A sealer may be slow or down, so data keys are unwrapped by a
 //! background task while their keys wait. A key that is in the keyring stays there whatever happens to the sealer.
 
-mod books;
-mod opening;
+mod index;
+mod probe;
 #[cfg(test)]
 mod tests;
-mod trial;
+mod unsealing;
 
 use crate::bls::SecretKey;
 use crate::keyring::Keyring;
 use crate::sealing::{PlainDataKey, Sealer, SealerError, Sealers, reseal, seal, unseal};
-use books::Books;
 use consigner_base::error::Error;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
+use index::DataKeyIndex;
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -109,78 +109,78 @@ pub struct Custody {
     keyring: Arc<Keyring>,
     sealers: Sealers,
     cluster_id: ClusterId,
-    books: Mutex<Books>,
+    index: Mutex<DataKeyIndex>,
     /// Told of every change that `run` or `settled` may wait for.
-    turned: watch::Sender<()>,
+    changed: watch::Sender<()>,
 }
 
 impl Custody {
     /// Nothing is opened before [`Self::run`].
     #[must_use]
     pub fn new(keyring: Arc<Keyring>, sealers: Sealers, cluster_id: ClusterId) -> Arc<Self> {
-        let (turned, _) = watch::channel(());
-        Arc::new(Self { keyring, sealers, cluster_id, books: Mutex::default(), turned })
+        let (changed, _) = watch::channel(());
+        Arc::new(Self { keyring, sealers, cluster_id, index: Mutex::default(), changed })
     }
 
     /// The whole state was replaced (start, snapshot): holds exactly these keys from here on.
     ///
     /// A key that is held already is not opened again: the same public key has the same secret.
     pub fn replace(self: &Arc<Self>, data_keys: Vec<DataKey>, keys: Vec<Arc<SealedKey>>) {
-        let mut books = self.books();
+        let mut index = self.index();
         let wanted: HashSet<PublicKey> = keys.iter().map(|sealed| sealed.public_key).collect();
         for public_key in self.keyring.public_keys() {
             if !wanted.contains(&public_key) {
-                self.release(&mut books, &public_key);
+                self.release(&mut index, &public_key);
             }
         }
-        books.replace_data_keys(data_keys);
+        index.replace_data_keys(data_keys);
         for sealed in keys {
-            if !self.keyring.is_sound(&sealed.public_key) {
-                self.take(&mut books, sealed);
+            if !self.keyring.is_usable(&sealed.public_key) {
+                self.take(&mut index, sealed);
             }
         }
-        drop(books);
-        self.turned.send_replace(());
+        drop(index);
+        self.changed.send_replace(());
     }
 
     /// A key was imported, or lies under another data key now.
     pub fn add(&self, sealed: &SealedKey, data_key: &DataKey) {
-        let mut books = self.books();
-        books.forget(&sealed.public_key);
-        books.add_data_key(data_key, true);
-        self.take(&mut books, Arc::new(sealed.clone()));
-        drop(books);
-        self.turned.send_replace(());
+        let mut index = self.index();
+        index.forget(&sealed.public_key);
+        index.add_data_key(data_key, true);
+        self.take(&mut index, Arc::new(sealed.clone()));
+        drop(index);
+        self.changed.send_replace(());
     }
 
     /// A key was deleted: no signature of it is handed out from here on.
     pub fn remove(self: &Arc<Self>, public_key: &PublicKey) {
-        let mut books = self.books();
-        books.forget(public_key);
-        self.release(&mut books, public_key);
-        drop(books);
-        self.turned.send_replace(());
+        let mut index = self.index();
+        index.forget(public_key);
+        self.release(&mut index, public_key);
+        drop(index);
+        self.changed.send_replace(());
     }
 
     /// A data key was added to the state; [`Self::run`] opens it before anybody needs it.
     pub fn add_data_key(&self, data_key: &DataKey) {
-        self.books().add_data_key(data_key, true);
-        self.turned.send_replace(());
+        self.index().add_data_key(data_key, true);
+        self.changed.send_replace(());
     }
 
     /// A data key was removed from the state; it is erased here.
     pub fn remove_data_key(&self, id: &[u8; 16]) {
-        self.books().remove_data_key(id);
-        self.turned.send_replace(());
+        self.index().remove_data_key(id);
+        self.changed.send_replace(());
     }
 
     /// Returns once every key is held that can be opened now, and every signing call of removed keys has ended.
     ///
     /// Keys whose data key did not open at the last attempt are not waited for: [`Self::status`] names them.
     pub async fn settled(&self) {
-        let mut turned = self.turned.subscribe();
-        while !self.books().is_settled() {
-            if turned.changed().await.is_err() {
+        let mut changed = self.changed.subscribe();
+        while !self.index().is_settled() {
+            if changed.changed().await.is_err() {
                 return;
             }
         }
@@ -194,27 +194,27 @@ impl Custody {
             Some(kind) => self.sealer(kind)?,
         };
         let (record, open) = sealer.generate(&self.cluster_id).await?;
-        let mut books = self.books();
-        books.add_data_key(&record, false);
-        books.opened(&record.id, Arc::new(open));
+        let mut index = self.index();
+        index.add_data_key(&record, false);
+        index.opened(&record.id, Arc::new(open));
         Ok(record)
     }
 
     /// Forgets a data key that was made here and did not get into the state.
     pub fn discard_data_key(&self, id: &[u8; 16]) {
-        self.books().discard_data_key(id);
+        self.index().discard_data_key(id);
     }
 
     /// Opens a data key of the state now, if it is not open yet.
     pub async fn open_data_key(&self, data_key: &DataKey) -> Result<(), CustodyError> {
-        if self.books().open(&data_key.id).is_some() {
+        if self.index().open(&data_key.id).is_some() {
             return Ok(());
         }
         let open = self.unwrap(data_key).await?;
         // Not brought back if it was removed from the state meanwhile.
-        self.books().opened(&data_key.id, Arc::new(open));
+        self.index().opened(&data_key.id, Arc::new(open));
         // Keys may have been waiting for it.
-        self.turned.send_replace(());
+        self.changed.send_replace(());
         Ok(())
     }
 
@@ -234,7 +234,7 @@ impl Custody {
     /// Whether a data key is open here.
     #[must_use]
     pub fn is_open(&self, data_key: &[u8; 16]) -> bool {
-        self.books().open(data_key).is_some()
+        self.index().open(data_key).is_some()
     }
 
     /// The configured sealers.
@@ -254,7 +254,7 @@ impl Custody {
     pub fn status(&self) -> CustodyStatus {
         let current =
             |data_key: &DataKey| self.sealers.get(&data_key.sealer).is_some_and(|sealer| sealer.is_current(data_key));
-        let mut status = self.books().status(current);
+        let mut status = self.index().status(current);
         for sealer in self.sealers.iter() {
             status.sealers.entry(sealer.kind().to_owned()).or_default();
         }
@@ -280,23 +280,23 @@ impl Custody {
     }
 
     fn open(&self, data_key: &[u8; 16]) -> Result<Arc<PlainDataKey>, CustodyError> {
-        self.books().open(data_key).ok_or(CustodyError::NotOpen { data_key: *data_key })
+        self.index().open(data_key).ok_or(CustodyError::NotOpen { data_key: *data_key })
     }
 
     /// Into the keyring if its data key is open, into the books if not.
-    fn take(&self, books: &mut Books, sealed: Arc<SealedKey>) {
-        match books.open(&sealed.data_key) {
+    fn take(&self, index: &mut DataKeyIndex, sealed: Arc<SealedKey>) {
+        match index.open(&sealed.data_key) {
             Some(data_key) => {
                 let opened = unseal(&data_key, &self.cluster_id, &sealed);
-                self.hold(books, &sealed, opened);
+                self.hold(index, &sealed, opened);
             }
             // Held already, so nothing waits for it: it was resealed.
-            None if self.keyring.is_sound(&sealed.public_key) => {}
-            None => books.wait(sealed),
+            None if self.keyring.is_usable(&sealed.public_key) => {}
+            None => index.wait(sealed),
         }
     }
 
-    fn hold(&self, books: &mut Books, sealed: &SealedKey, opened: Result<SecretKey, Error>) {
+    fn hold(&self, index: &mut DataKeyIndex, sealed: &SealedKey, opened: Result<SecretKey, Error>) {
         match opened {
             Ok(secret) => {
                 self.keyring.hold(sealed.public_key, &secret);
@@ -304,33 +304,33 @@ impl Custody {
             Err(error) => {
                 metrics::counter!("consigner_keys_not_opened_total").increment(1);
                 tracing::error!(validator = %sealed.public_key, %error, "a key of the cluster does not open here");
-                if !self.keyring.is_sound(&sealed.public_key) {
-                    books.failed(sealed.public_key, error);
+                if !self.keyring.is_usable(&sealed.public_key) {
+                    index.failed(sealed.public_key, error);
                 }
             }
         }
     }
 
     /// The first poll makes the key unusable; the rest waits for signing calls under way, whose result is dropped.
-    fn release(self: &Arc<Self>, books: &mut Books, public_key: &PublicKey) {
+    fn release(self: &Arc<Self>, index: &mut DataKeyIndex, public_key: &PublicKey) {
         let keyring = Arc::clone(&self.keyring);
         let public_key = *public_key;
         let mut removal = async move { keyring.remove(&public_key).await }.boxed();
         if (&mut removal).now_or_never().is_some() {
             return;
         }
-        books.releasing += 1;
+        index.releasing += 1;
         let custody = Arc::clone(self);
         tokio::spawn(async move {
             removal.await;
-            custody.books().releasing -= 1;
-            custody.turned.send_replace(());
+            custody.index().releasing -= 1;
+            custody.changed.send_replace(());
         });
     }
 
-    fn books(&self) -> MutexGuard<'_, Books> {
+    fn index(&self) -> MutexGuard<'_, DataKeyIndex> {
         // Plain assignments under the lock: a panic leaves nothing half done that the next caller could trip over.
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -103,10 +103,10 @@ impl Lab {
 }
 
 async fn until(custody: &Custody, what: &str, holds: impl Fn(&CustodyStatus) -> bool) {
-    let mut turned = custody.turned.subscribe();
+    let mut changed = custody.changed.subscribe();
     let wait = async {
         while !holds(&custody.status()) {
-            turned.changed().await.unwrap();
+            changed.changed().await.unwrap();
         }
     };
     tokio::time::timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{what}: {:?}", custody.status()));
@@ -236,8 +236,8 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
 }
 
 /// Why the sealer failed, once a whole trial has begun and ended.
-async fn after_a_trial(custody: &Custody) -> Option<String> {
-    tokio::time::sleep(trial::TRIAL_INTERVAL * 2).await;
+async fn after_a_probe(custody: &Custody) -> Option<String> {
+    tokio::time::sleep(probe::PROBE_INTERVAL * 2).await;
     custody.status().sealers["local"].clone()
 }
 
@@ -247,16 +247,16 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
     let node = &lab.custody;
     let file = lab.folder.path().join("key");
     tokio::spawn(node.clone().watch());
-    assert_eq!(after_a_trial(node).await, None);
+    assert_eq!(after_a_probe(node).await, None);
     lab.sealer.down.send_replace(true);
-    assert!(after_a_trial(node).await.unwrap().contains("test:Decrypt"), "though it wraps nothing yet");
+    assert!(after_a_probe(node).await.unwrap().contains("test:Decrypt"), "though it wraps nothing yet");
     lab.sealer.down.send_replace(false);
     let (data_key, keys) = lab.data_key_with(0..1).await;
     node.replace(vec![data_key], keys);
-    assert_eq!(after_a_trial(node).await, None);
+    assert_eq!(after_a_probe(node).await, None);
 
     lab.sealer.down.send_replace(true);
-    assert!(after_a_trial(node).await.unwrap().contains("test:Decrypt"));
+    assert!(after_a_probe(node).await.unwrap().contains("test:Decrypt"));
     let data_key = &node.status().data_keys[0];
     assert!(data_key.open && data_key.error.is_some(), "{data_key:?}");
     assert_eq!((node.not_ready(), node.keyring().len()), (None, 1));
@@ -264,17 +264,17 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
 
     let aside = lab.folder.path().join("aside");
     std::fs::rename(&file, &aside).unwrap();
-    assert!(after_a_trial(node).await.unwrap().contains("cannot read the key file"));
+    assert!(after_a_probe(node).await.unwrap().contains("cannot read the key file"));
     LocalSealer::create_key_file(&file).unwrap();
-    assert!(after_a_trial(node).await.unwrap().contains("holds another key"));
+    assert!(after_a_probe(node).await.unwrap().contains("holds another key"));
     std::fs::rename(&aside, &file).unwrap();
-    assert_eq!(after_a_trial(node).await, None);
+    assert_eq!(after_a_probe(node).await, None);
 }
 
 #[test]
 fn only_the_first_failure_and_the_recovery_are_news() {
-    let mut books = Books::default();
+    let mut index = DataKeyIndex::default();
     let faults = [None, Some("denied"), Some("sealed"), None, None];
-    let news = faults.map(|fault| books.tried("local", fault.map(str::to_owned), Vec::new()).is_some());
-    assert_eq!(news, [false, true, false, true, false]);
+    let transition = faults.map(|fault| index.record_probe("local", fault.map(str::to_owned), Vec::new()).is_some());
+    assert_eq!(transition, [false, true, false, true, false]);
 }

@@ -2,8 +2,8 @@
 //!
 //! There is no other way to a signature, and no way to read a secret back.
 
-mod held;
 mod pool;
+mod store;
 #[cfg(test)]
 mod tests;
 
@@ -14,8 +14,8 @@ use consigner_base::error::Error;
 use consigner_rules::SignPermit;
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey, Signature};
-use held::Keys;
-use pool::{Pool, Work};
+use pool::{Pool, SignJob};
+use store::KeyStore;
 
 pub use pool::Urgency;
 use std::fmt;
@@ -67,7 +67,7 @@ pub enum SignError {
 
 /// The keys of one node.
 pub struct Keyring {
-    keys: Arc<Keys>,
+    keys: Arc<KeyStore>,
     pool: Pool,
 }
 
@@ -75,7 +75,7 @@ impl Keyring {
     /// Starts the signing threads. Dropping the keyring ends them after the signature at hand.
     pub fn new(options: &KeyringOptions) -> io::Result<Self> {
         let roots = RootCache::new(options.hashed_roots);
-        Ok(Self { keys: Arc::new(Keys::new()), pool: Pool::start(options.threads, options.queue, roots)? })
+        Ok(Self { keys: Arc::new(KeyStore::new()), pool: Pool::start(options.threads, options.queue, roots)? })
     }
 
     /// Signs what the permit allows, with the permit's key: the one way to a signature.
@@ -90,7 +90,7 @@ impl Keyring {
     pub async fn sign_with(&self, permit: SignPermit, urgency: Urgency) -> Result<Signature, SignError> {
         let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
         let (reply, answer) = oneshot::channel();
-        self.pool.submit(Work { permit, hold: hold.clone(), reply }, urgency)?;
+        self.pool.submit(SignJob { permit, hold: hold.clone(), reply }, urgency)?;
         let answer = answer.await;
         // S6: a signature of a key that was removed meanwhile is dropped here, not handed out. `remove` waits for
         // `hold`, which lives until this call has ended.
@@ -114,8 +114,8 @@ impl Keyring {
     }
 
     /// Whether the key is held and its secret is not known to be another key's.
-    pub(crate) fn is_sound(&self, public_key: &PublicKey) -> bool {
-        self.keys.is_sound(public_key)
+    pub(crate) fn is_usable(&self, public_key: &PublicKey) -> bool {
+        self.keys.is_usable(public_key)
     }
 
     /// Removes a key; whether it was held. Returns when every signing call that held it has ended.

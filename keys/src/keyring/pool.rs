@@ -3,7 +3,7 @@
 //! A signature is 200 to 400 us of computation, too long for the threads that serve the network.
 
 use super::SignError;
-use super::held::Hold;
+use super::store::KeyGuard;
 use crate::bls;
 use crate::root_cache::RootCache;
 use consigner_rules::{SignPermit, Signature};
@@ -26,9 +26,9 @@ pub enum Urgency {
 }
 
 /// One signature to make.
-pub(super) struct Work {
+pub(super) struct SignJob {
     pub(super) permit: SignPermit,
-    pub(super) hold: Hold,
+    pub(super) hold: KeyGuard,
     pub(super) reply: oneshot::Sender<Result<Signature, SignError>>,
 }
 
@@ -39,26 +39,26 @@ pub(super) struct Pool {
 }
 
 struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     filled: Condvar,
     limit: usize,
 }
 
-struct State {
-    waiting: Waiting<Work>,
+struct QueueState {
+    waiting: PriorityQueue<SignJob>,
     open: bool,
 }
 
 /// One FIFO queue for each [`Urgency`], the most urgent first.
-struct Waiting<T>([VecDeque<T>; 3]);
+struct PriorityQueue<T>([VecDeque<T>; 3]);
 
-impl<T> Default for Waiting<T> {
+impl<T> Default for PriorityQueue<T> {
     fn default() -> Self {
         Self(Default::default())
     }
 }
 
-impl<T> Waiting<T> {
+impl<T> PriorityQueue<T> {
     fn len(&self) -> usize {
         self.0.iter().map(VecDeque::len).sum()
     }
@@ -74,7 +74,7 @@ impl<T> Waiting<T> {
 
 impl Pool {
     pub(super) fn start(threads: usize, limit: usize, roots: RootCache) -> io::Result<Self> {
-        let state = Mutex::new(State { waiting: Waiting::default(), open: true });
+        let state = Mutex::new(QueueState { waiting: PriorityQueue::default(), open: true });
         let queue = Arc::new(Queue { state, filled: Condvar::new(), limit: limit.max(1) });
         // Built before the first thread starts, so that a failure half-way ends those already running.
         let mut pool = Self { queue, roots: Arc::new(roots), threads: Vec::new() };
@@ -87,7 +87,7 @@ impl Pool {
         Ok(pool)
     }
 
-    pub(super) fn submit(&self, work: Work, urgency: Urgency) -> Result<(), SignError> {
+    pub(super) fn submit(&self, work: SignJob, urgency: Urgency) -> Result<(), SignError> {
         let mut state = self.queue.lock();
         if !state.open {
             return Err(SignError::Stopped);
@@ -133,7 +133,7 @@ impl Queue {
             if work.reply.is_closed() || work.hold.is_removed() {
                 continue;
             }
-            let Work { permit, hold, reply } = work;
+            let SignJob { permit, hold, reply } = work;
             let answer = sign(&permit, &hold, roots);
             // Before the caller is told, who holds the key as well: the secret is out of use here.
             drop(hold);
@@ -142,7 +142,7 @@ impl Queue {
         }
     }
 
-    fn next(&self) -> Option<Work> {
+    fn next(&self) -> Option<SignJob> {
         let mut state = self.lock();
         loop {
             if let Some(work) = state.waiting.pop() {
@@ -155,12 +155,12 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn sign(permit: &SignPermit, hold: &Hold, roots: &RootCache) -> Result<Signature, SignError> {
+fn sign(permit: &SignPermit, hold: &KeyGuard, roots: &RootCache) -> Result<Signature, SignError> {
     let secret = hold.secret_of(permit.public_key()).ok_or(SignError::Mismatch)?;
     Ok(bls::sign_hashed(&secret, &roots.hashed(permit.signing_root())))
 }
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn what_is_urgent_comes_first_and_the_rest_in_its_order() {
-        let mut waiting = Waiting::default();
+        let mut waiting = PriorityQueue::default();
         for (urgency, name) in [
             (Urgency::Low, "first low"),
             (Urgency::Middle, "first middle"),

@@ -133,7 +133,7 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
     assert!(poll(call.as_mut()).is_pending());
     drop(frozen);
     // The thread has let go of the key, so the signature lies ready; only the caller holds the key still.
-    wait_until(|| keyring.pool.roots.knows(&root(1)) && keyring.keys.holds(&name) == 1);
+    wait_until(|| keyring.pool.roots.knows(&root(1)) && keyring.keys.guards(&name) == 1);
 
     let mut removal = pin!(keyring.remove(&name));
     assert!(poll(removal.as_mut()).is_pending(), "a signing call is under way");
@@ -256,7 +256,7 @@ async fn work_that_nobody_waits_for_is_not_done() {
     assert_eq!(within(first.as_mut()).await, Ok(expected(0, &root(1))));
     assert_eq!(within(keyring.sign(permit(names[0], root(3)))).await, Ok(expected(0, &root(3))));
     assert!(!keyring.pool.roots.knows(&root(2)));
-    assert_eq!(keyring.keys.holds(&names[0]), 0);
+    assert_eq!(keyring.keys.guards(&names[0]), 0);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Why a keystore is refused. Errors never hold a password, a key or decrypted bytes.
 
-use super::room::NoRoom;
+use super::memory_limit::InsufficientMemory;
 
 /// Why a keystore is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -10,7 +10,7 @@ pub enum KeystoreError {
     Structure(String),
     /// The key derivation would get the process killed.
     #[error("{0}, or run `consigner keys import` on a machine with more memory")]
-    NoRoom(NoRoom),
+    InsufficientMemory(InsufficientMemory),
     /// A wrong password cannot be told from an altered file.
     #[error("wrong password, or the keystore was altered (its checksum does not match)")]
     WrongPassword,

@@ -9,9 +9,9 @@
 mod document;
 mod error;
 mod kdf;
+mod memory_limit;
 mod password;
 mod pool;
-mod room;
 #[cfg(test)]
 mod tests;
 
@@ -26,10 +26,10 @@ use document::Field;
 pub use error::KeystoreError;
 use kdf::DERIVED_BYTES;
 pub use kdf::{KDF_MEMORY_BYTES_MAX, Kdf, PBKDF2_ROUNDS_MAX, SCRYPT_PARALLELISM_MAX};
+pub use memory_limit::{InsufficientMemory, MemoryLimit, SPARE_BYTES};
 pub(crate) use password::Lines;
 pub use password::Password;
 pub use pool::DecryptPool;
-pub use room::{NoRoom, Room, SPARE_BYTES};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::fmt;
@@ -110,7 +110,7 @@ impl Keystore {
         let salt = random::<SALT_BYTES>().map_err(KeystoreError::other)?;
         let iv = random::<IV_BYTES>().map_err(KeystoreError::other)?;
         let uuid = uuid::Builder::from_random_bytes(random().map_err(KeystoreError::other)?).into_uuid();
-        let key = kdf.derive(password.readings().first(), &salt)?;
+        let key = kdf.derive(password.variants().first(), &salt)?;
         let mut ciphertext = payload.to_vec();
         apply_cipher(&key, &iv, &mut ciphertext);
         Ok(Self {
@@ -134,7 +134,7 @@ impl Keystore {
 
     /// As [`Self::decrypt`], with the reading of the password that held.
     fn open(&self, password: &Password) -> Result<(SecretKey, Reading), KeystoreError> {
-        let (payload, reading) = self.decrypt_payload(password)?;
+        let (payload, variant) = self.decrypt_payload(password)?;
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
         let bytes = bytes.map_err(|_| {
             KeystoreError::Other(format!("it decrypts to {} bytes; a validator's secret key has 32", payload.len()))
@@ -146,19 +146,19 @@ impl Keystore {
                 "the keystore names {named} but holds the key of {}",
                 secret.public_key()
             ))),
-            Some(_) | None => Ok((secret, reading)),
+            Some(_) | None => Ok((secret, variant)),
         }
     }
 
     /// Opens a keystore that may hold anything.
     pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<(Payload, Reading), KeystoreError> {
-        for (reading, bytes) in password.readings().iter() {
+        for (variant, bytes) in password.variants().iter() {
             let key = self.kdf.derive(bytes, &self.salt)?;
             //= EIP-2335: "The password is correct if and only if the checksum matches"
             if bool::from(checksum(&key, &self.ciphertext).ct_eq(&self.checksum)) {
                 let mut payload = Zeroizing::new(self.ciphertext.clone());
                 apply_cipher(&key, &self.iv, &mut payload);
-                return Ok((payload, reading));
+                return Ok((payload, variant));
             }
         }
         Err(KeystoreError::WrongPassword)

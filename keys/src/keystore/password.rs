@@ -1,6 +1,6 @@
 //! Passwords as EIP-2335 wants them, and as editors and older tools have changed them.
 
-use crate::secret_file::{Reading, Readings, SecretFile, first_line};
+use crate::secret_file::{Reading, SecretFile, Variants, first_line};
 use consigner_base::text::NotText;
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}
 /// A password with its readings: one for plain ASCII, never more than seven. The first encrypts. Clones share one piece
 /// of memory, which is erased with the last of them.
 #[derive(Clone)]
-pub struct Password(Arc<Readings>);
+pub struct Password(Arc<Variants>);
 
 /// What of a file with several lines is tried first.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,8 +47,8 @@ impl Password {
 
     fn of(text: &str, saved: &[u8], lines: Lines) -> Self {
         let line = first_line(text);
-        let mut readings = Readings::default();
-        let mut add = |reading, text: &str| readings.add(reading, normalised(text).as_bytes());
+        let mut variants = Variants::default();
+        let mut add = |variant, text: &str| variants.add(variant, normalised(text).as_bytes());
         add(Reading::Plain, if lines == Lines::All { text } else { line });
         add(Reading::FirstLine, line);
         add(Reading::AllLines, text);
@@ -59,10 +59,10 @@ impl Password {
         }
         if !line.is_ascii() {
             let bare = line.nfkd().filter(|character| canonical_combining_class(*character) == 0);
-            readings.add(Reading::WithoutAccents, printable(bare, line).as_bytes());
-            readings.add(Reading::NotNormalised, printable(line.nfc(), line).as_bytes());
+            variants.add(Reading::WithoutAccents, printable(bare, line).as_bytes());
+            variants.add(Reading::NotNormalised, printable(line.nfc(), line).as_bytes());
         }
-        Self(Arc::new(readings))
+        Self(Arc::new(variants))
     }
 
     /// Whether nothing is left after normalisation.
@@ -72,7 +72,7 @@ impl Password {
     }
 
     /// The bytes for the key derivation.
-    pub(super) fn readings(&self) -> &Readings {
+    pub(super) fn variants(&self) -> &Variants {
         &self.0
     }
 }
@@ -110,8 +110,8 @@ fn from_windows_1252(bytes: &[u8]) -> Zeroizing<String> {
 impl Password {
     /// Exactly these bytes, as another tool may have put them into the key derivation.
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
-        let mut readings = Readings::default();
-        readings.add(Reading::Plain, bytes);
-        Self(Arc::new(readings))
+        let mut variants = Variants::default();
+        variants.add(Reading::Plain, bytes);
+        Self(Arc::new(variants))
     }
 }

@@ -5,7 +5,7 @@
 //! whoever waits holds the keystore, so callers bound how many wait.
 
 use super::error::KeystoreError;
-use super::room::{NoRoom, Room, SPARE_BYTES};
+use super::memory_limit::{InsufficientMemory, MemoryLimit, SPARE_BYTES};
 use super::{Keystore, Password, Payload};
 use crate::bls::SecretKey;
 use crate::secret_file::Reading;
@@ -33,7 +33,7 @@ pub struct DecryptPool {
     memory: Arc<Semaphore>,
     memory_units_max: u32,
     /// Looks at the memory limit of the process.
-    room: Arc<dyn Fn() -> Option<Room> + Send + Sync>,
+    memory_limit: Arc<dyn Fn() -> Option<MemoryLimit> + Send + Sync>,
     /// Bytes that the running decryptions take.
     running: watch::Sender<u64>,
     /// Held while looking at the limit; counts the pauses since the last decryption began.
@@ -66,7 +66,7 @@ impl DecryptPool {
             threads_max: threads,
             memory: Arc::new(Semaphore::new(units as usize)),
             memory_units_max: units,
-            room: Arc::new(Room::now),
+            memory_limit: Arc::new(MemoryLimit::now),
             running: watch::Sender::new(0),
             pauses: Arc::default(),
         }
@@ -102,7 +102,7 @@ impl DecryptPool {
         work: impl FnOnce(&Keystore) -> Result<T, KeystoreError> + Send + 'static,
     ) -> Result<T, KeystoreError> {
         let share = self.admit(keystore.memory_bytes()).await?;
-        let running = self.fit(keystore.memory_bytes()).await.map_err(KeystoreError::NoRoom)?;
+        let running = self.fit(keystore.memory_bytes()).await.map_err(KeystoreError::InsufficientMemory)?;
         let done = tokio::task::spawn_blocking(move || {
             let result = work(&keystore);
             if running.bytes > 0 {
@@ -132,14 +132,16 @@ impl DecryptPool {
     }
 
     /// Waits until a decryption fits into the memory limit; refuses one that does not fit alone.
-    async fn fit(&self, bytes: u64) -> Result<Running, NoRoom> {
+    async fn fit(&self, bytes: u64) -> Result<Running, InsufficientMemory> {
         if bytes > 0 {
             let mut pauses = self.pauses.lock().await;
             let mut ended = self.running.subscribe();
             loop {
                 // Those that run may not have touched their memory yet, so they count in full beside what is in use.
                 let running = *ended.borrow_and_update();
-                match (self.room)().map_or(Ok(()), |room| room.admits(bytes, running + SPARE_BYTES)) {
+                match (self.memory_limit)()
+                    .map_or(Ok(()), |memory_limit| memory_limit.admits(bytes, running + SPARE_BYTES))
+                {
                     Ok(()) => break,
                     Err(_) if running > 0 => drop(ended.changed().await),
                     Err(refusal) if *pauses >= RELEASE_PAUSES_MAX => return Err(refusal),

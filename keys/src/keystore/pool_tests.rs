@@ -2,7 +2,7 @@
 
 use super::DecryptPool;
 use crate::development::interop_secret;
-use crate::keystore::{Kdf, Keystore, KeystoreError, NoRoom, Password, Room, SPARE_BYTES};
+use crate::keystore::{InsufficientMemory, Kdf, Keystore, KeystoreError, MemoryLimit, Password, SPARE_BYTES};
 use std::future::Future;
 use std::num::NonZeroUsize;
 use std::pin::pin;
@@ -160,8 +160,9 @@ async fn a_caller_that_goes_away_gives_its_place_back() {
 
 #[tokio::test]
 async fn only_what_fits_into_the_limit_of_the_process_runs_at_once() {
-    let room = || Room { limit: SPARE_BYTES + (13 << 20), in_use: 10 << 20, source: "memory.max".into() };
-    let pool = DecryptPool { room: Arc::new(move || Some(room())), ..pool(8, 1024) };
+    let memory_limit =
+        || MemoryLimit { limit: SPARE_BYTES + (13 << 20), in_use: 10 << 20, source: "memory.max".into() };
+    let pool = DecryptPool { memory_limit: Arc::new(move || Some(memory_limit())), ..pool(8, 1024) };
     let mut gate = Gate::start(&pool, &[Kdf::Scrypt { log_n: 11, r: 8, p: 1 }; 2]);
     let first = gate.next_start().await;
     assert_eq!((pool.threads.available_permits(), *pool.running.borrow()), (6, 2 << 20), "the second waits");
@@ -170,6 +171,9 @@ async fn only_what_fits_into_the_limit_of_the_process_runs_at_once() {
     gate.release_all();
     let too_large = keystore(Kdf::Scrypt { log_n: 12, r: 8, p: 1 });
     let error = pool.decrypt(too_large, Password::new("p")).await.unwrap_err();
-    assert_eq!(error, KeystoreError::NoRoom(NoRoom { needed: 4 << 20, room: room() }));
+    assert_eq!(
+        error,
+        KeystoreError::InsufficientMemory(InsufficientMemory { needed: 4 << 20, memory_limit: memory_limit() })
+    );
     assert_eq!(*pool.running.borrow(), 0);
 }

@@ -38,17 +38,17 @@ fn a_password_file_opens_what_any_of_its_readings_encrypted() {
         (b"Tur", "Tu\u{308}r", None),
         (b"door\nMay", "May", None),
     ];
-    for (file, encrypted_with, reading) in cases {
+    for (file, encrypted_with, variant) in cases {
         let password = Password::verbatim(encrypted_with.as_bytes());
         let keystore = Keystore::encrypt(&interop_secret(0), &password, "", Kdf::Pbkdf2 { c: 1 }).unwrap();
         let password = Password::of_file(&SecretFile::new(file.to_vec().into()), Lines::All).unwrap();
-        assert_eq!(keystore.open(&password).ok().map(|(_, reading)| reading), reading, "{file:?}");
+        assert_eq!(keystore.open(&password).ok().map(|(_, variant)| variant), variant, "{file:?}");
     }
 }
 
 #[test]
 fn only_readings_that_differ_cost_a_key_derivation() {
-    let count = |text| Password::new(text).readings().iter().count();
+    let count = |text| Password::new(text).variants().iter().count();
     assert_eq!(count("correct horse\r\n"), 1);
     assert_eq!(count("\u{feff} Tür \nsince May"), 7);
 }

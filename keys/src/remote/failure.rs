@@ -69,7 +69,7 @@ impl Failure {
 
     /// Whether the same call can succeed a moment later, without anybody's doing.
     #[must_use]
-    pub const fn retry_helps(self) -> bool {
+    pub const fn is_retryable(self) -> bool {
         self.is_outage() || matches!(self, Self::Throttled | Self::Lagging)
     }
 
@@ -81,7 +81,7 @@ impl Failure {
 
     /// Whether the same call can succeed later, perhaps after somebody restored the service or the access to it.
     #[must_use]
-    pub const fn may_pass(self) -> bool {
+    pub const fn is_transient(self) -> bool {
         !matches!(self, Self::Refused | Self::Malformed)
     }
 }

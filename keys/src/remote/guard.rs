@@ -19,11 +19,11 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// The longest `Retry-After` that is obeyed: a wrong header must not keep a node from its keys for hours.
 pub(super) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// How long a throttled call is repeated: quotas count per second unless they say otherwise.
-pub(super) const THROTTLED_PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const THROTTLED_WAIT_MAX: Duration = Duration::from_secs(4);
 /// How long a call waits if the service says when to come back.
-pub(super) const TOLD_PATIENCE: Duration = Duration::from_secs(15);
+pub(super) const RETRY_AFTER_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long a bulk read waits without any progress: longer than a quota per minute, or an election.
-pub(super) const BULK_PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const BULK_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// A call, for errors and metrics.
 #[derive(Debug, Clone, Copy)]
@@ -60,15 +60,15 @@ pub(crate) struct Guard {
     endpoint: String,
     deadline: Duration,
     workload: Workload,
-    state: Mutex<State>,
+    state: Mutex<GuardState>,
 }
 
-struct State {
+struct GuardState {
     breaker: Breaker,
     /// What opened the circuit, for the error of calls that are not made.
     last_failure: String,
     /// The end of the pause that the service asked for.
-    quiet_until: Option<Instant>,
+    paused_until: Option<Instant>,
     /// Since when every attempt was throttled or met an outage.
     stalled_since: Option<Instant>,
     /// Whether the service was ever reached. A wrong address is not worth waiting for.
@@ -86,10 +86,10 @@ impl Guard {
         workload: Workload,
     ) -> Self {
         metrics::gauge!("consigner_sealer_breaker_open", "sealer" => service).set(0.0);
-        let state = State {
+        let state = GuardState {
             breaker: Breaker::new(deadline),
             last_failure: String::new(),
-            quiet_until: None,
+            paused_until: None,
             stalled_since: None,
             was_reached: false,
             has_throttled: false,
@@ -113,7 +113,7 @@ impl Guard {
             if !matches!(error.failure, Failure::Throttled | Failure::CircuitOpen(_)) {
                 attempts += 1;
             }
-            let pause = told(&error).unwrap_or_default() + full_jitter(backoff.next_pause());
+            let pause = requested_pause(&error).unwrap_or_default() + full_jitter(backoff.next_pause());
             if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, began, pause) {
                 return Err(error);
             }
@@ -124,19 +124,19 @@ impl Guard {
     /// Whether a call that `began` then is tried again after this pause.
     fn is_worth_waiting(&self, error: &CallError, began: Instant, pause: Duration) -> bool {
         let state = self.state();
-        let is_within = |since: Instant, patience| since.elapsed() + pause <= patience;
+        let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
         let is_held_back = error.failure == Failure::Throttled || state.breaker.is_open();
-        if !error.failure.retry_helps() && !matches!(error.failure, Failure::CircuitOpen(_)) {
+        if !error.failure.is_retryable() && !matches!(error.failure, Failure::CircuitOpen(_)) {
             false
         } else if self.workload == Workload::Bulk && is_held_back {
             // Counted for all calls together, or each of thousands would wait in its turn.
-            state.was_reached && is_within(state.stalled_since.unwrap_or_else(Instant::now), BULK_PATIENCE)
+            state.was_reached && is_within(state.stalled_since.unwrap_or_else(Instant::now), BULK_WAIT_MAX)
         } else if state.breaker.is_open() {
             false
         } else if error.retry_after.is_some() {
-            is_within(began, TOLD_PATIENCE)
+            is_within(began, RETRY_AFTER_WAIT_MAX)
         } else {
-            error.failure != Failure::Throttled || is_within(began, THROTTLED_PATIENCE)
+            error.failure != Failure::Throttled || is_within(began, THROTTLED_WAIT_MAX)
         }
     }
 
@@ -162,7 +162,7 @@ impl Guard {
     fn admit(&self, call: Call<'_>) -> Result<(), CallError> {
         let mut state = self.state();
         let now = Instant::now();
-        if let Some(left) = state.quiet_until.filter(|until| now < *until).map(|until| until - now) {
+        if let Some(left) = state.paused_until.filter(|until| now < *until).map(|until| until - now) {
             let hint = format!("{} asks for a pause of {} ms more", self.endpoint, left.as_millis());
             return Err(CallError { retry_after: Some(left), ..call.failed(Failure::Throttled, hint, None) });
         }
@@ -184,7 +184,7 @@ impl Guard {
         let is_open = state.breaker.is_open();
         state.was_reached |= outage.is_none();
         state.stalled_since = outage.or(throttled).map(|_| state.stalled_since.unwrap_or(now));
-        state.quiet_until = state.quiet_until.max(throttled.and_then(told).map(|pause| now + pause));
+        state.paused_until = state.paused_until.max(throttled.and_then(requested_pause).map(|pause| now + pause));
         if let Some(error) = outage {
             state.last_failure = error.to_string();
         }
@@ -212,13 +212,13 @@ impl Guard {
         .increment(1);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, GuardState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The pause that an error asks for, as far as it is obeyed.
-fn told(error: &CallError) -> Option<Duration> {
+fn requested_pause(error: &CallError) -> Option<Duration> {
     error.retry_after.map(|pause| pause.min(RETRY_AFTER_MAX))
 }
 

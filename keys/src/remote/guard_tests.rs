@@ -4,8 +4,8 @@
 use super::breaker::{FAILURES_MAX, PAUSE_MAX, PAUSE_MIN};
 use super::failure::{CallError, Failure};
 use super::guard::{
-    ATTEMPT_DEADLINE, ATTEMPTS_MAX, BULK_PATIENCE, Call, Guard, RETRY_AFTER_MAX, THROTTLED_PATIENCE, TOLD_PATIENCE,
-    Workload, retry_after,
+    ATTEMPT_DEADLINE, ATTEMPTS_MAX, BULK_WAIT_MAX, Call, Guard, RETRY_AFTER_MAX, RETRY_AFTER_WAIT_MAX,
+    THROTTLED_WAIT_MAX, Workload, retry_after,
 };
 use futures::stream::{self, StreamExt as _};
 use std::cell::Cell;
@@ -88,7 +88,7 @@ async fn a_service_that_keeps_failing_is_left_alone_and_probed() {
     let error = result.unwrap_err();
     assert_eq!((error.failure, attempts), (Failure::CircuitOpen(PAUSE_MIN), 0));
     assert!(error.to_string().contains("last failure: kms:Decrypt for alias/test failed on the side"), "{error}");
-    assert!(error.failure.may_pass());
+    assert!(error.failure.is_transient());
 
     tokio::time::advance(PAUSE_MIN).await;
     assert_eq!(call(&guard, Failure::Service, u32::MAX).await.1, 1, "one probe, no retries");
@@ -107,7 +107,7 @@ async fn a_service_that_throttles_or_lags_opens_no_circuit() {
             let began = Instant::now();
             let (result, attempts) = call(&guard, failure, u32::MAX).await;
             assert_eq!(result.unwrap_err().failure, failure);
-            assert!(attempts >= ATTEMPTS_MAX && began.elapsed() < THROTTLED_PATIENCE + Duration::from_secs(1));
+            assert!(attempts >= ATTEMPTS_MAX && began.elapsed() < THROTTLED_WAIT_MAX + Duration::from_secs(1));
         }
         assert_eq!(call(&guard, failure, 0).await.0.unwrap(), 1);
     }
@@ -124,7 +124,7 @@ async fn told_to_wait(guard: &Guard, pause: Duration) -> Result<Instant, CallErr
 async fn nobody_calls_before_the_time_that_the_service_names() {
     let guard = guard();
     let began = Instant::now();
-    let pause = TOLD_PATIENCE / 2;
+    let pause = RETRY_AFTER_WAIT_MAX / 2;
     let other = guard.call(CALL, || async { Ok(Instant::now()) });
     let (first, other) = futures::join!(told_to_wait(&guard, pause), other);
     assert!(first.unwrap() >= began + pause && other.unwrap() >= began + pause);
@@ -173,7 +173,7 @@ async fn a_bulk_read_waits_out_a_quota_or_an_election_but_not_for_ever() {
     for failure in [Failure::Throttled, Failure::Service] {
         let began = Instant::now();
         assert_eq!(bulk(100, failure, day).await, 900);
-        assert!(began.elapsed() < 2 * BULK_PATIENCE, "{:?}", began.elapsed());
+        assert!(began.elapsed() < 2 * BULK_WAIT_MAX, "{:?}", began.elapsed());
     }
     let began = Instant::now();
     assert_eq!(bulk(0, Failure::Unreachable, day).await, 1000);
@@ -206,6 +206,6 @@ fn every_failure_says_something_of_its_own() {
     }
     texts.clear();
     for failure in all {
-        assert!(!failure.retry_helps() || failure.may_pass(), "{failure}");
+        assert!(!failure.is_retryable() || failure.is_transient(), "{failure}");
     }
 }

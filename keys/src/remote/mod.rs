@@ -6,9 +6,9 @@ pub(crate) mod aws;
 mod breaker;
 #[cfg(feature = "cloud")]
 pub(crate) mod cloud;
-#[cfg(feature = "rest")]
-mod config;
 mod failure;
+#[cfg(feature = "rest")]
+mod files;
 #[cfg(feature = "services")]
 pub(crate) mod guard;
 #[cfg(all(test, feature = "services"))]

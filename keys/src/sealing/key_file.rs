@@ -1,6 +1,6 @@
 //! The key file: 32 random bytes that only their owner may read.
 
-use crate::keystore::NoRoom;
+use crate::keystore::InsufficientMemory;
 use consigner_base::text;
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -20,7 +20,7 @@ pub enum KeyFileError {
     Read(PathBuf, #[source] io::Error),
     /// Stretching a passphrase would get the process killed.
     #[error(transparent)]
-    Memory(NoRoom),
+    Memory(InsufficientMemory),
     /// Anything else.
     #[error("{0}")]
     Unusable(String),

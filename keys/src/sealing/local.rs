@@ -15,7 +15,7 @@ use super::key_file::{self, KeyFileError};
 use super::passphrase::{self, PASSPHRASE_MEMORY_BYTES, Passphrase};
 use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
-use crate::keystore::{Room, SPARE_BYTES};
+use crate::keystore::{MemoryLimit, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
@@ -46,11 +46,11 @@ struct MasterFile {
     path: PathBuf,
     /// The one that wraps.
     key: MasterKey,
-    passphrase: Option<Stretched>,
+    passphrase: Option<DerivedKeys>,
 }
 
 /// What is kept of a passphrase.
-struct Stretched {
+struct DerivedKeys {
     cluster_id: ClusterId,
     digest: Slot,
     is_plain: bool,
@@ -78,16 +78,16 @@ impl LocalSealer {
     /// p 1, salted with the cluster id: 128 MiB and about half a second on the calling thread.
     pub fn from_passphrase_file(path: &Path, cluster_id: &ClusterId) -> Result<Self, KeyFileError> {
         let passphrase = Passphrase::read(path)?;
-        let stretched = Stretched {
+        let derived = DerivedKeys {
             cluster_id: *cluster_id,
             digest: Arena::new().store(&passphrase.digest()),
             is_plain: passphrase.is_plain,
-            others: passphrase.readings.iter().skip(1).map(|_| OnceLock::new()).collect(),
+            others: passphrase.variants.iter().skip(1).map(|_| OnceLock::new()).collect(),
         };
-        Ok(Self::of(path, &passphrase::key_of(passphrase.readings.first(), cluster_id), Some(stretched)))
+        Ok(Self::of(path, &passphrase::key_of(passphrase.variants.first(), cluster_id), Some(derived)))
     }
 
-    fn of(path: &Path, key: &[u8; 32], passphrase: Option<Stretched>) -> Self {
+    fn of(path: &Path, key: &[u8; 32], passphrase: Option<DerivedKeys>) -> Self {
         let file = MasterFile { path: path.to_owned(), key: MasterKey::new(key), passphrase };
         Self { current: Arc::new(file), previous: Vec::new() }
     }
@@ -175,29 +175,31 @@ impl LocalSealer {
 
 impl MasterFile {
     fn is_plain(&self) -> bool {
-        self.passphrase.as_ref().is_none_or(|stretched| stretched.is_plain)
+        self.passphrase.as_ref().is_none_or(|derived| derived.is_plain)
     }
 
     fn other_keys(&self) -> impl Iterator<Item = &MasterKey> {
-        self.passphrase.iter().flat_map(|stretched| &stretched.others).filter_map(OnceLock::get)
+        self.passphrase.iter().flat_map(|derived| &derived.others).filter_map(OnceLock::get)
     }
 
     /// Stretches one reading after the other until one fits, each at most once in the life of the process.
     fn search(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) {
-        let Some(Stretched { cluster_id, digest, others, .. }) = &self.passphrase else { return };
+        let Some(DerivedKeys { cluster_id, digest, others, .. }) = &self.passphrase else { return };
         // A file that is gone or changed is reported by `check`.
         let Some(passphrase) = Passphrase::read(&self.path).ok().filter(|now| now.digest() == digest.read()) else {
             return;
         };
         let file = self.path.display();
-        if let Some(why) = Room::now().and_then(|room| room.admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES).err()) {
+        if let Some(why) =
+            MemoryLimit::now().and_then(|memory_limit| memory_limit.admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES).err())
+        {
             tracing::warn!(%file, %why, "other readings of the passphrase are not tried");
             return;
         }
-        for ((reading, bytes), other) in passphrase.readings.iter().skip(1).zip(others) {
+        for ((variant, bytes), other) in passphrase.variants.iter().skip(1).zip(others) {
             if other.get_or_init(|| MasterKey::new(&passphrase::key_of(bytes, cluster_id))).fingerprint == *fingerprint
             {
-                tracing::warn!(%file, "a data key opens with {reading}");
+                tracing::warn!(%file, "a data key opens with {variant}");
                 return;
             }
         }
@@ -205,7 +207,7 @@ impl MasterFile {
 
     fn check(&self) -> Result<(), KeyFileError> {
         let is_same = match &self.passphrase {
-            Some(stretched) => Passphrase::read(&self.path)?.digest() == stretched.digest.read(),
+            Some(derived) => Passphrase::read(&self.path)?.digest() == derived.digest.read(),
             None => fingerprint(&*key_file::read(&self.path)?) == self.key.fingerprint,
         };
         if is_same {

@@ -4,7 +4,7 @@
 //! share a salt.
 
 use super::key_file::{self, KeyFileError};
-use crate::secret_file::{Readings, SecretFile};
+use crate::secret_file::{SecretFile, Variants};
 use consigner_rules::primitives::ClusterId;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
@@ -29,7 +29,7 @@ const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 /// A passphrase file. Its master key is made of the bytes as saved, whatever an editor added: a node of an earlier
 /// version knows no other reading, and must open what this one wraps. The other readings only open.
 pub(super) struct Passphrase {
-    pub(super) readings: Readings,
+    pub(super) variants: Variants,
     /// Whether the bytes are one line of text, and nothing else; random bytes count, too.
     pub(super) is_plain: bool,
 }
@@ -45,18 +45,18 @@ impl Passphrase {
             )));
         }
         let is_plain = file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
-        Ok(Self { readings: file.passphrases(None, saved), is_plain })
+        Ok(Self { variants: file.passphrases(None, saved), is_plain })
     }
 
     /// Tells whether the passphrase has changed, without the cost of stretching it. As secret as the passphrase.
     pub(super) fn digest(&self) -> Zeroizing<[u8; 32]> {
-        Zeroizing::new(Sha256::digest(self.readings.first()).into())
+        Zeroizing::new(Sha256::digest(self.variants.first()).into())
     }
 }
 
 /// The key of one reading. Takes half a second and 128 MiB: not for the threads of an asynchronous runtime.
-pub(super) fn key_of(reading: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
-    stretch(reading, cluster_id, LOG_N)
+pub(super) fn key_of(variant: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
+    stretch(variant, cluster_id, LOG_N)
 }
 
 fn without_line_end(content: &[u8]) -> &[u8] {

@@ -73,11 +73,11 @@ impl SealerError {
     /// Whether the same attempt can succeed later without a change of this node's configuration: the service is
     /// unreachable, busy or sealed, or access was revoked and may be restored. False for damage and foreign records.
     #[must_use]
-    pub const fn may_pass(&self) -> bool {
+    pub const fn is_transient(&self) -> bool {
         match self {
             Self::Record(_) | Self::Config(_) => false,
             Self::NewDataKey(_) => true,
-            Self::Call(error) => error.failure.may_pass(),
+            Self::Call(error) => error.failure.is_transient(),
         }
     }
 }

@@ -50,7 +50,7 @@ fn an_older_key_file_opens_and_wraps_nothing() {
     let without = key_file(&folder, "new");
     without.unwrap_data_key(&fresh, &CLUSTER).unwrap();
     let error = without.unwrap(&data_key, &CLUSTER).now_or_never().unwrap().unwrap_err();
-    assert!(!error.may_pass());
+    assert!(!error.is_transient());
     assert!(matches!(error, SealerError::Record(UnwrapError::OtherKeyFile { .. })), "{error}");
     assert!(error.to_string().contains("name older ones as previous"), "{error}");
 }
@@ -170,9 +170,9 @@ fn an_error_names_call_key_failure_cure_and_cause() {
     let error = away(Failure::TimedOut(Duration::from_millis(5000)));
     assert_eq!(error.to_string(), "test:Call for key gave no answer within 5000 ms; look there: refused by peer");
     let error = SealerError::from(error);
-    assert!(error.may_pass());
+    assert!(error.is_transient());
     assert!(error.to_string().ends_with(": refused by peer"));
-    assert!(!SealerError::from(away(Failure::Refused)).may_pass());
+    assert!(!SealerError::from(away(Failure::Refused)).is_transient());
     let without = CallError { hint: String::new(), cause: None, ..away(Failure::Throttled) };
     assert_eq!(without.to_string(), "test:Call for key is throttled");
 }

@@ -179,7 +179,7 @@ impl Manager {
             if let Some(name) = error.secret_id.clone().filter(|name| names.contains(name)) {
                 let error = self.refused(&name, &error);
                 // A secret that was throttled is left out, and so fetched by itself with patience.
-                if !error.failure.retry_helps() {
+                if !error.failure.is_retryable() {
                     fetched.insert(name.clone(), vec![failed(&name, error)]);
                 }
             }

@@ -7,7 +7,7 @@ use super::files::Warning;
 use super::paging::{self, Page};
 use super::remote::AzureVaultSource;
 use super::secrets::setup_failed;
-use crate::remote::cloud::session::{Cures, Session, number};
+use crate::remote::cloud::session::{Hints, Session, number};
 use crate::remote::cloud::{azure, request};
 use crate::remote::guard::Call;
 use crate::remote::{AzureAuthMode, AzureVault, CallError, Failure, SecretText, http};
@@ -20,7 +20,7 @@ use serde_json::Value;
 const VERSION: (&str, &str) = ("api-version", "7.4");
 const PAGE_MAX: (&str, &str) = ("maxresults", "25");
 
-const CURES: Cures<'_> = Cures {
+const HINTS: Hints<'_> = Hints {
     denied: "the identity needs the role Key Vault Secrets User, or an access policy with Get and List on secrets; \
              and the vault's firewall must admit this node",
     not_found: "are the names of vault and secret right, and is the secret not deleted?",
@@ -102,7 +102,7 @@ impl Client {
             Some(link) => url.set_query(link.query()),
             None => {}
         }
-        let list: List = self.session.get(call, &url, &CURES).await?;
+        let list: List = self.session.get(call, &url, &HINTS).await?;
         let has_tags = |item: &Item| tags.iter().all(|(name, value)| item.tags[name].as_str() == Some(value));
         let wanted = list.value.iter().filter(|item| item.managed != Some(true) && has_tags(item));
         Ok(Page { names: wanted.map(|item| cloud::last_segment(&item.id)).collect(), next: list.next_link })
@@ -112,7 +112,7 @@ impl Client {
 impl Store for Client {
     async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
         let url = http::join(self.session.address(), &["secrets", name], &[VERSION]);
-        let secret: Secret = self.session.get(Call { name: "keyvault:GetSecret", key: name }, &url, &CURES).await?;
+        let secret: Secret = self.session.get(Call { name: "keyvault:GetSecret", key: name }, &url, &HINTS).await?;
         let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
         // The vault hands out such a secret and Web3Signer takes it: a date must not stop a validator.
         let time = |field: &str| number(&secret.attributes[field]);

@@ -32,8 +32,9 @@ pub(super) async fn fetch(store: &impl Store, name: &str) -> Vec<Candidate> {
     }
     store.keys(name).await.unwrap_or_else(|error| {
         // A secret may stay disabled or deleted for years: no reason to fetch all the others again and again.
-        let may_pass = error.failure.may_pass() && !matches!(error.failure, Failure::Disabled | Failure::NotFound);
-        vec![Candidate::failed(name, None, SourceError::Remote { error: Box::new(error), may_pass })]
+        let is_transient =
+            error.failure.is_transient() && !matches!(error.failure, Failure::Disabled | Failure::NotFound);
+        vec![Candidate::failed(name, None, SourceError::Remote { error: Box::new(error), is_transient })]
     })
 }
 

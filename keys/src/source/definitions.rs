@@ -4,7 +4,7 @@ use super::error::SourceError;
 use super::files::{self, LooseFiles};
 use super::key_document::{self, KeyDocument};
 use super::layout::KeystoreFile;
-use super::passwords::{self, Found};
+use super::passwords::{self, FoundPassword};
 use crate::keystore::{Lines, Password};
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
@@ -88,12 +88,12 @@ impl Definitions {
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
         loose: LooseFiles,
-    ) -> Result<Option<Found>, SourceError> {
+    ) -> Result<Option<FoundPassword>, SourceError> {
         let Some(Definition { fields, .. }) = self.of(file, public_key) else { return Ok(None) };
         if let Some(password) = fields.verbatim("voting_keystore_password") {
             let warning = loose.check(&self.path, self.loose_mode)?;
             let warnings = warning.filter(|_| !self.has_warned.replace(true)).into_iter().collect();
-            return Ok(Some(Found { password: Password::new(password), warnings }));
+            return Ok(Some(FoundPassword { password: Password::new(password), warnings }));
         }
         let path = fields.optional("voting_keystore_password_path").map(|path| self.beside(path));
         // It may have stayed on another machine.

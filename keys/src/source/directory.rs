@@ -4,7 +4,7 @@ use super::definitions::Definitions;
 use super::error::SourceError;
 use super::files::{self, LooseFiles, Warning};
 use super::layout::{self, KeystoreFile, LOOKED_FOR};
-use super::passwords::{self, Finder, Passwords, distinct};
+use super::passwords::{self, PasswordFinder, Passwords, distinct};
 use super::{Candidate, Material, lock};
 use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore, KeystoreError, WALLET_BYTES_MAX};
 use consigner_rules::PublicKey;
@@ -48,7 +48,7 @@ impl DirectorySource {
             return Err(SourceError::NoKeystores { path: self.keystores.clone(), looked_for: LOOKED_FOR });
         }
         refuse_copies_in_use(&mut candidates);
-        if matches!(scan.finder, Finder::One(_)) {
+        if matches!(scan.finder, PasswordFinder::One(_)) {
             // One file serves all: what is to be said about it is said once.
             let warned = candidates.iter_mut().filter(|candidate| !candidate.warnings.is_empty());
             warned.skip(1).for_each(|candidate| candidate.warnings.clear());
@@ -90,7 +90,7 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
 
 /// One pass over a directory.
 struct Scan {
-    finder: Finder,
+    finder: PasswordFinder,
     definitions: Definitions,
     /// Whether the source is one keystore, not a directory where it was found: then it is meant, disabled or not.
     is_named: bool,
@@ -118,7 +118,7 @@ impl Scan {
             }
         };
         let public_key = keystore.public_key().or(named);
-        let passwords::Found { password, warnings } = match self.password(file, public_key.as_ref()) {
+        let passwords::FoundPassword { password, warnings } = match self.password(file, public_key.as_ref()) {
             Ok(found) => found,
             Err(error) => return Some(Candidate::failed(origin, public_key, error)),
         };
@@ -149,7 +149,11 @@ impl Scan {
     }
 
     /// The password of a keystore that may be used.
-    fn password(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Result<passwords::Found, SourceError> {
+    fn password(
+        &self,
+        file: &KeystoreFile,
+        public_key: Option<&PublicKey>,
+    ) -> Result<passwords::FoundPassword, SourceError> {
         if !self.is_named {
             self.definitions.check(file, public_key)?;
         }

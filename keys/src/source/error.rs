@@ -58,7 +58,7 @@ pub enum SourceError {
         /// The failed call.
         error: Box<CallError>,
         /// Whether reading again later is worthwhile.
-        may_pass: bool,
+        is_transient: bool,
     },
     /// Anything else; it needs an operator.
     #[error("{0}")]
@@ -81,7 +81,7 @@ impl SourceError {
 
 impl From<CallError> for SourceError {
     fn from(error: CallError) -> Self {
-        Self::Remote { may_pass: error.failure.may_pass(), error: Box::new(error) }
+        Self::Remote { is_transient: error.failure.is_transient(), error: Box::new(error) }
     }
 }
 

@@ -30,8 +30,8 @@ pub enum Warning {
 
 impl Warning {
     /// A warning unless the keystore opened with its password as given.
-    pub(super) fn of_reading(origin: &str, reading: Reading) -> Option<Self> {
-        (reading != Reading::Plain).then(|| Self::Other(format!("{origin} opens with {reading}")))
+    pub(super) fn of_variant(origin: &str, variant: Reading) -> Option<Self> {
+        (variant != Reading::Plain).then(|| Self::Other(format!("{origin} opens with {variant}")))
     }
 }
 

@@ -6,7 +6,7 @@ use super::error::SourceError;
 use super::paging::{self, Page};
 use super::remote::GcpSecretsSource;
 use super::secrets::setup_failed;
-use crate::remote::cloud::session::{Cures, Session, number};
+use crate::remote::cloud::session::{Hints, Session, number};
 use crate::remote::cloud::{gcp, request};
 use crate::remote::guard::Call;
 use crate::remote::{CallError, Failure, GcpProject, SecretText, http};
@@ -17,11 +17,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-const LIST_CURES: Cures<'_> = Cures {
+const LIST_HINTS: Hints<'_> = Hints {
     denied: "the identity needs roles/secretmanager.viewer on the project, and the Secret Manager API must be enabled",
     not_found: "is the project id right?",
 };
-const ACCESS_CURES: Cures<'_> = Cures {
+const ACCESS_HINTS: Hints<'_> = Hints {
     denied: "the identity needs roles/secretmanager.secretAccessor on the secret or its project",
     not_found: "are project id and name right, and does the secret have a version?",
 };
@@ -92,7 +92,7 @@ impl Client {
         query.extend(next.as_deref().map(|token| ("pageToken", token)));
         let url = http::join(self.session.address(), &["v1", "projects", &self.project, "secrets"], &query);
         let call = Call { name: "secretmanager.secrets.list", key: &self.project };
-        let list: List = self.session.get(call, &url, &LIST_CURES).await?;
+        let list: List = self.session.get(call, &url, &LIST_HINTS).await?;
         let names = list.secrets.iter().map(|item| cloud::last_segment(&item.name)).collect();
         Ok(Page { names, next: list.next_page_token })
     }
@@ -103,7 +103,7 @@ impl Store for Client {
         let path = ["v1", "projects", &self.project, "secrets", name, "versions", "latest:access"];
         let url = http::join(self.session.address(), &path, &[]);
         let call = Call { name: "secretmanager.versions.access", key: name };
-        let Version { payload } = self.session.get(call, &url, &ACCESS_CURES).await?;
+        let Version { payload } = self.session.get(call, &url, &ACCESS_HINTS).await?;
         let encoded = payload.data.as_ref().map_or("", |data| data.0.as_str());
         let mut value = Zeroizing::new(Vec::with_capacity(encoded.len() + 3));
         STANDARD

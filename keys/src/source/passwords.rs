@@ -26,16 +26,16 @@ pub enum Passwords {
 }
 
 /// [`Passwords`] at work: directories that exist, or the one password.
-pub(super) enum Finder {
+pub(super) enum PasswordFinder {
     /// Every keystore has the same.
-    One(Found),
+    One(FoundPassword),
     /// One file for each keystore, in any of these directories.
     Each(Vec<PathBuf>, LooseFiles),
 }
 
 /// A password and what is to be said about its file.
 #[derive(Clone)]
-pub(super) struct Found {
+pub(super) struct FoundPassword {
     /// The password.
     pub(super) password: Password,
     /// What an operator should repair.
@@ -44,28 +44,28 @@ pub(super) struct Found {
 
 impl Passwords {
     /// Prepares the search for keystores of `roots`, the nearest first.
-    pub(super) fn finder(&self, roots: &[&Path], loose: LooseFiles) -> Result<Finder, SourceError> {
+    pub(super) fn finder(&self, roots: &[&Path], loose: LooseFiles) -> Result<PasswordFinder, SourceError> {
         match self {
-            Self::File(path) => read(path, loose, Lines::All).map(Finder::One),
+            Self::File(path) => read(path, loose, Lines::All).map(PasswordFinder::One),
             Self::Directory(path) => {
                 files::list(path)?;
-                Ok(Finder::Each(vec![path.clone()], loose))
+                Ok(PasswordFinder::Each(vec![path.clone()], loose))
             }
             Self::Beside => {
                 let directories = roots.iter().flat_map(|root| beside(root)).filter(|path| path.is_dir());
-                Ok(Finder::Each(distinct(directories), loose))
+                Ok(PasswordFinder::Each(distinct(directories), loose))
             }
         }
     }
 }
 
-impl Finder {
+impl PasswordFinder {
     /// The password of a keystore, if one of its [`Self::paths`] exists.
     pub(super) fn find(
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
-    ) -> Result<Option<Found>, SourceError> {
+    ) -> Result<Option<FoundPassword>, SourceError> {
         match self {
             Self::One(found) => Ok(Some(found.clone())),
             Self::Each(_, loose) => {
@@ -129,7 +129,7 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
 }
 
 /// `lines` says what is tried first. EIP-2335 strips control codes, so a final line break does no harm.
-pub(super) fn read(path: &Path, loose: LooseFiles, lines: Lines) -> Result<Found, SourceError> {
+pub(super) fn read(path: &Path, loose: LooseFiles, lines: Lines) -> Result<FoundPassword, SourceError> {
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
     let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
     let file = SecretFile::new(content.bytes);
@@ -143,5 +143,5 @@ pub(super) fn read(path: &Path, loose: LooseFiles, lines: Lines) -> Result<Found
     } else if file.text().is_err() && !file.bytes().contains(&0) {
         warnings.push(Warning::Other(format!("the password file {shown} is read as Windows-1252: save it as UTF-8")));
     }
-    Ok(Found { password, warnings })
+    Ok(FoundPassword { password, warnings })
 }

@@ -88,10 +88,10 @@ impl Resolver {
         keystore: Keystore,
         password: Password,
     ) -> Result<Vec<Candidate>, SourceError> {
-        let (payload, reading) = self.pool.decrypt_payload(keystore, password).await?;
+        let (payload, variant) = self.pool.decrypt_payload(keystore, password).await?;
         let mut keys = wallet::read(origin, &payload)?;
         if let Some(first) = keys.first_mut() {
-            first.warnings.extend(Warning::of_reading(origin, reading));
+            first.warnings.extend(Warning::of_variant(origin, variant));
         }
         Ok(keys)
     }
@@ -124,8 +124,8 @@ impl Resolver {
             (_, None) if is_known => Outcome::Known,
             (Material::Raw(secret), None) => self.verify(secret, &mut public_key),
             (Material::Keystore { keystore, password }, None) => match self.pool.decrypt(*keystore, password).await {
-                Ok((secret, reading)) => {
-                    warnings.extend(Warning::of_reading(&origin, reading));
+                Ok((secret, variant)) => {
+                    warnings.extend(Warning::of_variant(&origin, variant));
                     self.verify(secret, &mut public_key)
                 }
                 Err(error) => Outcome::Failed(error.into()),

@@ -121,7 +121,7 @@ impl KeyConfigSource {
         lock::check(&path)?;
         let keystore = Box::new(Keystore::parse(&content.bytes)?);
         // Web3Signer takes the first line.
-        let passwords::Found { password, warnings } = passwords::read(&password_file, loose, Lines::First)?;
+        let passwords::FoundPassword { password, warnings } = passwords::read(&password_file, loose, Lines::First)?;
         let public_key = keystore.public_key();
         Ok(Candidate {
             origin: origin.to_owned(),

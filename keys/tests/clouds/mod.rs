@@ -86,7 +86,7 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
         let index = (0..8).find(|index| one.public_key == Some(interop_secret(*index).public_key()));
         let what =
             if let Outcome::Failed(error) = &one.outcome { told(error) } else { format!("key {}", index.unwrap()) };
-        let is_read_again = matches!(&one.outcome, Outcome::Failed(SourceError::Remote { may_pass: true, .. }));
+        let is_read_again = matches!(&one.outcome, Outcome::Failed(SourceError::Remote { is_transient: true, .. }));
         assert!(!(is_read_again && *origin == "disabled"), "{what}");
         let what = one.warnings.iter().fold(what, |what, warning| format!("{what}; {warning}"));
         assert!(one.origin.ends_with(origin) && what.contains(words), "{}: {what}", one.origin);

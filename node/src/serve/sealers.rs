@@ -4,7 +4,7 @@
 
 use crate::config::SealerConfig;
 use crate::config::sealer::{LocalConfig, LocalSecret};
-use consigner_keys::keystore::Room;
+use consigner_keys::keystore::MemoryLimit;
 use consigner_keys::sealing::{KeyFileError, LOCAL_SEALER, PASSPHRASE_MEMORY_BYTES};
 use consigner_keys::{LocalSealer, Sealer, Sealers};
 use consigner_rules::primitives::ClusterId;
@@ -70,9 +70,11 @@ pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Seale
 fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSealer, SealersError> {
     let named = |key| move |source| SealersError::Local { key, source };
     let is_current = matches!(config.secret, LocalSecret::PassphraseFile(_));
-    if let Some(room) = Room::now().filter(|_| is_current || !config.previous_passphrase_files.is_empty()) {
+    if let Some(memory_limit) =
+        MemoryLimit::now().filter(|_| is_current || !config.previous_passphrase_files.is_empty())
+    {
         let key = if is_current { "passphrase-file" } else { "previous-passphrase-files" };
-        room.admits(PASSPHRASE_MEMORY_BYTES, 0).map_err(KeyFileError::Memory).map_err(named(key))?;
+        memory_limit.admits(PASSPHRASE_MEMORY_BYTES, 0).map_err(KeyFileError::Memory).map_err(named(key))?;
     }
     let current = match &config.secret {
         LocalSecret::KeyFile(file) => LocalSealer::from_key_file(file).map_err(named("key-file"))?,

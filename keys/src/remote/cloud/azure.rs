@@ -1,8 +1,8 @@
 //! The logins of Microsoft Entra ID: a client secret, a managed identity, a workload identity.
 
 use super::request::{self, Variables};
-use super::session::{Login, MakeSecret, Proof, Service};
-use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, SecretText, config, http};
+use super::session::{Credential, Login, MakeSecret, Service};
+use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, SecretText, files, http};
 use consigner_base::error::Error;
 use reqwest::Url;
 use reqwest::header::HeaderMap;
@@ -91,7 +91,7 @@ impl Identity<'_> {
         fields.push(("grant_type", "client_credentials".to_owned()));
         fields.push(("client_id", self.client_id()?));
         fields.push(("scope", format!("{}/.default", self.resource)));
-        Ok(Login { url, proof: Proof::Form { fields, secret_field, secret }, hint: hint.to_owned() })
+        Ok(Login { url, credential: Credential::Form { fields, secret_field, secret }, hint: hint.to_owned() })
     }
 
     //= Azure, "Use managed identities on a virtual machine to acquire an access token", and the same for App Service.
@@ -102,10 +102,10 @@ impl Identity<'_> {
             http::join(&base, path, &query)
         };
         let hint = "does this node run in Azure, with this managed identity assigned? If not, use another auth-mode";
-        let (url, proof) = match ((self.variables)("IDENTITY_ENDPOINT"), (self.variables)("IDENTITY_HEADER")) {
+        let (url, credential) = match ((self.variables)("IDENTITY_ENDPOINT"), (self.variables)("IDENTITY_HEADER")) {
             (Some(endpoint), Some(header)) => (
                 url(request::metadata_address("IDENTITY_ENDPOINT", &endpoint)?, &[], "2019-08-01"),
-                Proof::Header { name: "x-identity-header", value: header.into(), is_secret: true },
+                Credential::Header { name: "x-identity-header", value: header.into(), is_secret: true },
             ),
             (Some(_), None) => {
                 return Err(missing("IDENTITY_HEADER", "it beside IDENTITY_ENDPOINT; Azure Arc is not supported"));
@@ -119,11 +119,11 @@ impl Identity<'_> {
                         &["metadata", "identity", "oauth2", "token"],
                         "2018-02-01",
                     ),
-                    Proof::Header { name: "metadata", value: "true".to_owned().into(), is_secret: false },
+                    Credential::Header { name: "metadata", value: "true".to_owned().into(), is_secret: false },
                 )
             }
         };
-        Ok(Login { url, proof, hint: hint.to_owned() })
+        Ok(Login { url, credential, hint: hint.to_owned() })
     }
 
     fn client_id(&self) -> Result<String, Error> {
@@ -133,7 +133,7 @@ impl Identity<'_> {
 }
 
 fn from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, Error> {
-    let read = move || config::text(what, &path).map(SecretText);
+    let read = move || files::text(what, &path).map(SecretText);
     read()?;
     Ok(Box::new(read))
 }

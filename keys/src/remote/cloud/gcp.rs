@@ -1,8 +1,8 @@
 //! Google's application default credentials: a named file, gcloud's file, or the metadata server.
 
 use super::request::{self, GOOGLE_METADATA_HOST, Variables};
-use super::session::{Login, MakeSecret, Proof, Service};
-use crate::remote::{GcpProject, SecretText, config, http};
+use super::session::{Credential, Login, MakeSecret, Service};
+use crate::remote::{GcpProject, SecretText, files, http};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine as _;
@@ -58,7 +58,7 @@ fn of_machine(variables: Variables<'_>) -> Result<Login, Error> {
     let server = request::metadata_address(what, &if host.contains("://") { host } else { format!("http://{host}") })?;
     Ok(Login {
         url: http::join(&server, &["computeMetadata", "v1", "instance", "service-accounts", "default", "token"], &[]),
-        proof: Proof::Header { name: "metadata-flavor", value: "Google".to_owned().into(), is_secret: false },
+        credential: Credential::Header { name: "metadata-flavor", value: "Google".to_owned().into(), is_secret: false },
         hint: "does this node run in Google Cloud, with a service account attached? If not, set \
                GOOGLE_APPLICATION_CREDENTIALS"
             .to_owned(),
@@ -83,7 +83,7 @@ struct Credentials {
 
 impl Credentials {
     fn read(path: &Path) -> Result<Self, Error> {
-        let text = consigner_base::text::decode(&config::bytes(FILE, path)?).map_err(|why| unusable(path, why))?;
+        let text = consigner_base::text::decode(&files::bytes(FILE, path)?).map_err(|why| unusable(path, why))?;
         // The parser's reason may quote a secret.
         serde_json::from_str(&text)
             .map_err(|error| unusable(path, format!("line {} is not the JSON that Google hands out", error.line())))
@@ -93,14 +93,14 @@ impl Credentials {
         let missing = |field: &str| unusable(path, format!("{field} is missing"));
         let token_uri = self.token_uri.unwrap_or_else(|| TOKEN_URI.to_owned());
         let url = request::address("token_uri", &token_uri).map_err(|why| unusable(path, why))?;
-        let (proof, hint) = match self.kind.ok_or_else(|| missing("type"))?.as_str() {
+        let (credential, hint) = match self.kind.ok_or_else(|| missing("type"))?.as_str() {
             "service_account" => {
                 let email = self.client_email.ok_or_else(|| missing("client_email"))?;
                 let key = rsa_key(path, &self.private_key.ok_or_else(|| missing("private_key"))?)?;
                 let fields = vec![("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer".to_owned())];
                 let secret = assertions(key, self.private_key_id, email, token_uri);
                 let hint = "is its key deleted, its service account disabled, or the clock of this node wrong?";
-                (Proof::Form { fields, secret_field: "assertion", secret }, hint)
+                (Credential::Form { fields, secret_field: "assertion", secret }, hint)
             }
             "authorized_user" => {
                 let token = self.refresh_token.ok_or_else(|| missing("refresh_token"))?;
@@ -111,7 +111,7 @@ impl Credentials {
                 ];
                 let secret = Box::new(move || Ok(token.clone()));
                 let hint = "renew it with `gcloud auth application-default login`";
-                (Proof::Form { fields, secret_field: "refresh_token", secret }, hint)
+                (Credential::Form { fields, secret_field: "refresh_token", secret }, hint)
             }
             other => {
                 let why = format!(
@@ -122,7 +122,7 @@ impl Credentials {
                 return Err(unusable(path, why));
             }
         };
-        Ok(Login { url, proof, hint: format!("{}: {hint}", path.display()) })
+        Ok(Login { url, credential, hint: format!("{}: {hint}", path.display()) })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::remote::failure::Failure;
 use crate::remote::http::{self, Refusal, RequestError};
-use crate::remote::{SecretText, config};
+use crate::remote::{SecretText, files};
 use consigner_base::bail;
 use consigner_base::error::{Error, one_line};
 use reqwest::redirect::Policy;
@@ -65,7 +65,7 @@ pub(super) fn client(server: &Url, ca: Option<&Path>) -> Result<Client, Error> {
         // A proxy would read everything, and no CA is needed.
         builder = builder.no_proxy().tls_certs_only([]);
     } else if let Some(file) = ca {
-        builder = builder.tls_certs_only(config::authorities("CA file", file)?);
+        builder = builder.tls_certs_only(files::authorities("CA file", file)?);
     }
     builder.build().map_err(|error| {
         let cause = one_line(&error);

@@ -29,7 +29,7 @@ const REFUSAL_KEPT: Duration = Duration::from_secs(30);
 /// How an access token is asked for.
 pub(crate) struct Login {
     pub(super) url: Url,
-    pub(super) proof: Proof,
+    pub(super) credential: Credential,
     /// What to look at when it is refused.
     pub(super) hint: String,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Login {
 pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, Error> + Send + Sync>;
 
 /// What shows who we are.
-pub(super) enum Proof {
+pub(super) enum Credential {
     /// A form of OAuth 2: its plain fields, and the one with the secret.
     Form { fields: Vec<(&'static str, String)>, secret_field: &'static str, secret: MakeSecret },
     /// A header for the metadata service of this machine.
@@ -60,7 +60,7 @@ pub(crate) struct Service {
 }
 
 /// What an operator can do about the refusals of one call.
-pub(crate) struct Cures<'a> {
+pub(crate) struct Hints<'a> {
     pub(crate) denied: &'a str,
     pub(crate) not_found: &'a str,
 }
@@ -72,10 +72,10 @@ pub(crate) struct Session {
     login_client: Client,
     guard: Guard,
     /// Held during a login, so that many calls wait for one.
-    state: tokio::sync::Mutex<State>,
+    state: tokio::sync::Mutex<LoginState>,
 }
 
-enum State {
+enum LoginState {
     LoggedOut,
     LoggedIn(Arc<Token>),
     Refused(RequestError, Instant),
@@ -86,7 +86,7 @@ struct Token {
     header: HeaderValue,
     renew_at: Instant,
     /// It replaces a rejected token and was never accepted itself: a third would fare no better.
-    is_doubtful: AtomicBool,
+    is_unverified: AtomicBool,
 }
 
 impl Session {
@@ -97,7 +97,7 @@ impl Session {
         let [address, login] = [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
         let endpoint = format!("{address} (with its login at {login})");
         let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
-        Ok(Self { service, client, login_client, guard, state: State::LoggedOut.into() })
+        Ok(Self { service, client, login_client, guard, state: LoginState::LoggedOut.into() })
     }
 
     /// Refuses to bring this machine's own token to another address than one of the vendor's `domains`, or this machine.
@@ -124,23 +124,28 @@ impl Session {
         &self,
         call: Call<'_>,
         url: &Url,
-        cures: &Cures<'_>,
+        remedies: &Hints<'_>,
     ) -> Result<T, CallError> {
-        self.guard.call(call, || self.attempt(call, url, cures)).await
+        self.guard.call(call, || self.attempt(call, url, remedies)).await
     }
 
-    async fn attempt<T: DeserializeOwned>(&self, call: Call<'_>, url: &Url, cures: &Cures<'_>) -> Result<T, CallError> {
+    async fn attempt<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+        url: &Url,
+        remedies: &Hints<'_>,
+    ) -> Result<T, CallError> {
         let token = self.token(call, None).await?;
         let mut answer = self.send(url, &token).await;
-        if is_rejected(&answer) && !token.is_doubtful.load(Ordering::Relaxed) {
+        if is_rejected(&answer) && !token.is_unverified.load(Ordering::Relaxed) {
             let token = self.token(call, Some(&token)).await?;
             answer = self.send(url, &token).await;
         }
         answer.map_err(|error| {
             let hints = [
                 (Failure::Unauthenticated, "a new token is refused too: is the identity of the right tenant or cloud?"),
-                (Failure::Denied, cures.denied),
-                (Failure::NotFound, cures.not_found),
+                (Failure::Denied, remedies.denied),
+                (Failure::NotFound, remedies.not_found),
                 (Failure::Disabled, "enable its latest version, or leave the secret out"),
             ];
             let hint = hints.iter().find(|(failure, _)| *failure == error.failure).map_or("", |(_, hint)| hint);
@@ -152,7 +157,7 @@ impl Session {
         let request = self.client.get(url.clone()).headers(self.service.headers.clone());
         let answer = request::send(request.header(AUTHORIZATION, &token.header), Some(&token.text)).await;
         if !is_rejected(&answer) {
-            token.is_doubtful.store(false, Ordering::Relaxed);
+            token.is_unverified.store(false, Ordering::Relaxed);
         }
         answer
     }
@@ -162,58 +167,60 @@ impl Session {
         let mut state = self.state.lock().await;
         let is_good = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
         let error = match &*state {
-            State::LoggedIn(token) if Instant::now() < token.renew_at && is_good(token) => {
+            LoginState::LoggedIn(token) if Instant::now() < token.renew_at && is_good(token) => {
                 return Ok(Arc::clone(token));
             }
-            State::Refused(error, at) if at.elapsed() < REFUSAL_KEPT => error.clone(),
-            State::LoggedOut | State::LoggedIn(_) | State::Refused(..) => match self.log_in(rejected.is_some()).await {
-                Ok(token) => {
-                    *state = State::LoggedIn(Arc::clone(&token));
-                    return Ok(token);
+            LoginState::Refused(error, at) if at.elapsed() < REFUSAL_KEPT => error.clone(),
+            LoginState::LoggedOut | LoginState::LoggedIn(_) | LoginState::Refused(..) => {
+                match self.log_in(rejected.is_some()).await {
+                    Ok(token) => {
+                        *state = LoginState::LoggedIn(Arc::clone(&token));
+                        return Ok(token);
+                    }
+                    Err(error) if error.failure.is_retryable() => error,
+                    Err(error) => {
+                        *state = LoginState::Refused(error.clone(), Instant::now());
+                        error
+                    }
                 }
-                Err(error) if error.failure.retry_helps() => error,
-                Err(error) => {
-                    *state = State::Refused(error.clone(), Instant::now());
-                    error
-                }
-            },
+            }
         };
-        let Login { url, proof, hint } = &self.service.login;
+        let Login { url, credential, hint } = &self.service.login;
         // Where no metadata service answers, the way to log in is the wrong one.
-        let is_cure = !error.failure.retry_helps() || matches!(proof, Proof::Header { .. });
-        let error = call_error(error, call, url, if is_cure { hint } else { "" });
+        let is_helpful = !error.failure.is_retryable() || matches!(credential, Credential::Header { .. });
+        let error = call_error(error, call, url, if is_helpful { hint } else { "" });
         Err(CallError { call: format!("login at {}: {}", url.origin().ascii_serialization(), call.name), ..error })
     }
 
-    async fn log_in(&self, is_doubtful: bool) -> Result<Arc<Token>, RequestError> {
+    async fn log_in(&self, is_unverified: bool) -> Result<Arc<Token>, RequestError> {
         let began = Instant::now();
-        let mut granted = self.ask_for_token().await;
+        let mut response = self.ask_for_token().await;
         if let Err(RequestError {
             failure: failure @ (Failure::Refused | Failure::Denied | Failure::NotFound), ..
-        }) = &mut granted
+        }) = &mut response
         {
             *failure = Failure::Unauthenticated;
         }
-        let granted = granted?;
-        let renew_at = began + granted.useful_life(now_secs());
-        let text = granted.access_token;
+        let response = response?;
+        let renew_at = began + response.useful_life(now_secs());
+        let text = response.access_token;
         let header = http::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
         let header =
             header.ok_or_else(|| RequestError::new(Failure::Malformed, "the token is not one line of text"))?;
-        Ok(Arc::new(Token { text, header, renew_at, is_doubtful: is_doubtful.into() }))
+        Ok(Arc::new(Token { text, header, renew_at, is_unverified: is_unverified.into() }))
     }
 
-    async fn ask_for_token(&self) -> Result<Granted, RequestError> {
-        let Login { url, proof, .. } = &self.service.login;
-        match proof {
-            Proof::Header { name, value, is_secret } => {
+    async fn ask_for_token(&self) -> Result<TokenResponse, RequestError> {
+        let Login { url, credential, .. } = &self.service.login;
+        match credential {
+            Credential::Header { name, value, is_secret } => {
                 let header = http::secret_header(&[&value.0]);
                 let header =
                     header.ok_or_else(|| RequestError::new(Failure::Refused, &format!("{name} is not one line")))?;
                 request::send(self.login_client.get(url.clone()).header(*name, header), is_secret.then_some(value))
                     .await
             }
-            Proof::Form { fields, secret_field, secret } => {
+            Credential::Form { fields, secret_field, secret } => {
                 let secret = secret().map_err(|error| RequestError::new(Failure::Refused, &error.to_string()))?;
                 let plain = fields.iter().map(|(name, value)| format!("{name}={}&", *request::form_encoded(value)));
                 let form =
@@ -250,7 +257,7 @@ pub(crate) fn number(value: &Value) -> Option<u64> {
 
 /// The answer to a login.
 #[derive(Deserialize)]
-struct Granted {
+struct TokenResponse {
     access_token: SecretText,
     #[serde(default)]
     expires_in: Value,
@@ -259,7 +266,7 @@ struct Granted {
     expires_on: Value,
 }
 
-impl Granted {
+impl TokenResponse {
     /// How long the token is used.
     fn useful_life(&self, now: u64) -> Duration {
         let seconds = number(&self.expires_in).or_else(|| Some(number(&self.expires_on)?.saturating_sub(now)));
@@ -283,8 +290,8 @@ mod tests {
             (json!(u64::MAX), Value::Null, 3300),
             (Value::Null, Value::Null, 3300),
         ] {
-            let granted = Granted { access_token: String::new().into(), expires_in, expires_on };
-            assert_eq!(granted.useful_life(1000), Duration::from_secs(seconds));
+            let response = TokenResponse { access_token: String::new().into(), expires_in, expires_on };
+            assert_eq!(response.useful_life(1000), Duration::from_secs(seconds));
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::errors;
 use super::pinned::Pins;
-use crate::remote::config::{self, pem_error};
 use crate::remote::failure::{CallError, Failure};
+use crate::remote::files::{self, pem_error};
 use crate::remote::guard::Call;
 use crate::remote::http::{self, Refusal};
 use crate::remote::{VaultAuth, VaultConfig};
@@ -162,7 +162,7 @@ fn http_client(
     if let Some(pins) = pins {
         builder = builder.tls_backend_preconfigured(pins.tls()?);
     } else if let Some(path) = &config.ca {
-        builder = builder.tls_certs_only(config::authorities("CA file of the Vault server", path)?);
+        builder = builder.tls_certs_only(files::authorities("CA file of the Vault server", path)?);
     } else if !secure {
         // Without TLS no CA is needed, and a machine without any would refuse to build the client.
         builder = builder.tls_certs_only([]);
@@ -182,10 +182,10 @@ fn http_client(
 /// reqwest takes an identity as PEM only, so the checked chain and key are encoded again.
 fn identity(cert: &Path, key: &Path) -> Result<Identity, Error> {
     let what = "private key for Vault";
-    let private = pem::private_key_in(key, &config::bytes(what, key)?).map_err(|error| pem_error(what, error))?;
+    let private = pem::private_key_in(key, &files::bytes(what, key)?).map_err(|error| pem_error(what, error))?;
     let private = Zeroizing::new(private);
     let what = "client certificate for Vault";
-    let chain = pem::certificates_in(cert, &config::bytes(what, cert)?).map_err(|error| pem_error(what, error))?;
+    let chain = pem::certificates_in(cert, &files::bytes(what, cert)?).map_err(|error| pem_error(what, error))?;
     let label = match &*private {
         PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
         PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",

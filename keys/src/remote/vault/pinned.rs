@@ -3,7 +3,7 @@
 //! The file has lines `host:port fingerprint`: SHA-256 in hexadecimal, with or without colons; `#` begins a comment.
 //! A pinned certificate is accepted whatever its issuer and name.
 
-use crate::remote::config;
+use crate::remote::files;
 use consigner_base::error::{self, Context as _};
 use consigner_base::text;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -23,7 +23,7 @@ impl Pins {
     pub(crate) fn read(path: &Path, server: &str) -> error::Result<Self> {
         let what = "file of known servers";
         let context = format!("{what}: {}", path.display());
-        let text = text::decode(&config::bytes(what, path)?).context(&context)?;
+        let text = text::decode(&files::bytes(what, path)?).context(&context)?;
         Self::parse(&text, server).map_err(error::Error::new).context(&context)
     }
 

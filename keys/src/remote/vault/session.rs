@@ -9,7 +9,7 @@ use super::pinned::Pins;
 use crate::remote::failure::{CallError, Failure};
 use crate::remote::guard::{Call, Guard, Workload};
 use crate::remote::http::Refusal;
-use crate::remote::{VaultAuth, VaultConfig, config};
+use crate::remote::{VaultAuth, VaultConfig, files};
 use consigner_base::backoff::{Backoff, jitter};
 use consigner_base::error::Error;
 use serde::de::DeserializeOwned;
@@ -138,7 +138,7 @@ impl Session {
 
     /// Credential files are read for each login, so that they can be rotated.
     async fn log_in(&self) -> Result<Login, CallError> {
-        let read = |name, what, path| config::text(what, path).map_err(|error| self.no_credentials(name, &error));
+        let read = |name, what, path| files::text(what, path).map_err(|error| self.no_credentials(name, &error));
         match &self.config.auth {
             VaultAuth::Token { file: Some(file) } => self.use_token(read(LOOKUP, "Vault token", file)?).await,
             VaultAuth::Token { file: None } => {

@@ -1,7 +1,7 @@
 //! Says beforehand which keystores a node would refuse because of its memory limit.
 
 use crate::config::{Config, SourceConfig};
-use consigner_keys::keystore::{KDF_MEMORY_BYTES_MAX, Kdf, Room, SPARE_BYTES};
+use consigner_keys::keystore::{KDF_MEMORY_BYTES_MAX, Kdf, MemoryLimit, SPARE_BYTES};
 use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, Material};
 
 /// What a node takes when it has just started and reads its sources.
@@ -14,26 +14,27 @@ const BUSY_NODE_BYTES: u64 = 128 << 20;
 /// Decrypts nothing, but blocks on files.
 #[must_use]
 pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
-    let Some(room) = Room::now() else { return Vec::new() };
-    let mut found = of_sources(&config.keys.source, &room);
+    let Some(memory_limit) = MemoryLimit::now() else { return Vec::new() };
+    let mut found = of_sources(&config.keys.source, &memory_limit);
     if config.keymanager.is_some()
-        && let Err(why) = beside(&room, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
+        && let Err(why) = beside(&memory_limit, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
     {
         found.push(("keymanager.enabled", format!("a busy node would refuse scrypt keystores: {why}")));
     }
     found
 }
 
-fn of_sources(sources: &SourceConfig, room: &Room) -> Vec<(&'static str, String)> {
-    let room = beside(room, FRESH_NODE_BYTES);
-    if room.clone().admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES).is_ok() {
+fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'static str, String)> {
+    let memory_limit = beside(memory_limit, FRESH_NODE_BYTES);
+    if memory_limit.clone().admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES).is_ok() {
         return Vec::new();
     }
     let keystores = sources.keystores.clone();
     let keystores = keystores.map(|found| DirectorySource { keystores: found.path, passwords: found.passwords }.read());
     let configured = sources.key_config.clone().map(|directory| KeyConfigSource { directory }.read());
     let shortage = |candidates: Vec<Candidate>| {
-        let refused = || candidates.iter().filter_map(|one| room.clone().admits(needed(one), SPARE_BYTES).err());
+        let refused =
+            || candidates.iter().filter_map(|one| memory_limit.clone().admits(needed(one), SPARE_BYTES).err());
         let refused = || refused().filter(|why| why.needed > 0);
         let largest = refused().max_by_key(|why| why.needed)?;
         Some(format!("{} keystore(s) would not be imported: {largest}", refused().count()))
@@ -45,8 +46,8 @@ fn of_sources(sources: &SourceConfig, room: &Room) -> Vec<(&'static str, String)
 }
 
 /// The room beside a node of this size, unless one that runs takes more.
-fn beside(room: &Room, node_bytes: u64) -> Room {
-    Room { in_use: room.in_use.max(node_bytes), ..room.clone() }
+fn beside(memory_limit: &MemoryLimit, node_bytes: u64) -> MemoryLimit {
+    MemoryLimit { in_use: memory_limit.in_use.max(node_bytes), ..memory_limit.clone() }
 }
 
 fn needed(candidate: &Candidate) -> u64 {
@@ -83,7 +84,8 @@ mod tests {
             poll_interval: std::time::Duration::MAX,
             allow_loose_permissions: false,
         };
-        let said = |limit: u64| of_sources(&sources, &Room { limit: limit << 20, in_use: 0, source: "max".into() });
+        let said =
+            |limit: u64| of_sources(&sources, &MemoryLimit { limit: limit << 20, in_use: 0, source: "max".into() });
         assert_eq!(said(82), []);
         let why = "2 keystore(s) would not be imported: decrypting needs 2 MiB of memory, but the limit is 81 MiB (max) \
                    and 48 MiB are in use: raise the limit to at least 128 MiB";

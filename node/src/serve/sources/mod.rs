@@ -98,7 +98,7 @@ impl Sources {
             let watched = self.watched().await;
             let before = fingerprint_of(&watched).await;
             let summary = self.import_new().await;
-            let retry = summary.may_pass;
+            let retry = summary.should_retry;
             summary.log();
             *self.last_run() = LastRun::from(summary);
             self.wait(&watched, before, retry).await;

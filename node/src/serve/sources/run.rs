@@ -30,7 +30,7 @@ pub(super) struct Summary {
     keys_failed: usize,
     first_error: Option<String>,
     /// Whether a failure may pass by itself.
-    pub(super) may_pass: bool,
+    pub(super) should_retry: bool,
     pub(super) bulk_loads: Vec<BulkLoad>,
     /// The index in `bulk_loads`, by the name of a source and by the origin of each of its keys.
     bulk_of: HashMap<String, usize>,
@@ -49,7 +49,7 @@ impl Sources {
         // An empty source is no failure: keys may be added later.
         for failure in failures.iter().filter(|failure| !failure.is_empty_source()) {
             summary.sources_failed += 1;
-            summary.may_pass |= failure.may_pass();
+            summary.should_retry |= failure.is_transient();
             summary.failed(&failure.source, &one_line(&failure.error));
         }
         let known = {
@@ -91,13 +91,13 @@ impl Sources {
             (Outcome::Secret(secret), _) => return Some((origin, secret)),
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
-                let may_pass = matches!(
+                let is_transient = matches!(
                     error,
-                    SourceError::Remote { may_pass: true, .. }
+                    SourceError::Remote { is_transient: true, .. }
                         | SourceError::InUse { .. }
-                        | SourceError::Keystore(KeystoreError::NoRoom(_))
+                        | SourceError::Keystore(KeystoreError::InsufficientMemory(_))
                 );
-                summary.key_failed(&origin, &one_line(&error), may_pass);
+                summary.key_failed(&origin, &one_line(&error), is_transient);
             }
         }
         None
@@ -119,7 +119,7 @@ impl Sources {
             Err(why) => return origins.iter().for_each(|origin| summary.key_failed(origin, &one_line(&why), true)),
         };
         // A failed audit write is logged already; the next run reads the keys again.
-        summary.may_pass |= self.audit_results(&actor, &origins, &results).await.is_err();
+        summary.should_retry |= self.audit_results(&actor, &origins, &results).await.is_err();
         for (origin, result) in origins.iter().zip(results) {
             match result.status {
                 ImportStatus::Imported => summary.imported += 1,
@@ -171,8 +171,8 @@ impl Summary {
         }
     }
 
-    fn key_failed(&mut self, origin: &str, why: &str, may_pass: bool) {
-        self.may_pass |= may_pass;
+    fn key_failed(&mut self, origin: &str, why: &str, is_transient: bool) {
+        self.should_retry |= is_transient;
         self.keys_failed += 1;
         self.failed(origin, why);
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Keys opened before the lock is let go: about a millisecond, for which `apply` may have to wait.
-const KEYS_PER_TURN: usize = 256;
+const KEYS_PER_LOCK: usize = 256;
 
 /// Longest pause: access that was restored is noticed within half a minute, and a service that is down is not pestered.
 const RETRY_MAX: Duration = Duration::from_secs(30);
@@ -23,14 +23,14 @@ const REFUSED_RETRY_MAX: Duration = Duration::from_secs(300);
 impl Custody {
     /// Opens what waits, for ever; each data key by itself, so that a slow sealer does not hold up another one.
     pub async fn run(self: Arc<Self>) {
-        let mut turned = self.turned.subscribe();
-        let mut under_way = FuturesUnordered::new();
+        let mut changed = self.changed.subscribe();
+        let mut in_flight = FuturesUnordered::new();
         loop {
-            turned.mark_unchanged();
+            changed.mark_unchanged();
             // Bounded by the data keys of the state: a handful.
-            under_way.extend(self.books().due(Instant::now()).into_iter().map(|record| self.attempt(record)));
+            in_flight.extend(self.index().due(Instant::now()).into_iter().map(|record| self.attempt(record)));
             self.drain().await;
-            let next = self.books().next_due();
+            let next = self.index().next_due();
             let timer = async {
                 match next {
                     Some(next) => tokio::time::sleep_until(next).await,
@@ -38,8 +38,8 @@ impl Custody {
                 }
             };
             tokio::select! {
-                Some(()) = under_way.next() => {}
-                changed = turned.changed() => if changed.is_err() { return },
+                Some(()) = in_flight.next() => {}
+                changed = changed.changed() => if changed.is_err() { return },
                 () = timer => {}
             }
         }
@@ -49,31 +49,31 @@ impl Custody {
         let id = hex::encode(record.id);
         match self.unwrap(&record).await {
             Ok(open) => {
-                self.books().opened(&record.id, Arc::new(open));
+                self.index().opened(&record.id, Arc::new(open));
                 tracing::info!(data_key = id, sealer = record.sealer, "data key opened");
             }
             Err(error) => {
                 let again = again(&error);
                 let why = one_line(&error);
-                if self.books().not_opened(&record.id, why.clone(), again, Instant::now()) {
+                if self.index().not_opened(&record.id, why.clone(), again, Instant::now()) {
                     let again_s = again.map(|pause| pause.as_secs());
                     tracing::error!(data_key = id, sealer = record.sealer, why, again_s, "a data key does not open");
                 }
             }
         }
-        self.turned.send_replace(());
+        self.changed.send_replace(());
     }
 
     /// Brings the keys that wait for open data keys into the keyring.
     async fn drain(&self) {
         loop {
-            let ids = self.books().to_drain();
+            let ids = self.index().to_drain();
             if ids.is_empty() {
                 return;
             }
             for id in ids {
                 self.drain_some(&id);
-                self.turned.send_replace(());
+                self.changed.send_replace(());
                 // Lets other tasks run, and `apply` take the lock.
                 tokio::task::yield_now().await;
             }
@@ -81,12 +81,12 @@ impl Custody {
     }
 
     fn drain_some(&self, id: &[u8; 16]) {
-        let mut books = self.books();
-        let Some(data_key) = books.open(id) else { return };
+        let mut index = self.index();
+        let Some(data_key) = index.open(id) else { return };
         let cipher = data_key.cipher();
-        for sealed in books.take_waiting(id, KEYS_PER_TURN) {
+        for sealed in index.take_waiting(id, KEYS_PER_LOCK) {
             let opened = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);
-            self.hold(&mut books, &sealed, opened);
+            self.hold(&mut index, &sealed, opened);
         }
     }
 }
@@ -97,7 +97,7 @@ impl Custody {
 const fn again(error: &CustodyError) -> Option<Duration> {
     match error {
         CustodyError::Sealer(SealerError::Record(_)) | CustodyError::NoSealer { .. } => None,
-        CustodyError::Sealer(error) if error.may_pass() => Some(RETRY_MAX),
+        CustodyError::Sealer(error) if error.is_transient() => Some(RETRY_MAX),
         CustodyError::Sealer(_) | CustodyError::NotOpen { .. } | CustodyError::Seal(_) => Some(REFUSED_RETRY_MAX),
     }
 }

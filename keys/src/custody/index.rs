@@ -15,27 +15,27 @@ use tokio::time::Instant;
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
 /// A data key whose first attempt takes longer is not expected to open in a moment.
-const FIRST_ATTEMPT_PATIENCE: Duration = Duration::from_secs(5);
+const FIRST_ATTEMPT_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct Books {
-    data_keys: BTreeMap<[u8; 16], Entry>,
+pub(super) struct DataKeyIndex {
+    data_keys: BTreeMap<[u8; 16], DataKeyEntry>,
     failed: HashMap<PublicKey, Error>,
     /// Removed keys whose signing calls have not all ended.
     pub(super) releasing: usize,
     /// By kind; none is forgotten, so that its gauge does not stay at the last failure.
-    sealers: BTreeMap<String, Trial>,
+    sealers: BTreeMap<String, Probe>,
 }
 
 /// How the last trial of a sealer went.
 #[derive(Default)]
-struct Trial {
+struct Probe {
     /// What is wrong apart from its data keys.
     fault: Option<String>,
     failed: bool,
 }
 
-struct Entry {
+struct DataKeyEntry {
     record: DataKey,
     open: Option<Arc<PlainDataKey>>,
     /// Whether the state holds it; one that was made here may be on its way there.
@@ -48,12 +48,12 @@ struct Entry {
     error: Option<String>,
     arrived: Instant,
     /// Why it did not open again at the last trial.
-    lapse: Option<String>,
+    probe_error: Option<String>,
 }
 
-impl Books {
+impl DataKeyIndex {
     pub(super) fn add_data_key(&mut self, record: &DataKey, in_state: bool) {
-        let entry = self.data_keys.entry(record.id).or_insert_with(|| Entry {
+        let entry = self.data_keys.entry(record.id).or_insert_with(|| DataKeyEntry {
             record: record.clone(),
             open: None,
             in_state: false,
@@ -62,7 +62,7 @@ impl Books {
             failures: 0,
             error: None,
             arrived: Instant::now(),
-            lapse: None,
+            probe_error: None,
         });
         entry.in_state |= in_state;
         self.sealers.entry(record.sealer.clone()).or_default();
@@ -103,19 +103,19 @@ impl Books {
     }
 
     /// Notes the trial of a sealer; its outcome, if the sealer has begun or ceased to fail.
-    pub(super) fn tried(
+    pub(super) fn record_probe(
         &mut self,
         kind: &str,
         fault: Option<String>,
-        lapses: Vec<([u8; 16], Option<String>)>,
+        probe_errors: Vec<([u8; 16], Option<String>)>,
     ) -> Option<Result<(), String>> {
-        let failure = lapses.iter().find_map(|(_, why)| why.clone()).or_else(|| fault.clone());
-        for (id, why) in lapses {
+        let failure = probe_errors.iter().find_map(|(_, why)| why.clone()).or_else(|| fault.clone());
+        for (id, why) in probe_errors {
             if let Some(entry) = self.data_keys.get_mut(&id) {
-                entry.lapse = why;
+                entry.probe_error = why;
             }
         }
-        let before = self.sealers.insert(kind.to_owned(), Trial { fault, failed: failure.is_some() });
+        let before = self.sealers.insert(kind.to_owned(), Probe { fault, failed: failure.is_some() });
         (before.unwrap_or_default().failed != failure.is_some()).then(|| failure.map_or(Ok(()), Err))
     }
 
@@ -153,7 +153,7 @@ impl Books {
 
     /// Open data keys for which keys still wait.
     pub(super) fn to_drain(&self) -> Vec<[u8; 16]> {
-        let drains = |entry: &Entry| entry.open.is_some() && !entry.waiting.is_empty();
+        let drains = |entry: &DataKeyEntry| entry.open.is_some() && !entry.waiting.is_empty();
         self.data_keys.iter().filter(|(_, entry)| drains(entry)).map(|(id, _)| *id).collect()
     }
 
@@ -184,26 +184,26 @@ impl Books {
 
     pub(super) fn is_settled(&self) -> bool {
         // Nobody waits for a data key that has failed once: that may take for ever.
-        let can_open = |entry: &Entry| entry.open.is_some() || entry.error.is_none();
+        let can_open = |entry: &DataKeyEntry| entry.open.is_some() || entry.error.is_none();
         self.releasing == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }
 
     pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> CustodyStatus {
-        let one = |entry: &Entry| DataKeyStatus {
+        let one = |entry: &DataKeyEntry| DataKeyStatus {
             id: entry.record.id,
             sealer: entry.record.sealer.clone(),
             current: current(&entry.record),
             open: entry.open.is_some(),
             waiting_keys: entry.waiting.len(),
-            error: if entry.open.is_some() { entry.lapse.clone() } else { entry.error.clone() },
+            error: if entry.open.is_some() { entry.probe_error.clone() } else { entry.error.clone() },
         };
         let data_keys: Vec<_> = self.data_keys.values().filter(|entry| entry.in_state).map(one).collect();
-        let sealer = |(kind, trial): (&String, &Trial)| {
+        let sealer = |(kind, probe): (&String, &Probe)| {
             let wrapped = data_keys.iter().filter(|data_key| data_key.sealer == *kind);
-            (kind.clone(), wrapped.filter_map(|data_key| data_key.error.clone()).next().or_else(|| trial.fault.clone()))
+            (kind.clone(), wrapped.filter_map(|data_key| data_key.error.clone()).next().or_else(|| probe.fault.clone()))
         };
-        let opens_soon = |entry: &Entry| {
-            entry.open.is_some() || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_PATIENCE)
+        let opens_soon = |entry: &DataKeyEntry| {
+            entry.open.is_some() || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
         };
         CustodyStatus {
             is_opening: self.data_keys.values().any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),

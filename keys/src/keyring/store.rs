@@ -13,7 +13,7 @@ type Map = HashMap<PublicKey, Arc<Key>>;
 
 /// A read takes tens of nanoseconds beside a signature of 200 us and a single insertion never copies the map, which
 /// an import of 10,000 keys, one command each, would pay for with a copy-on-write map.
-pub(super) struct Keys {
+pub(super) struct KeyStore {
     map: RwLock<Map>,
     arena: Arena,
     /// Told when the last hold on a removed key ends.
@@ -23,7 +23,7 @@ pub(super) struct Keys {
 /// One secret and what is known about it.
 pub(super) struct Key {
     secret: Slot,
-    holds: AtomicU32,
+    guards: AtomicU32,
     removed: AtomicBool,
     match_state: AtomicU8,
 }
@@ -33,22 +33,22 @@ const MATCHES: u8 = 1;
 const MISMATCH: u8 = 2;
 
 /// A use of a key, counted: a removal waits until it ends.
-pub(super) struct Hold {
+pub(super) struct KeyGuard {
     key: Arc<Key>,
-    keys: Arc<Keys>,
+    keys: Arc<KeyStore>,
 }
 
-impl Keys {
+impl KeyStore {
     pub(super) fn new() -> Self {
         Self { map: RwLock::default(), arena: Arena::new(), ended: Notify::new() }
     }
 
     /// Starts a use of the key, if it is held.
-    pub(super) fn hold(self: &Arc<Self>, public_key: &PublicKey) -> Option<Hold> {
+    pub(super) fn hold(self: &Arc<Self>, public_key: &PublicKey) -> Option<KeyGuard> {
         let map = self.read();
         let key = Arc::clone(map.get(public_key)?);
         // Under the read lock, so before any `unlink` of this key: a removal sees every hold.
-        Some(Hold::count(key, Arc::clone(self)))
+        Some(KeyGuard::count(key, Arc::clone(self)))
     }
 
     /// Returns whether the key was stored. An existing one is replaced only if its secret proved wrong.
@@ -74,7 +74,7 @@ impl Keys {
             let mut ended = pin!(self.ended.notified());
             // Registered before the count is read: the last hold either shows in the count or wakes this wait.
             ended.as_mut().enable();
-            if key.holds.load(Ordering::SeqCst) == 0 {
+            if key.guards.load(Ordering::SeqCst) == 0 {
                 return;
             }
             ended.await;
@@ -86,7 +86,7 @@ impl Keys {
     }
 
     /// Held, and not known to be wrong.
-    pub(super) fn is_sound(&self, public_key: &PublicKey) -> bool {
+    pub(super) fn is_usable(&self, public_key: &PublicKey) -> bool {
         self.read().get(public_key).is_some_and(|key| !key.is_mismatch())
     }
 
@@ -104,8 +104,8 @@ impl Keys {
 
     /// Uses of a held key that are under way.
     #[cfg(test)]
-    pub(super) fn holds(&self, public_key: &PublicKey) -> u32 {
-        self.read().get(public_key).map_or(0, |key| key.holds.load(Ordering::SeqCst))
+    pub(super) fn guards(&self, public_key: &PublicKey) -> u32 {
+        self.read().get(public_key).map_or(0, |key| key.guards.load(Ordering::SeqCst))
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Map> {
@@ -121,7 +121,7 @@ impl Key {
     fn new(arena: &Arena, secret: &SecretKey) -> Self {
         Self {
             secret: arena.store(secret.scalar()),
-            holds: AtomicU32::new(0),
+            guards: AtomicU32::new(0),
             removed: AtomicBool::new(false),
             match_state: AtomicU8::new(UNCHECKED),
         }
@@ -150,9 +150,9 @@ impl Key {
     }
 }
 
-impl Hold {
-    fn count(key: Arc<Key>, keys: Arc<Keys>) -> Self {
-        key.holds.fetch_add(1, Ordering::SeqCst);
+impl KeyGuard {
+    fn count(key: Arc<Key>, keys: Arc<KeyStore>) -> Self {
+        key.guards.fetch_add(1, Ordering::SeqCst);
         Self { key, keys }
     }
 
@@ -167,15 +167,15 @@ impl Hold {
     }
 }
 
-impl Clone for Hold {
+impl Clone for KeyGuard {
     fn clone(&self) -> Self {
         Self::count(Arc::clone(&self.key), Arc::clone(&self.keys))
     }
 }
 
-impl Drop for Hold {
+impl Drop for KeyGuard {
     fn drop(&mut self) {
-        let last = self.key.holds.fetch_sub(1, Ordering::SeqCst) == 1;
+        let last = self.key.guards.fetch_sub(1, Ordering::SeqCst) == 1;
         if last && self.is_removed() {
             self.keys.ended.notify_waiters();
         }

@@ -7,7 +7,7 @@ pub const SPARE_BYTES: u64 = 32 << 20;
 
 /// The memory limit that leaves this process the least.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Room {
+pub struct MemoryLimit {
     /// The limit in bytes.
     pub limit: u64,
     /// Bytes that count against it, without the file cache that the kernel gives back.
@@ -22,48 +22,53 @@ pub struct Room {
     "decrypting needs {} MiB of memory, but the limit is {} MiB ({}) and {} MiB are in use: raise the limit to at \
      least {} MiB",
     needed.div_ceil(1 << 20),
-    room.limit >> 20,
-    room.source.display(),
-    room.in_use.div_ceil(1 << 20),
-    (needed + room.in_use + 2 * SPARE_BYTES).div_ceil(64 << 20) * 64
+    memory_limit.limit >> 20,
+    memory_limit.source.display(),
+    memory_limit.in_use.div_ceil(1 << 20),
+    (needed + memory_limit.in_use + 2 * SPARE_BYTES).div_ceil(64 << 20) * 64
 )]
-pub struct NoRoom {
+pub struct InsufficientMemory {
     /// Bytes that it takes.
     pub needed: u64,
     /// What there is.
-    pub room: Room,
+    pub memory_limit: MemoryLimit,
 }
 
 /// What one version of cgroups calls things.
-struct Names {
+struct CgroupFiles {
     limits: &'static [&'static str],
     usage: &'static str,
     /// Of the fields of `memory.stat` that count the groups below, too.
     prefix: &'static str,
 }
 
-const V1: Names = Names { limits: &["memory.limit_in_bytes"], usage: "memory.usage_in_bytes", prefix: "total_" };
+const V1: CgroupFiles =
+    CgroupFiles { limits: &["memory.limit_in_bytes"], usage: "memory.usage_in_bytes", prefix: "total_" };
 /// Above `memory.high` a process is not killed but stalled, which costs duties all the same.
-const V2: Names = Names { limits: &["memory.max", "memory.high"], usage: "memory.current", prefix: "" };
+const V2: CgroupFiles = CgroupFiles { limits: &["memory.max", "memory.high"], usage: "memory.current", prefix: "" };
 
-impl Room {
+impl MemoryLimit {
     /// Looks at the cgroup of this process (v1 and v2), the groups above it, and the machine; `None` if none of them
     /// can be read.
     #[must_use]
     pub fn now() -> Option<Self> {
-        Self::seen_in(Path::new("/proc"))
+        Self::read_from(Path::new("/proc"))
     }
 
     /// Whether `needed` bytes fit, with `spare` bytes left over.
-    pub fn admits(self, needed: u64, spare: u64) -> Result<(), NoRoom> {
-        if needed.saturating_add(spare) <= self.free() { Ok(()) } else { Err(NoRoom { needed, room: self }) }
+    pub fn admits(self, needed: u64, spare: u64) -> Result<(), InsufficientMemory> {
+        if needed.saturating_add(spare) <= self.free() {
+            Ok(())
+        } else {
+            Err(InsufficientMemory { needed, memory_limit: self })
+        }
     }
 
     const fn free(&self) -> u64 {
         self.limit.saturating_sub(self.in_use)
     }
 
-    fn seen_in(proc: &Path) -> Option<Self> {
+    fn read_from(proc: &Path) -> Option<Self> {
         let groups = read(&proc.join("self/cgroup"));
         let mounts = read(&proc.join("self/mountinfo"));
         let of_groups = mounts.lines().filter_map(|mount| own_group(mount, &groups)).flat_map(|(top, own, names)| {
@@ -75,7 +80,7 @@ impl Room {
 }
 
 /// If a line of `mountinfo` is a hierarchy that may limit memory: where it is mounted, and this process's group in it.
-fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Names)> {
+fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static CgroupFiles)> {
     let (place, system) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
     let root = place.next()?;
@@ -93,7 +98,7 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Na
     Some((top, own, if is_v1 { &V1 } else { &V2 }))
 }
 
-fn of_group(group: &Path, names: &Names) -> Vec<Room> {
+fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
     let number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
     let Some(usage) = number(names.usage) else { return Vec::new() };
     let stat = read(&group.join("memory.stat"));
@@ -102,14 +107,14 @@ fn of_group(group: &Path, names: &Names) -> Vec<Room> {
     let own = names.limits.iter().filter_map(|name| Some((number(name)?, *name)));
     // Version 1 also tells the limit of groups that a container does not see.
     let above = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
-    own.chain(above).map(|(limit, name)| Room { limit, in_use, source: group.join(name) }).collect()
+    own.chain(above).map(|(limit, name)| MemoryLimit { limit, in_use, source: group.join(name) }).collect()
 }
 
-fn of_machine(meminfo: &Path) -> Option<Room> {
+fn of_machine(meminfo: &Path) -> Option<MemoryLimit> {
     let text = read(meminfo);
     let total = field(&text, "MemTotal:")? << 10;
     let available = field(&text, "MemAvailable:")? << 10;
-    Some(Room { limit: total, in_use: total.saturating_sub(available), source: meminfo.to_owned() })
+    Some(MemoryLimit { limit: total, in_use: total.saturating_sub(available), source: meminfo.to_owned() })
 }
 
 /// The number on the line that begins with this word.
@@ -143,8 +148,12 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        let room = Room::seen_in(dir.path()).unwrap();
-        (room.limit / MIB, room.in_use / MIB, room.source.strip_prefix(dir.path()).unwrap().display().to_string())
+        let memory_limit = MemoryLimit::read_from(dir.path()).unwrap();
+        (
+            memory_limit.limit / MIB,
+            memory_limit.in_use / MIB,
+            memory_limit.source.strip_prefix(dir.path()).unwrap().display().to_string(),
+        )
     }
 
     fn mib(count: u64) -> String {
@@ -180,10 +189,10 @@ mod tests {
 
     #[test]
     fn a_refusal_has_the_numbers() {
-        let room = |limit| Room { limit: limit * MIB, in_use: 40 * MIB, source: "memory.max".into() };
-        assert_eq!(room(328).admits(256 * MIB, SPARE_BYTES), Ok(()));
+        let memory_limit = |limit| MemoryLimit { limit: limit * MIB, in_use: 40 * MIB, source: "memory.max".into() };
+        assert_eq!(memory_limit(328).admits(256 * MIB, SPARE_BYTES), Ok(()));
         assert_eq!(
-            room(327).admits(256 * MIB, SPARE_BYTES).unwrap_err().to_string(),
+            memory_limit(327).admits(256 * MIB, SPARE_BYTES).unwrap_err().to_string(),
             "decrypting needs 256 MiB of memory, but the limit is 327 MiB (memory.max) and 40 MiB are in use: raise the \
              limit to at least 384 MiB"
         );

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A service that hangs takes another 20 s to count as failed, so every failure shows within a minute.
-pub(super) const TRIAL_INTERVAL: Duration = Duration::from_secs(20);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
 impl Custody {
     /// Tries every sealer now and then for ever. Keys that are open stay open, whatever comes of it.
@@ -18,7 +18,7 @@ impl Custody {
         // Each by itself: one that hangs must not delay the news of another.
         let watch = async |sealer| loop {
             self.try_sealer(sealer).await;
-            tokio::time::sleep(TRIAL_INTERVAL).await;
+            tokio::time::sleep(PROBE_INTERVAL).await;
         };
         join_all(self.sealers.iter().map(watch)).await;
     }
@@ -27,23 +27,23 @@ impl Custody {
     /// result. Closed data keys are left to [`Self::run`].
     pub async fn try_sealer(&self, sealer: &Arc<dyn Sealer>) {
         let kind = sealer.kind();
-        let open = self.books().open_of(kind);
+        let open = self.index().open_of(kind);
         let tried = open.iter().map(|record| async move {
-            let lapse = match file_fault(sealer, Some(record.clone())).await {
+            let probe_error = match file_fault(sealer, Some(record.clone())).await {
                 None => self.try_data_key(record).await.err().map(|error| one_line(&error)),
                 fault => fault,
             };
-            (record.id, lapse)
+            (record.id, probe_error)
         });
-        let lapses = join_all(tried).await;
+        let probe_errors = join_all(tried).await;
         let current_fails =
-            open.iter().zip(&lapses).any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
+            open.iter().zip(&probe_errors).any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
         let mut fault = file_fault(sealer, None).await;
         if fault.is_none() && !current_fails && kind == self.sealers.in_use().kind() {
             fault = self.try_master_key(sealer).await.err().map(|error| one_line(&error));
         }
-        let news = self.books().tried(kind, fault, lapses);
-        match news {
+        let transition = self.index().record_probe(kind, fault, probe_errors);
+        match transition {
             Some(Err(why)) => {
                 tracing::error!(sealer = kind, why, "a sealer fails: open keys sign on, but mend it before a restart");
             }
@@ -55,7 +55,7 @@ impl Custody {
     /// What the last trial found wrong with the sealer in use, apart from its data keys.
     #[must_use]
     pub fn fault_in_use(&self) -> Option<String> {
-        self.books().fault(self.sealers.in_use().kind())
+        self.index().fault(self.sealers.in_use().kind())
     }
 
     /// Has the sealer unwrap a data key, even if it is open here: the right to make one is not the right to open it.
