@@ -1,8 +1,7 @@
-//! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2, roots hashed once and signed many times.
+//! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2.
 //!
-//! In: secrets, signing roots. Out: public keys, curve points, signatures. The only file that names blst and the only
-//! one with unsafe code: blst's safe interface hashes the message at every signature, which is half of the cost, and
-//! since Electra all attesters of a slot sign one root. Deliberately absent: key storage, and any public signing.
+//! This is the only file that names blst, and the only one with unsafe code. blst's safe interface hashes the message for
+//! every signature, which is half of the cost, although since Electra all attesters of a slot sign the same root.
 #![expect(unsafe_code, reason = "blst offers signing of an already hashed root only through its C interface")]
 
 use blst::min_pk;

@@ -1,7 +1,4 @@
-//! Keys that everybody knows: for development clusters, tests and measurements. **Never for a validator with money.**
-//!
-//! In: small numbers. Out: the interop keys of Ethereum's test networks, and a yardstick that tells what one plain
-//! signature costs on this machine. Deliberately absent: anything secret.
+//! Publicly known keys for development clusters, tests and benchmarks. **Never use them for a funded validator.**
 
 use crate::bls::{self, HashedRoot, SecretKey};
 use consigner_rules::{PublicKey, Root, Signature};

@@ -1,8 +1,6 @@
-//! Memory for secrets: page-aligned, locked into RAM where the system allows, zero when free.
+//! Memory for 32-byte secrets: page-aligned, locked into RAM where the system allows, and zeroed when freed.
 //!
-//! In: 32 bytes. Out: a [`Slot`] that can be read and that erases itself. Safe code only: the words are atomics, so
-//! reading needs no lock and erasing cannot be optimised away. Deliberately absent: giving memory back (a node holds
-//! about as many keys tomorrow as today) and secrets of other lengths (AES-256 keys and BLS scalars both have 32).
+//! The words are atomics, so reading needs no lock and wiping cannot be optimised away. Chunks are never released.
 
 use region::LockGuard;
 use std::fmt;

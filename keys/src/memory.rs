@@ -1,7 +1,4 @@
-//! Keeps secrets from leaving the process by way of the operating system: no core dumps, no tracing by equals.
-//!
-//! In: nothing. Out: a report of what worked, for one line in the log and for `doctor`. Deliberately absent: locking
-//! (each arena of secrets locks itself, see `locked.rs`) and any decision to stop when hardening fails.
+//! Disables core dumps and tracing, so that the operating system does not hand out this process's secrets.
 
 use rustix::process::{Resource, Rlimit};
 use std::fmt;

@@ -1,7 +1,6 @@
-//! One slot, one root: remembers which signing roots were hashed to the curve lately.
+//! Caches signing roots that were hashed to the curve.
 //!
-//! In: signing roots. Out: curve points, public data. Three hundred attesters of one slot hash their common root once,
-//! also when they all arrive at the same moment: the first hashes, the others wait for it. Deliberately absent: secrets.
+//! The attesters of a slot share one root. The first hashes it, and those that arrive meanwhile wait for the result.
 
 use crate::bls::{HashedRoot, hash_to_curve};
 use consigner_rules::Root;

@@ -1,4 +1,4 @@
-//! What a file with a password or passphrase may mean: what was typed into it, or what a program made of its bytes.
+//! The variants of a password or passphrase file: what was typed, and what editors and other tools made of it.
 
 use consigner_base::text::{self, NotText, Text};
 use std::fmt;
@@ -12,7 +12,7 @@ pub struct SecretFile {
     text: Result<Text, NotText>,
 }
 
-/// Why nobody can tell what was typed into a file.
+/// Why it is ambiguous what was typed into a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AmbiguousSecret {
     /// Bytes of an unknown encoding.
@@ -47,7 +47,7 @@ impl SecretFile {
         self.text.as_ref().map(|text| text.as_str()).map_err(|why| *why)
     }
 
-    /// What the person typed: the secret of everything that is made anew.
+    /// What was typed. Everything new is encrypted with this.
     pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
         let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
@@ -57,7 +57,7 @@ impl SecretFile {
         }
     }
 
-    /// The readings of a passphrase, the `plain` one first. `saved` is the bytes without what the caller takes for a
+    /// The variants of a passphrase, the `plain` one first. `saved` is the bytes without what the caller takes for a
     /// line end.
     pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
         let mut variants = Variants::default();
@@ -94,7 +94,7 @@ pub(crate) fn first_line(text: &str) -> &str {
 /// One way to read a secret. It is shown after "opens with".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
-    /// The one that is tried first; it needs no word.
+    /// The variant that is tried first.
     Plain,
     /// The text, without what the editor added.
     Typed,
@@ -135,12 +135,12 @@ impl fmt::Display for Reading {
     }
 }
 
-/// The different readings of one secret, in the order in which they are tried: each costs a key derivation.
+/// The distinct variants of one secret, in the order in which they are tried: each costs a key derivation.
 #[derive(Default)]
 pub(crate) struct Variants(Vec<(Reading, Zeroizing<Vec<u8>>)>);
 
 impl Variants {
-    /// Adds a reading, unless an earlier one has the same bytes.
+    /// Adds a variant, unless an earlier one has the same bytes.
     pub(crate) fn add(&mut self, variant: Reading, bytes: &[u8]) {
         if self.iter().all(|(_, known)| known != bytes) {
             self.0.push((variant, Zeroizing::new(bytes.to_vec())));

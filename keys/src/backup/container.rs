@@ -52,7 +52,7 @@ pub enum BackupFileError {
     /// No salt without randomness.
     #[error("the operating system gives no random bytes: {0}")]
     Randomness(String),
-    /// Cannot happen with 64 KiB; said rather than assumed.
+    /// Cannot happen with chunks of 64 KiB.
     #[error("AES-GCM could not encrypt")]
     Encryption,
     /// Another kind of file.

@@ -1,8 +1,4 @@
-//! What lets a backup lie anywhere, and what makes its keys another cluster's.
-//!
-//! In: the plain content of a backup and a passphrase; keys that were sealed for one cluster. Out: a file that tells
-//! nothing and in which nothing can be changed unnoticed; the same keys sealed for another cluster. Deliberately absent:
-//! what the content means (`storage` has its form, `raft` its meaning), and files: the caller reads and writes them.
+//! Encrypts backup files, and seals the keys of a lost cluster for a restored one.
 
 mod container;
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub(super) struct DataKeyIndex {
     sealers: BTreeMap<String, Probe>,
 }
 
-/// How the last trial of a sealer went.
+/// The result of a sealer's last probe.
 #[derive(Default)]
 struct Probe {
     /// What is wrong apart from its data keys.
@@ -47,7 +47,7 @@ struct DataKeyEntry {
     /// Why the last attempt failed.
     error: Option<String>,
     arrived: Instant,
-    /// Why it did not open again at the last trial.
+    /// Why it did not open again at the last probe.
     probe_error: Option<String>,
 }
 
@@ -102,7 +102,7 @@ impl DataKeyIndex {
         open.filter(|entry| entry.record.sealer == kind).map(|entry| entry.record.clone()).collect()
     }
 
-    /// Notes the trial of a sealer; its outcome, if the sealer has begun or ceased to fail.
+    /// Records a probe. Returns its result if the sealer started or stopped failing.
     pub(super) fn record_probe(
         &mut self,
         kind: &str,
@@ -132,7 +132,7 @@ impl DataKeyIndex {
         }
     }
 
-    /// Nothing is known of this key any more.
+    /// Forgets that a key waits or has failed.
     pub(super) fn forget(&mut self, public_key: &PublicKey) {
         self.failed.remove(public_key);
         for entry in self.data_keys.values_mut() {
@@ -144,7 +144,7 @@ impl DataKeyIndex {
         self.failed.insert(public_key, error);
     }
 
-    /// Some of the keys that wait for an open data key, taken out.
+    /// Takes up to `count` of the keys that wait for an open data key.
     pub(super) fn take_waiting(&mut self, id: &[u8; 16], count: usize) -> Vec<Arc<SealedKey>> {
         let Some(entry) = self.data_keys.get_mut(id).filter(|entry| entry.open.is_some()) else { return Vec::new() };
         let names: Vec<PublicKey> = entry.waiting.keys().take(count).copied().collect();
@@ -174,7 +174,7 @@ impl DataKeyIndex {
         }
     }
 
-    /// Notes a failed attempt, and up to which pause it is worth another one; whether it is news.
+    /// Records a failed attempt; `again` is the longest pause, if a retry may help. Returns whether the error is new.
     pub(super) fn not_opened(&mut self, id: &[u8; 16], why: String, again: Option<Duration>, now: Instant) -> bool {
         let Some(entry) = self.data_keys.get_mut(id) else { return false };
         entry.failures = entry.failures.saturating_add(1);

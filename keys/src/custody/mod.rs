@@ -22,7 +22,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// Why custody could not do what it was asked.
+/// Why a key or data key could not be made or opened.
 #[derive(Debug, thiserror::Error)]
 pub enum CustodyError {
     /// This node's configuration has no sealer of that kind.
@@ -45,7 +45,7 @@ pub enum CustodyError {
     Seal(Error),
 }
 
-/// What custody has and what it waits for.
+/// Which keys are open on this node, and which are not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CustodyStatus {
     /// Every data key that the state holds, by id.
@@ -54,7 +54,7 @@ pub struct CustodyStatus {
     pub waiting_keys: usize,
     /// Keys that are not in the keyring because their record does not open under its data key.
     pub failed_keys: usize,
-    /// One of the failures, for people.
+    /// One of the failures, as an example.
     pub failure: Option<String>,
     /// Whether keys wait that should be open in a moment.
     pub is_opening: bool,
@@ -104,13 +104,13 @@ impl CustodyStatus {
     }
 }
 
-/// The sealed keys of one node and the way from them to its keyring.
+/// Keeps a node's keyring in step with the sealed keys of the replicated state.
 pub struct Custody {
     keyring: Arc<Keyring>,
     sealers: Sealers,
     cluster_id: ClusterId,
     index: Mutex<DataKeyIndex>,
-    /// Told of every change that `run` or `settled` may wait for.
+    /// Signalled on every change that `run` or `settled` may wait for.
     changed: watch::Sender<()>,
 }
 
@@ -186,8 +186,8 @@ impl Custody {
         }
     }
 
-    /// Makes a data key by the sealer of a kind, or by the one in use, and keeps it open. It counts for nothing before
-    /// the state holds it.
+    /// Makes a data key by the sealer of a kind, or by the one in use, and keeps it open. It is not
+    /// reported until the state has it.
     pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, CustodyError> {
         let sealer = match kind {
             None => self.sealers.in_use(),
@@ -243,7 +243,7 @@ impl Custody {
         &self.sealers
     }
 
-    /// The keyring that is kept.
+    /// The keyring.
     #[must_use]
     pub const fn keyring(&self) -> &Arc<Keyring> {
         &self.keyring
@@ -283,14 +283,14 @@ impl Custody {
         self.index().open(data_key).ok_or(CustodyError::NotOpen { data_key: *data_key })
     }
 
-    /// Into the keyring if its data key is open, into the books if not.
+    /// Loads a key if its data key is open; otherwise it waits in the index.
     fn take(&self, index: &mut DataKeyIndex, sealed: Arc<SealedKey>) {
         match index.open(&sealed.data_key) {
             Some(data_key) => {
                 let opened = unseal(&data_key, &self.cluster_id, &sealed);
                 self.hold(index, &sealed, opened);
             }
-            // Held already, so nothing waits for it: it was resealed.
+            // It was resealed, and is in the keyring already.
             None if self.keyring.is_usable(&sealed.public_key) => {}
             None => index.wait(sealed),
         }
@@ -329,7 +329,7 @@ impl Custody {
     }
 
     fn index(&self) -> MutexGuard<'_, DataKeyIndex> {
-        // Plain assignments under the lock: a panic leaves nothing half done that the next caller could trip over.
+        // Only plain assignments happen under the lock, so a panic leaves no broken state.
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

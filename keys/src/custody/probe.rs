@@ -1,5 +1,4 @@
-//! Tries regularly what the next start must do: a node that has its keys open would not notice otherwise that it
-//! lost access to its sealer.
+//! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart that it lost access.
 
 use super::{Custody, CustodyError};
 use crate::sealing::Sealer;
@@ -13,9 +12,9 @@ use std::time::Duration;
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
 impl Custody {
-    /// Tries every sealer now and then for ever. Keys that are open stay open, whatever comes of it.
+    /// Probes every sealer for ever. Open keys stay open whatever the result.
     pub async fn watch(self: Arc<Self>) {
-        // Each by itself: one that hangs must not delay the news of another.
+        // Separately, so that one that hangs does not delay another.
         let watch = async |sealer| loop {
             self.try_sealer(sealer).await;
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -52,7 +51,7 @@ impl Custody {
         }
     }
 
-    /// What the last trial found wrong with the sealer in use, apart from its data keys.
+    /// What the last probe found wrong with the sealer in use, apart from its data keys.
     #[must_use]
     pub fn fault_in_use(&self) -> Option<String> {
         self.index().fault(self.sealers.in_use().kind())

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// Keys opened before the lock is let go: about a millisecond, for which `apply` may have to wait.
 const KEYS_PER_LOCK: usize = 256;
 
-/// Longest pause: access that was restored is noticed within half a minute, and a service that is down is not pestered.
+/// Longest pause: access that was restored is noticed within half a minute.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// Longest pause after a refusal that another attempt is unlikely to change.
@@ -91,9 +91,8 @@ impl Custody {
     }
 }
 
-/// How long the pauses between attempts may grow, or that another attempt is useless: this node decided by itself, from
-/// the record or from its configuration. What a service said is asked again in any case; a proxy's error page of a
-/// minute must not keep a node from starting for ever.
+/// The longest pause between attempts, or `None` if the record or the configuration rules out success. A service's
+/// refusal is always retried: it may have been a proxy's error page.
 const fn again(error: &CustodyError) -> Option<Duration> {
     match error {
         CustodyError::Sealer(SealerError::Record(_)) | CustodyError::NoSealer { .. } => None,

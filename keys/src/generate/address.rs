@@ -1,7 +1,4 @@
-//! Execution-layer addresses with their checksum.
-//!
-//! In: text. Out: 20 bytes. A withdrawal address cannot be changed later, so a typing error is a loss: EIP-55 notices
-//! it. Deliberately absent: names (ENS), and any look at a chain.
+//! Execution-layer addresses. A withdrawal address cannot be changed later, so its EIP-55 checksum is verified.
 
 use sha3::{Digest, Keccak256};
 use std::fmt;

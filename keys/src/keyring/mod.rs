@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 /// Permits that wait for a signing thread at most, by default.
 ///
 /// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once; at 205 us each, two
-/// cores work 0.8 s on a full queue, and who comes later is better served by a clear refusal.
+/// cores work 0.8 s on a full queue, so later requests are refused.
 pub const QUEUE_DEFAULT: usize = 8192;
 
 /// How a keyring is built.
@@ -92,7 +92,7 @@ impl Keyring {
         let (reply, answer) = oneshot::channel();
         self.pool.submit(SignJob { permit, hold: hold.clone(), reply }, urgency)?;
         let answer = answer.await;
-        // S6: a signature of a key that was removed meanwhile is dropped here, not handed out. `remove` waits for
+        // A signature of a key that was removed meanwhile is dropped here, not handed out. `remove` waits for
         // `hold`, which lives until this call has ended.
         if hold.is_removed() {
             return Err(SignError::UnknownKey);
@@ -108,7 +108,7 @@ impl Keyring {
         Ok(self.hold(sealed.public_key, &secret))
     }
 
-    /// Holds a secret that custody has opened; as [`Self::insert`].
+    /// Stores an unsealed secret; see [`Self::insert`].
     pub(crate) fn hold(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
         self.keys.insert(public_key, secret)
     }
@@ -164,7 +164,7 @@ impl Keyring {
         self.pool.queued()
     }
 
-    /// Whether all secrets so far lie in locked memory; if not, the log has a warning with the cure.
+    /// Whether all secrets so far lie in locked memory; if not, the log says how to fix that.
     #[must_use]
     pub fn is_memory_locked(&self) -> bool {
         self.keys.is_memory_locked()

@@ -16,7 +16,7 @@ type Map = HashMap<PublicKey, Arc<Key>>;
 pub(super) struct KeyStore {
     map: RwLock<Map>,
     arena: Arena,
-    /// Told when the last hold on a removed key ends.
+    /// Notified when the last guard of a removed key is dropped.
     ended: Notify,
 }
 
@@ -47,7 +47,7 @@ impl KeyStore {
     pub(super) fn hold(self: &Arc<Self>, public_key: &PublicKey) -> Option<KeyGuard> {
         let map = self.read();
         let key = Arc::clone(map.get(public_key)?);
-        // Under the read lock, so before any `unlink` of this key: a removal sees every hold.
+        // Under the read lock, so before any `unlink` of this key: a removal sees every guard.
         Some(KeyGuard::count(key, Arc::clone(self)))
     }
 
@@ -72,7 +72,7 @@ impl KeyStore {
     pub(super) async fn released(&self, key: Arc<Key>) {
         loop {
             let mut ended = pin!(self.ended.notified());
-            // Registered before the count is read: the last hold either shows in the count or wakes this wait.
+            // Registered before the count is read: the last guard either shows in the count or wakes this wait.
             ended.as_mut().enable();
             if key.guards.load(Ordering::SeqCst) == 0 {
                 return;

@@ -130,8 +130,6 @@ fn read(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     const MIB: u64 = 1 << 20;

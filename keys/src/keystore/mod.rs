@@ -1,10 +1,8 @@
-//! EIP-2335 keystores: one validator key in a JSON text, under a password.
+//! EIP-2335 keystores: one validator key as JSON, encrypted with a password.
 //!
 //! ```text
 //! password --NFKD--> scrypt or PBKDF2 --> 16 bytes AES-128-CTR key | 16 bytes for the SHA-256 checksum
 //! ```
-//! In: JSON texts and passwords. Out: secret keys; texts for new keystores. Deliberately absent: files, directories
-//! and passwords' whereabouts (see `source`), and any other version than 4.
 
 mod document;
 mod error;
@@ -105,7 +103,7 @@ impl Keystore {
         Ok(keystore)
     }
 
-    /// Encrypts any bytes; a keystore for tests of wallets, and the core of [`Self::encrypt`].
+    /// Encrypts any bytes.
     pub(crate) fn encrypt_payload(payload: &[u8], password: &Password, kdf: Kdf) -> Result<Self, KeystoreError> {
         let salt = random::<SALT_BYTES>().map_err(KeystoreError::other)?;
         let iv = random::<IV_BYTES>().map_err(KeystoreError::other)?;
@@ -132,7 +130,7 @@ impl Keystore {
         self.open(password).map(|(secret, _)| secret)
     }
 
-    /// As [`Self::decrypt`], with the reading of the password that held.
+    /// As [`Self::decrypt`], with the variant of the password that opened it.
     fn open(&self, password: &Password) -> Result<(SecretKey, Reading), KeystoreError> {
         let (payload, variant) = self.decrypt_payload(password)?;
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());

@@ -14,7 +14,7 @@ const NFKD_GROWTH_MAX: usize = 11;
 /// Windows-1252 from 0x80 to 0x9f; the rest of it is the start of Unicode.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
-/// A password with its readings: one for plain ASCII, never more than seven. The first encrypts. Clones share one piece
+/// A password with its variants: one for plain ASCII, never more than seven. The first encrypts. Clones share one piece
 /// of memory, which is erased with the last of them.
 #[derive(Clone)]
 pub struct Password(Arc<Variants>);

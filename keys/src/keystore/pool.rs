@@ -1,8 +1,7 @@
-//! Decryption off the runtime's threads, within a bound of threads and memory.
+//! Decrypts keystores on blocking threads, within limits of concurrency and memory.
 //!
-//! In: keystores with passwords. Out: secrets. scrypt takes 256 MiB and most of a second for each key, so a hundred at
-//! once would kill the process and two on a runtime's threads would stop its heartbeats. Deliberately absent: a queue;
-//! whoever waits holds the keystore, so callers bound how many wait.
+//! scrypt takes 256 MiB and most of a second per key: a hundred at once would get the process killed, and two on the
+//! runtime's threads would stall Raft's heartbeats. Callers bound how many wait.
 
 use super::error::KeystoreError;
 use super::memory_limit::{InsufficientMemory, MemoryLimit, SPARE_BYTES};
@@ -78,8 +77,8 @@ impl DecryptPool {
         self.threads_max
     }
 
-    /// Opens a keystore as soon as there is a thread and memory for it; in the order of the calls. Also tells which
-    /// reading of the password held.
+    /// Opens a keystore as soon as there is a thread and memory for it; in the order of the calls. Also returns which
+    /// variant of the password opened it.
     ///
     /// A caller that goes away while it waits leaves no trace; one that goes away later does not stop the work, which
     /// keeps its share of the bound until it is done.
@@ -178,8 +177,7 @@ impl Default for DecryptPool {
 
 impl fmt::Debug for DecryptPool {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (threads, memory) = (self.threads_max, self.memory_units_max);
-        write!(formatter, "DecryptPool({threads} threads, {memory} MiB)")
+        write!(formatter, "DecryptPool({} threads, {} MiB)", self.threads_max, self.memory_units_max)
     }
 }
 

@@ -1,7 +1,4 @@
-//! A circuit breaker: a service that failed several times in a row is left alone for a while, then tried once.
-//!
-//! In: the time, and whether calls went well. Out: leave to call, or how long to wait. Deliberately absent: clocks,
-//! calls and locks; this is a state machine and nothing else.
+//! A circuit breaker: after several failures in a row, calls are refused for a while and then one probe is let through.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -17,7 +14,7 @@ pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Breaker {
     failures: u32,
     open: Option<Open>,
-    /// How long a probe may take. One that was given up without a word counts as failed after that.
+    /// How long a probe may take. After that, a cancelled probe no longer blocks the next.
     probe_deadline: Duration,
 }
 
@@ -36,7 +33,7 @@ impl Breaker {
         self.open.is_some()
     }
 
-    /// Leave to call now, or the time until the next probe.
+    /// Admits a call, or returns the time until the next probe.
     pub(super) fn admit(&mut self, now: Instant) -> Result<(), Duration> {
         let Some(open) = &mut self.open else { return Ok(()) };
         if now < open.until {
@@ -47,7 +44,7 @@ impl Breaker {
         Ok(())
     }
 
-    /// How an admitted call ended; `healthy` when the service answered for itself, even if it refused.
+    /// How an admitted call ended; a refusal counts as `healthy`.
     pub(super) fn record(&mut self, now: Instant, healthy: bool) {
         if healthy {
             self.failures = 0;
@@ -71,7 +68,6 @@ impl Breaker {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
 

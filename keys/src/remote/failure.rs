@@ -11,7 +11,7 @@ pub enum Failure {
     /// No answer in time.
     #[error("gave no answer within {} ms", .0.as_millis())]
     TimedOut(Duration),
-    /// Too many calls, says the service.
+    /// The service reports too many calls.
     #[error("is throttled")]
     Throttled,
     /// The service failed: 5xx.
@@ -23,10 +23,10 @@ pub enum Failure {
     /// A Vault that nobody has unsealed yet.
     #[error("was refused: the Vault is sealed")]
     Sealed,
-    /// The service does not accept who we are.
+    /// The credentials are not accepted.
     #[error("was refused: the credentials are not accepted")]
     Unauthenticated,
-    /// The service knows us and says no.
+    /// The credentials are valid, but lack the permission.
     #[error("was refused: access denied")]
     Denied,
     /// The key is disabled or about to be deleted.
@@ -41,13 +41,13 @@ pub enum Failure {
     /// The answer cannot be understood.
     #[error("gave an answer that makes no sense")]
     Malformed,
-    /// Not called at all: the last calls all failed, and the service is given time.
+    /// No call was made: the circuit is open for this long.
     #[error("was not made: the service failed repeatedly; the next attempt is made in {} ms", .0.as_millis())]
     CircuitOpen(Duration),
 }
 
 impl Failure {
-    /// Its word in metrics.
+    /// Its label in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -67,13 +67,13 @@ impl Failure {
         }
     }
 
-    /// Whether the same call can succeed a moment later, without anybody's doing.
+    /// Whether an immediate retry may succeed.
     #[must_use]
     pub const fn is_retryable(self) -> bool {
         self.is_outage() || matches!(self, Self::Throttled | Self::Lagging)
     }
 
-    /// Whether the service itself is in trouble; only that opens the circuit.
+    /// Whether the service is down; only that opens the circuit.
     #[must_use]
     pub const fn is_outage(self) -> bool {
         matches!(self, Self::Unreachable | Self::TimedOut(_) | Self::Service)

@@ -46,7 +46,7 @@ impl Call<'_> {
 /// What the calls to a service are for, which decides how long they wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// Somebody waits for this one answer and asks again if it fails.
+    /// The caller waits for one answer, and retries later by itself.
     #[cfg(any(test, feature = "aws", feature = "vault"))]
     Single,
     /// Many secrets are read: waiting out a quota or an election beats failing all the rest.
@@ -78,7 +78,7 @@ struct GuardState {
 }
 
 impl Guard {
-    /// `service` is the label of its metrics, `endpoint` what people know it by, `deadline` that of one attempt.
+    /// `service` is the label of its metrics, `endpoint` its name in errors, `deadline` that of one attempt.
     pub(crate) fn new(
         service: &'static str,
         endpoint: impl Into<String>,
@@ -97,7 +97,7 @@ impl Guard {
         Self { service, endpoint: endpoint.into(), deadline, workload, state: Mutex::new(state) }
     }
 
-    /// Makes a call, again where that can help. Takes at most [`ATTEMPTS_MAX`] deadlines and the patience of its workload.
+    /// Makes a call, with retries. Takes at most [`ATTEMPTS_MAX`] deadlines plus the workload's wait for throttling.
     pub(crate) async fn call<T, F>(&self, call: Call<'_>, mut attempt: impl FnMut() -> F) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, CallError>>,

@@ -1,13 +1,8 @@
-//! The local sealer: wraps data keys under a key file or passphrase that the operator places on every node.
+//! The local sealer: wraps data keys under a key file or passphrase that the operator puts on every node.
 //!
-//! In: a file with 32 random bytes, or with a passphrase. Out: wrapped data keys for the replicated state, and opened
-//! ones. The same file must lie on every node of a cluster, and without it no sealed key opens again: it belongs in the
-//! operator's vault, not beside the backup. A node may know older files too: they open what was wrapped under them and
-//! wrap nothing. Deliberately absent: KMS and Vault, which are other sealers.
-//!
-//! Wrapped form, version 1, 85 bytes: version (1), fingerprint of the key file (8), cluster id (16), nonce (12),
-//! encrypted data key (32), tag (16). Fingerprint and cluster id stand in clear so that a wrong file and a wrong
-//! cluster are told apart from damage; both are authenticated too.
+//! Previous files only unwrap. Wrapped form, version 1, 85 bytes: version (1), fingerprint of the key file (8), cluster
+//! id (16), nonce (12), encrypted data key (32), tag (16). Fingerprint and cluster id are authenticated but not
+//! encrypted, to tell a wrong file or cluster from damage.
 
 use super::PlainDataKey;
 use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
@@ -54,7 +49,7 @@ struct DerivedKeys {
     cluster_id: ClusterId,
     digest: Slot,
     is_plain: bool,
-    /// The keys of its other readings, made when a data key fits no known one.
+    /// The keys of its other variants, made when a data key fits no known one.
     others: Vec<OnceLock<MasterKey>>,
 }
 
@@ -113,7 +108,7 @@ impl LocalSealer {
         self
     }
 
-    /// Names the key file without telling its content, for `doctor` and for comparing nodes.
+    /// Names the key file without revealing it, for `doctor` and for comparing nodes.
     #[must_use]
     pub fn fingerprint(&self) -> String {
         hex::encode(self.current.key.fingerprint)
@@ -154,14 +149,14 @@ impl LocalSealer {
         std::iter::once(&self.current).chain(&self.previous)
     }
 
-    /// A file's own key comes before another file's reading, so that `rewrap` moves from a marked file to a plain one.
+    /// A file's own key comes before another file's variant, so that `rewrap` moves from a marked file to a plain one.
     fn master_key(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) -> Option<(&Arc<MasterFile>, &MasterKey)> {
         let own = self.files().map(|file| (file, &file.key));
         let others = self.files().flat_map(|file| file.other_keys().map(move |key| (file, key)));
         own.chain(others).find(|(_, key)| key.fingerprint == *fingerprint)
     }
 
-    /// Tries the other readings of the passphrases for a data key that no known master key fits.
+    /// Tries the other variants of the passphrases for a data key that no known master key fits.
     async fn search(&self, data_key: &DataKey) {
         let Ok(Wrapped { fingerprint, .. }) = Wrapped::parse(data_key) else { return };
         for file in self.files().filter(|file| file.passphrase.is_some()) {
@@ -182,7 +177,7 @@ impl MasterFile {
         self.passphrase.iter().flat_map(|derived| &derived.others).filter_map(OnceLock::get)
     }
 
-    /// Stretches one reading after the other until one fits, each at most once in the life of the process.
+    /// Stretches one variant after the other until one fits, each at most once in the life of the process.
     fn search(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) {
         let Some(DerivedKeys { cluster_id, digest, others, .. }) = &self.passphrase else { return };
         // A file that is gone or changed is reported by `check`.

@@ -16,7 +16,7 @@ pub trait Sealer: Send + Sync {
     /// `local`, `aws-kms` or `vault-transit`, as in [`DataKey::sealer`].
     fn kind(&self) -> &'static str;
 
-    /// The current master key, named for people: a fingerprint, the id of a KMS key, a path in Vault. No secret.
+    /// The current master key, for display: a fingerprint, the id of a KMS key, a path in Vault. No secret.
     fn master(&self) -> String;
 
     /// The current master key as every node names it, however its configuration spells it; `None` while it is not
@@ -35,7 +35,7 @@ pub trait Sealer: Send + Sync {
     fn is_current(&self, data_key: &DataKey) -> bool;
 
     /// Asks the service which master key is current, for [`is_current`](Self::is_current): an alias may have been moved,
-    /// a key rotated. To be called before `rewrap` decides; a sealer whose master key lies here has nothing to ask.
+    /// a key rotated. To be called before `rewrap` decides; a local sealer has nothing to ask.
     fn refresh<'a>(&'a self, _cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(std::future::ready(Ok(())))
     }

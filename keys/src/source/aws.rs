@@ -62,7 +62,7 @@ impl AwsSecretsSource {
         Ok(fetched.collect::<Vec<_>>().await.into_iter().flatten().collect())
     }
 
-    /// The server filters by the beginning of words and its own idea of case; this is what we were asked for.
+    /// The exact filter: the server's matches word prefixes and may ignore case.
     fn wants(&self, entry: &SecretListEntry) -> bool {
         let name = entry.name().unwrap_or_default();
         let has = |(key, value): &(String, String)| {
@@ -178,7 +178,7 @@ impl Manager {
         for error in answer.errors.unwrap_or_default() {
             if let Some(name) = error.secret_id.clone().filter(|name| names.contains(name)) {
                 let error = self.refused(&name, &error);
-                // A secret that was throttled is left out, and so fetched by itself with patience.
+                // A secret that was throttled is left out, and so fetched alone, with retries.
                 if !error.failure.is_retryable() {
                     fetched.insert(name.clone(), vec![failed(&name, error)]);
                 }

@@ -27,7 +27,7 @@ impl DirectorySource {
         self.read_with(LooseFiles::Warn)
     }
 
-    /// Reads all keystores and passwords; decrypts nothing. Blocks on files: not for a thread of the runtime.
+    /// Reads all keystores and passwords; decrypts nothing. Blocks on the file system.
     ///
     /// A keystore or password that cannot be used becomes a failed candidate; so does one that other users can read,
     /// unless `loose` lets it pass, one with which another signer runs, and one that Lighthouse has disabled, unless it
@@ -49,7 +49,7 @@ impl DirectorySource {
         }
         refuse_copies_in_use(&mut candidates);
         if matches!(scan.finder, PasswordFinder::One(_)) {
-            // One file serves all: what is to be said about it is said once.
+            // One file serves all: warn about it once.
             let warned = candidates.iter_mut().filter(|candidate| !candidate.warnings.is_empty());
             warned.skip(1).for_each(|candidate| candidate.warnings.clear());
         }
@@ -92,7 +92,7 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
 struct Scan {
     finder: PasswordFinder,
     definitions: Definitions,
-    /// Whether the source is one keystore, not a directory where it was found: then it is meant, disabled or not.
+    /// Whether the source is one keystore, not a directory where it was found: it is then taken even if disabled.
     is_named: bool,
     loose: LooseFiles,
     /// Keystores that others can read, with their modes; they get one warning together.

@@ -11,9 +11,9 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Groups in work for each thread of the pool: one is decrypted, the next is ready when a thread is.
+/// Groups in flight per thread: one is being decrypted, and the next is ready.
 const GROUPS_PER_THREAD: usize = 2;
-/// Groups in work at least: remote secrets wait for the network, not for a thread.
+/// The minimum in flight: remote secrets wait for the network, not for a thread.
 const GROUPS_MIN: usize = 8;
 
 /// How far a run is.
@@ -30,7 +30,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Secrets for each second so far.
+    /// Secrets per second so far.
     #[must_use]
     pub fn secrets_per_s(&self) -> f64 {
         self.secrets as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
@@ -51,7 +51,7 @@ pub struct Loading {
     /// For each group, its number of candidates and its results.
     results: BoxStream<'static, (usize, Vec<Loaded>)>,
     ready: VecDeque<Loaded>,
-    /// Keys that this run has handed out, with their origin: what a wallet or a vault holds is known only afterwards.
+    /// Keys that this run has handed out, with their origin: wallets and vaults reveal duplicates late.
     seen: HashMap<PublicKey, String>,
     progress: Progress,
     started: Instant,

@@ -25,7 +25,7 @@ pub enum Passwords {
     Beside,
 }
 
-/// [`Passwords`] at work: directories that exist, or the one password.
+/// [`Passwords`] resolved: the one password, or the directories to search.
 pub(super) enum PasswordFinder {
     /// Every keystore has the same.
     One(FoundPassword),
@@ -33,7 +33,7 @@ pub(super) enum PasswordFinder {
     Each(Vec<PathBuf>, LooseFiles),
 }
 
-/// A password and what is to be said about its file.
+/// A password and the warnings about its file.
 #[derive(Clone)]
 pub(super) struct FoundPassword {
     /// The password.
@@ -117,7 +117,7 @@ fn beside(root: &Path) -> Vec<PathBuf> {
 
 const FOLDERS: &[&str] = &["secrets", "passwords"];
 
-/// Each once, in their order; for a handful.
+/// Removes duplicates and keeps the order; for short lists.
 pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
     let mut distinct = Vec::new();
     for item in items {

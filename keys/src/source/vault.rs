@@ -97,7 +97,7 @@ impl Engine<'_> {
         Ok(secrets)
     }
 
-    /// The names in a folder. Vault has no empty folders: one without secrets is not found.
+    /// The names in a folder. Vault answers 404 for an empty one.
     async fn list(&self, folder: &str) -> Result<Vec<String>, SourceError> {
         #[derive(Deserialize)]
         struct List {

@@ -90,7 +90,7 @@ impl KeyConfigSource {
             let origin = if several { format!("{origin}, document {}", index + 1) } else { origin.clone() };
             let candidate = self.candidate(&origin, document, loose);
             let mut candidate = candidate.unwrap_or_else(|error| Candidate::failed(origin, None, error));
-            // Said once for the file.
+            // One warning per file.
             if index == 0 {
                 candidate.warnings.extend(open.clone());
             }

@@ -1,8 +1,7 @@
-//! A client of one AWS service in one region, built anew whenever its credentials expire or are refused.
+//! A client of one AWS service in one region, rebuilt whenever its credentials expire or are refused.
 //!
-//! The SDK reads profiles once and keeps even their errors, so only a new client sees rotated keys or a mended profile.
-//! Credentials are fetched before the call and under a deadline of their own, so that their trouble is not blamed on
-//! the service.
+//! The SDK reads profiles once and caches even their errors, so only a new client sees rotated keys or a fixed profile.
+//! Credentials are fetched before the call, with their own deadline, so that their failure is not blamed on the service.
 
 use super::super::failure::{CallError, Failure};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, Guard, Workload};
@@ -20,7 +19,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Reading profiles and asking the instance for its region; far away from AWS the latter waits for nobody.
+/// For reading profiles and asking the instance for its region, which gets no answer outside AWS.
 const REGION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long calls wait for credentials; a `credential_process` may need seconds.
 const CREDENTIALS_DEADLINE: Duration = Duration::from_secs(20);
@@ -28,11 +27,11 @@ const CREDENTIALS_DEADLINE: Duration = Duration::from_secs(20);
 const ABANDONED_AFTER: Duration = Duration::from_secs(300);
 /// Credentials are replaced this long before they expire, so that they outlast a call.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
-/// Credentials without an end are read again after this time, as the SDK does.
+/// Credentials that do not expire are read again after this time, as the SDK does.
 const LIFE_DEFAULT: Duration = Duration::from_secs(900);
 /// A client, or the failure to get one, serves at least this long: thousands of secrets do not each start a process.
 const LIFE_MIN: Duration = Duration::from_secs(1);
-/// Credentials this fresh are not why access is denied.
+/// A denial with credentials this fresh means a missing permission.
 const TRUSTED_FOR: Duration = Duration::from_secs(5);
 
 /// Makes guarded calls with a client of type `C`.
@@ -41,7 +40,7 @@ pub(crate) struct Connection<C> {
     region: String,
     /// Where the calls go, for hints.
     endpoint: String,
-    /// In place of the chain.
+    /// Used instead of the default credential chain.
     credentials: Option<Credentials>,
     make: fn(&SdkConfig) -> C,
     guard: Guard,
@@ -64,7 +63,7 @@ struct Built<C> {
 }
 
 impl<C: Clone + Send + Sync + 'static> Connection<C> {
-    /// Asks nobody yet. `service` labels the metrics, `title` names it for people.
+    /// Makes no request yet. `service` labels the metrics; `title` names it in errors.
     pub(crate) fn new(
         (service, title): (&'static str, &str),
         config: &AwsConfig,
@@ -126,7 +125,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         }
     }
 
-    /// The build that serves now, or a new one.
+    /// The current client, or a new one.
     fn current(&self) -> Build<C> {
         let mut build = self.build();
         build.take_if(|build| match build.outcome.clone().now_or_never() {
@@ -194,7 +193,7 @@ impl AwsConfig {
     }
 }
 
-/// A configuration with credentials at hand, and until when they serve.
+/// A configuration with resolved credentials, and when to replace them.
 async fn with_credentials(config: &AwsConfig, given: Option<Credentials>) -> Result<(SdkConfig, SystemTime), String> {
     let loaded = config.load().await;
     let provider = given.map(SharedCredentialsProvider::new).or_else(|| loaded.credentials_provider());

@@ -1,4 +1,4 @@
-//! What the errors of the AWS SDK mean. Response bodies never get into ours.
+//! Classifies the errors of the AWS SDK. Response bodies are never quoted.
 
 use super::super::failure::{CallError, Failure, printable};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, retry_after};
@@ -19,7 +19,7 @@ pub(crate) fn code<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -
     error.as_service_error().and_then(ProvideErrorMetadata::code)
 }
 
-/// An error of the SDK as ours; the name of the call is its IAM action.
+/// Converts an SDK error. The name of the call is its IAM action.
 pub(super) fn failed<E>(call: Call<'_>, endpoint: &str, error: &SdkError<E, HttpResponse>) -> CallError
 where
     E: ProvideErrorMetadata + Error + 'static,

@@ -1,4 +1,4 @@
-//! A kept client of one service: its connections and its access token serve all calls.
+//! A client of one cloud service, whose connections and access token serve all calls.
 
 use super::request;
 use crate::remote::SecretText;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 /// A token is renewed so long before its end, or after half of its life if that is later.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
-/// Taken for a token that names no end, and for one that names a later one.
+/// Also assumed for a token that states no lifetime.
 const LIFETIME_MAX: Duration = Duration::from_secs(3600);
 /// How long a refused login is not repeated, so that a wrong secret is not tried once for each key.
 const REFUSAL_KEPT: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ pub(crate) struct Login {
 /// Makes the secret of a form. Called for each login: files are rotated, and assertions end.
 pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, Error> + Send + Sync>;
 
-/// What shows who we are.
+/// What a login presents.
 pub(super) enum Credential {
     /// A form of OAuth 2: its plain fields, and the one with the secret.
     Form { fields: Vec<(&'static str, String)>, secret_field: &'static str, secret: MakeSecret },
@@ -45,7 +45,7 @@ pub(super) enum Credential {
     Header { name: &'static str, value: SecretText, is_secret: bool },
 }
 
-/// A service and the way into it.
+/// A service and its login.
 pub(crate) struct Service {
     /// The label of its metrics.
     pub(super) label: &'static str,
@@ -55,7 +55,7 @@ pub(crate) struct Service {
     pub(super) login: Login,
     /// Sent with every call.
     pub(super) headers: HeaderMap,
-    /// Of one attempt, its login included.
+    /// The deadline of one attempt, including its login.
     pub(super) deadline: Duration,
 }
 
@@ -90,7 +90,7 @@ struct Token {
 }
 
 impl Session {
-    /// Calls nobody yet.
+    /// Makes no request yet.
     pub(crate) fn new(service: Service) -> Result<Self, Error> {
         let client = request::client(&service.address, service.ca.as_deref())?;
         let login_client = request::client(&service.login.url, service.ca.as_deref())?;
@@ -100,8 +100,8 @@ impl Session {
         Ok(Self { service, client, login_client, guard, state: LoginState::LoggedOut.into() })
     }
 
-    /// Refuses to bring this machine's own token to another address than one of the vendor's `domains`, or this machine.
-    /// For addresses from key files: who may add one such file must not get at all other keys.
+    /// Refuses to send this machine's token anywhere but to the vendor's `domains` or to loopback.
+    /// Whoever can add one key file must not gain access to all other keys.
     pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), Error> {
         let host = self.address().host_str().unwrap_or_default();
         if http::is_loopback(self.address()) || domains.iter().any(|domain| host.ends_with(&format!(".{domain}"))) {
@@ -119,7 +119,7 @@ impl Session {
         &self.service.address
     }
 
-    /// Reads a `url` of this service, again where that can help.
+    /// Gets a `url` of this service, with retries.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         call: Call<'_>,
@@ -261,7 +261,7 @@ struct TokenResponse {
     access_token: SecretText,
     #[serde(default)]
     expires_in: Value,
-    /// All that Azure App Service says.
+    /// Azure App Service sends only this.
     #[serde(default)]
     expires_on: Value,
 }

@@ -1,8 +1,6 @@
-//! Whether a directory changed: names, sizes, times and permissions of the files below it, in one number.
+//! Detects changes below a directory by hashing names, sizes, times, owners and permissions.
 //!
-//! In: directories. Out: a hash that differs when a file came, went, was written or got another mode or owner.
-//! Deliberately absent: contents, and
-//! notifications of the system, which network file systems and mounted volumes do not send.
+//! It polls because network file systems and mounted volumes send no notifications.
 
 use sha2::{Digest as _, Sha256};
 use std::fs::Metadata;
@@ -27,7 +25,7 @@ pub fn of(paths: &[PathBuf]) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// What cannot be read counts as what it says of itself: nothing. That, too, is a change when it ends.
+/// An unreadable path adds only its name, so becoming readable is a change.
 fn add(path: &Path, depth: usize, left: &mut usize, hash: &mut Sha256) {
     if *left == 0 {
         return;
@@ -63,8 +61,6 @@ fn add_file(metadata: &Metadata, hash: &mut Sha256) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use crate::config::source::KeystoresConfig;
     use consigner_keys::source::Passwords;

@@ -202,8 +202,7 @@ impl Summary {
 
     pub(super) fn error_text(&self) -> Option<String> {
         let first = self.first_error.as_ref()?;
-        let (sources, keys) = (self.sources_failed, self.keys_failed);
-        Some(format!("{sources} sources and {keys} keys failed; the first: {first}"))
+        Some(format!("{} sources and {} keys failed; the first: {first}", self.sources_failed, self.keys_failed))
     }
 
     pub(super) fn log(&self) {
