@@ -42,6 +42,7 @@ pub mod keyring;
 pub mod keystore;
 mod locked;
 pub mod memory;
+mod random;
 pub mod remote;
 mod root_cache;
 pub mod sealing;

@@ -103,10 +103,8 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
     assert_eq!(found(&read(&["validators/"], &[("team", "b")]).await), [public_key(2)].into());
     assert!(read(&["nothing/"], &[]).await.is_empty());
     let failed = errors(read(&[], &[]).await);
-    assert!(
-        matches!(&failed[..], [(origin, SourceError::Invalid(why))] if origin == "unrelated" && why.starts_with("the secret is not usable")),
-        "{failed:?}"
-    );
+    let [(origin, SourceError::Invalid(why))] = &failed[..] else { panic!("{failed:?}") };
+    assert!(origin == "unrelated" && why.starts_with("the secret is not usable"), "{failed:?}");
 }
 
 #[tokio::test]

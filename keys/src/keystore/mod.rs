@@ -14,7 +14,7 @@ mod pool;
 mod tests;
 
 use crate::bls::SecretKey;
-use crate::sealing::random;
+use crate::random::random;
 use crate::secret_file::Reading;
 use aes::Aes128;
 use consigner_rules::PublicKey;

@@ -5,9 +5,10 @@
 //!
 //! A key is called in the region of its ARN; a multi-Region key in this node's region first.
 
+use super::PlainDataKey;
 use super::record::{self, RemoteRecord, UnwrapError};
 use super::sealer::{Sealer, SealerError};
-use super::{PlainDataKey, cipher};
+use crate::random::random;
 use crate::remote::aws::{self, Connection, KeyArn};
 use crate::remote::guard::{Call, Workload};
 use crate::remote::{AwsConfig, CallError, Failure};
@@ -193,7 +194,7 @@ impl Sealer for AwsKmsSealer {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
         Box::pin(async move {
-            let id = cipher::random().map_err(SealerError::NewDataKey)?;
+            let id = random().map_err(SealerError::NewDataKey)?;
             Ok(self.new_data_key(cluster_id, id).await?)
         })
     }

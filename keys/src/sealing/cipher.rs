@@ -1,8 +1,9 @@
 //! AES-256-GCM over 32-byte secrets, with random nonces.
 
+use crate::random::random;
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
-use consigner_base::error::{Context as _, Error};
+use consigner_base::error::Error;
 use zeroize::Zeroizing;
 
 /// Encrypted secret (32) and authentication tag (16).
@@ -48,13 +49,6 @@ impl Cipher {
         self.0.decrypt_inout_detached(&Nonce::from(*nonce), context, secret.as_mut_slice().into(), &tag).ok()?;
         Some(secret)
     }
-}
-
-/// Random bytes of the operating system.
-pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
-    let mut bytes = [0_u8; N];
-    getrandom::fill(&mut bytes).context("the operating system gives no random bytes")?;
-    Ok(bytes)
 }
 
 /// Fills `target` with `parts` one after another; their lengths add up to its own.

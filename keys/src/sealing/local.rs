@@ -12,6 +12,7 @@ use super::record::{self, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use crate::keystore::{MemoryLimit, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
+use crate::random::random;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
@@ -116,8 +117,8 @@ impl LocalSealer {
 
     /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
     pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), Error> {
-        let id: [u8; 16] = cipher::random()?;
-        let secret = Zeroizing::new(cipher::random::<32>()?);
+        let id: [u8; 16] = random()?;
+        let secret = Zeroizing::new(random::<32>()?);
         let master = &self.current.key;
         let (nonce, ciphertext) = master.cipher().encrypt(&master.context(cluster_id, &id), &secret)?;
         let mut wrapped = vec![0_u8; WRAPPED_BYTES];

@@ -23,7 +23,7 @@ use crate::bls::SecretKey;
 use crate::locked::{Arena, Slot};
 #[cfg(feature = "aws")]
 pub use aws_kms::{AWS_KMS_SEALER, AwsKmsConfig, AwsKmsSealer};
-pub(crate) use cipher::{Cipher, random};
+pub(crate) use cipher::Cipher;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::SealedKey;

@@ -9,6 +9,7 @@ use super::key_file::KeyFileError;
 use super::record::{self, RemoteRecord, UnwrapError};
 use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, cipher};
+use crate::random::random;
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::http::Refusal;
 use crate::remote::vault::{self, Request, Session};
@@ -69,8 +70,8 @@ impl VaultTransitSealer {
     }
 
     async fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealerError> {
-        let id: [u8; 16] = cipher::random().map_err(SealerError::NewDataKey)?;
-        let secret = Zeroizing::new(cipher::random::<32>().map_err(SealerError::NewDataKey)?);
+        let id: [u8; 16] = random().map_err(SealerError::NewDataKey)?;
+        let secret = Zeroizing::new(random::<32>().map_err(SealerError::NewDataKey)?);
         let ciphertext = self.encrypt(&binding(cluster_id, &id), &secret).await?;
         let path = self.path.to_string();
         let record = RemoteRecord { cluster_id: *cluster_id, master_key: &path, ciphertext: ciphertext.as_bytes() };
