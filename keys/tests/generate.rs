@@ -255,7 +255,7 @@ fn files_are_private_and_never_overwritten() {
     write_private(&path, b"content").unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     let error = write_private(&path, b"other").unwrap_err();
-    assert_eq!(error.to_string(), format!("cannot write {}", path.display()));
+    assert_eq!(error.to_string(), format!("cannot write {}: File exists (os error 17)", path.display()));
     assert_eq!(fs::read(&path).unwrap(), b"content");
     assert!(write_private(&folder.path().join("none/file"), b"content").is_err());
 }
