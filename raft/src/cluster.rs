@@ -1,34 +1,34 @@
 //! The cluster as the rest of the node sees it, and the one place where permits are minted from verdicts.
 //!
 //! In: requests, commands, reads. Out: permits, outcomes, the applied state. Deliberately absent: how agreement is
-//! reached ([`crate::authorize`], [`crate::batcher`], [`crate::forward`]) and how a node starts and stops
-//! ([`crate::lifecycle`]).
+//! reached ([`crate::proposals::authorize`], [`crate::proposals::batcher`], [`crate::proposals::forward`]) and how a node starts and stops
+//! ([`crate::lifecycle::start`]).
 
 use crate::archive::OutboxOptions;
 use crate::archive::guard::OutboxGuard;
-use crate::authorize::AWAITING_FLOOR;
-use crate::authorize::{Admit, AuthorizeError, Leave, Routing};
-use crate::batcher::Batcher;
-use crate::description::{Describe, JoinTokenHash};
-use crate::disk_guard::{DiskGuard, DiskOptions};
+use crate::consensus::raft_types::{Metrics, Raft};
+use crate::consensus::state_machine::Shared;
+use crate::disk::guard::{DiskGuard, DiskOptions};
+use crate::disk::recover::Recovered;
 use crate::due_floor::{DueFloor, FLOOR_IS_DUE, FloorAt};
 use crate::election::Elections;
-use crate::entry_gate::EntryGate;
-use crate::entry_gate::boots::Boots;
-use crate::entry_gate::floors::Floors;
-use crate::entry_gate::witness::Witness;
-use crate::forward::Forwarder;
-use crate::key_feed::OnKeys;
-use crate::lease::Lease;
-use crate::machine::Shared;
+use crate::keyring::updates::OnKeys;
+use crate::keyring::wait::OnSettle;
+use crate::liveness::lease::Lease;
 use crate::peer::guard::Guard;
 use crate::peer::link::Links;
 use crate::peer::wire::{self, Failure, Pong};
-use crate::recover::Recovered;
-use crate::rounds::Rounds;
+use crate::proposals::authorize::AWAITING_FLOOR;
+use crate::proposals::authorize::{Admit, AuthorizeError, Leave, Routing};
+use crate::proposals::batcher::Batcher;
+use crate::proposals::forward::Forwarder;
+use crate::proposals::single_flight::Rounds;
+use crate::rejoin::EntryGate;
+use crate::rejoin::acked::Floors;
+use crate::rejoin::completeness::Witness;
+use crate::rejoin::incarnations::Boots;
 use crate::same_network::SameNetwork;
-use crate::settle::OnSettle;
-use crate::typ::{Metrics, Raft};
+use crate::status::description::{Describe, JoinTokenHash};
 use crate::types::{Leadership, Member, Timing};
 use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;

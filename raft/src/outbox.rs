@@ -4,7 +4,7 @@
 //! node. Deliberately absent: what they are for (an export, the archive), and how the outbox is kept ([`crate::archive`]).
 
 use crate::cluster::{Cluster, Unavailable};
-use crate::recover::Recovered;
+use crate::disk::recover::Recovered;
 use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::{Arc, PoisonError};

@@ -1,6 +1,6 @@
 //! The plain values that cross the border of this crate.
 
-use crate::description::Description;
+use crate::status::description::Description;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -148,7 +148,7 @@ fn a_peer_that_goes_and_returns_is_named_and_failed_calls_are_not_logged() {
     };
     let frozen = Frozen(common::deployment(dir.path()).nodes[2].pid);
     signal_pid(frozen.0, Signal::STOP);
-    both_say_last("WARN consigner_raft::warnings: node 3 (node3) does not answer");
+    both_say_last("WARN consigner_raft::status::warnings: node 3 (node3) does not answer");
     drop(frozen);
     both_say_last("node 3 (node3) answers again after");
     for log in logs() {

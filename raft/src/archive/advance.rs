@@ -4,7 +4,7 @@
 //! node purges. Deliberately absent: writing rows to the archive, and any mark beyond what this node has applied.
 
 use crate::cluster::Cluster;
-use crate::propose::ProposeError;
+use crate::proposals::propose::ProposeError;
 use consigner_rules::archive::ArchiveMark;
 use consigner_rules::command::Rejection;
 use consigner_rules::primitives::ClusterId;

@@ -7,7 +7,7 @@
 
 use super::serve::ANSWERS_MAX;
 use super::{Healing, OutboxLevel, OutboxOptions, OutboxStatus};
-use crate::disk_guard::MARGIN;
+use crate::disk::guard::MARGIN;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 

@@ -10,7 +10,7 @@
 //! openraft.
 
 use super::messages::{Action, Answer, Input, Now, Settings, View};
-use crate::peer::pace::PATIENCE_MAX;
+use crate::peer::latency::PATIENCE_MAX;
 use crate::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

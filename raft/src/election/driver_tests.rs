@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::entry_gate::EntryGate;
-use crate::simulation::{LEASE, Sim, X, ms};
+use crate::rejoin::EntryGate;
+use crate::tests::simulation::{LEASE, Sim, X, ms};
 use std::collections::BTreeSet;
 
 fn set(ids: &[u64]) -> BTreeSet<u64> {

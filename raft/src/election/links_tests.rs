@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use crate::simulation::{Sim, ms};
+use crate::tests::simulation::{Sim, ms};
 use std::collections::BTreeMap;
 
 /// Of the networks of five nodes that lose single messages, every so many is played, unless `CONSIGNER_ALL_NETWORKS` is set.

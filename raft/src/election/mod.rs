@@ -13,7 +13,9 @@ pub mod driver;
 #[cfg(test)]
 mod links_tests;
 pub mod messages;
+pub mod placement;
 mod run;
+pub mod transfer;
 
 pub use messages::Answer;
 pub use run::Elections;

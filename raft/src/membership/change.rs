@@ -3,8 +3,8 @@
 use super::quorum::warning;
 use super::{MembershipError, VOTERS_MAX};
 use crate::cluster::Cluster;
+use crate::consensus::raft_types::TypeConfig;
 use crate::peer::wire;
-use crate::typ::TypeConfig;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
 use openraft::ChangeMembers;

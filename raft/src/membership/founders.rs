@@ -4,7 +4,7 @@
 use super::MembershipError;
 use super::identify::Identified;
 use crate::cluster::Cluster;
-use crate::propose::InitialiseError;
+use crate::proposals::propose::InitialiseError;
 use crate::types::Member;
 use std::collections::BTreeMap;
 

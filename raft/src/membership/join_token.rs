@@ -5,7 +5,7 @@
 use super::identify::{Identified, Identify, join_proof};
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
-use crate::propose::ProposeError;
+use crate::proposals::propose::ProposeError;
 use consigner_base::error::one_line;
 use consigner_rules::command::{JoinToken, Proposal, proposal};
 use sha2::{Digest as _, Sha256};

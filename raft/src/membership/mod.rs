@@ -7,23 +7,23 @@
 //!                                                  move:    identify, another address or name
 //! ```
 //! In: what an operator wants. Out: the membership afterwards with what is odd about it, or a refusal that names the way
-//! out. Deliberately absent: elections ([`crate::lifecycle`]), and what a node is told when it must not come back
+//! out. Deliberately absent: elections ([`crate::lifecycle::start`]), and what a node is told when it must not come back
 //! (`entry_gate`). openraft's own joint consensus makes each step safe; this module keeps it from steps that would leave
 //! the cluster without a quorum, and from nodes that are not who they should be.
 
 mod add;
+mod catch_up;
 mod change;
 mod error;
 mod finish;
 mod founders;
+mod gossip;
 mod identify;
 mod join_token;
-mod level;
 mod quorum;
 mod remove;
 #[cfg(test)]
 mod tests;
-mod told;
 mod transfer;
 mod view;
 

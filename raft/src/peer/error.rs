@@ -1,6 +1,6 @@
 //! Why a call to another node has no answer.
 
-use crate::entry_gate::boots::BootRefusal;
+use crate::rejoin::incarnations::BootRefusal;
 use bytes::Bytes;
 use consigner_net::ChannelError;
 use consigner_rules::codec;

@@ -3,13 +3,13 @@
 //! Few things that a caller says stop this node, and only those of a caller that proved to be a member: see
 //! [`Refusal::is_our_end`].
 
-use crate::entry_gate::boots::Boots;
-use crate::machine::Shared;
+use crate::consensus::raft_types::{self, AppendRequest};
+use crate::consensus::state_machine::Shared;
 use crate::peer::link::Me;
 use crate::peer::moved::Moved;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
-use crate::typ::{self, AppendRequest};
+use crate::rejoin::incarnations::Boots;
 use crate::types::Member;
 use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{Boot, LogPosition};
@@ -214,12 +214,12 @@ impl Guard {
         let (first, end) = indexes.into_inner();
         let Some(last) = self.wal.last().filter(|last| first <= last.index) else { return Ok(Held::new()) };
         let held = self.wal.read(first..=end.min(last.index), usize::MAX)?;
-        Ok(held.into_iter().map(|(at, bytes)| (at, typ::decode_entry(&at, &bytes).ok())).collect())
+        Ok(held.into_iter().map(|(at, bytes)| (at, raft_types::decode_entry(&at, &bytes).ok())).collect())
     }
 }
 
 /// Entries of this node's log; `None` for one that this binary cannot read.
-type Held = Vec<(LogPosition, Option<typ::Entry>)>;
+type Held = Vec<(LogPosition, Option<raft_types::Entry>)>;
 
 /// Per node the start that last sent an append, and the number of its newest.
 #[derive(Default)]
@@ -272,8 +272,8 @@ impl Appends {
         committed: Option<LogPosition>,
         read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
     ) -> Result<Result<(), Refusal>, WalError> {
-        let sent = request.entries.iter().map(|entry| (typ::position(&entry.log_id), Some(entry)));
-        let previous = request.prev_log_id.as_ref().map(typ::position).map(|position| (position, None));
+        let sent = request.entries.iter().map(|entry| (raft_types::position(&entry.log_id), Some(entry)));
+        let previous = request.prev_log_id.as_ref().map(raft_types::position).map(|position| (position, None));
         // What lies behind the agreed entries is new or openraft's to compare, but for the entries themselves.
         let is_agreed = |position: &LogPosition| committed.is_some_and(|committed| position.index <= committed.index);
         let previous = previous.filter(|(position, _)| is_agreed(position) && Some(*position) != committed);
@@ -289,7 +289,7 @@ impl Appends {
                 }
             }
             // Compared as values: another version may have written the same entry in other bytes.
-            let differs = |entry: &typ::Entry| held.as_ref().is_some_and(|held| held != entry);
+            let differs = |entry: &raft_types::Entry| held.as_ref().is_some_and(|held| held != entry);
             if entry.is_some_and(differs) {
                 return Ok(Err(Refusal::Rewritten { position, is_ours: position.node == me }));
             }
@@ -301,7 +301,7 @@ impl Appends {
 /// An append of a leader speaks of no entry that is newer than its vote.
 fn sent_by_its_leader(append: &wire::Append) -> Result<(), Refusal> {
     let leader = append.request.vote.leader_id();
-    let sent = append.request.entries.last().map(|entry| typ::position(&entry.log_id));
+    let sent = append.request.entries.last().map(|entry| raft_types::position(&entry.log_id));
     match append.leader_last.max(sent) {
         Some(last) if (last.term, last.node) > (leader.term, leader.node_id) => {
             Err(Refusal::Deposed { term: leader.term, node: leader.node_id, last })

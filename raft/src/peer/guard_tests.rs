@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::entry_gate::boots::{BootRefusal, Known};
-use crate::machine::Standing;
+use crate::consensus::raft_types::{Entry, Proposal, StoredMembership, Vote};
+use crate::consensus::state_machine::Standing;
 use crate::peer::overlap;
-use crate::typ::{Entry, Proposal, StoredMembership, Vote};
+use crate::rejoin::incarnations::{BootRefusal, Known};
 use crate::types::Member;
 use bytes::Bytes;
 use consigner_rules::primitives::ClusterId;
@@ -29,7 +29,8 @@ fn guard(members: &[(u64, &str)], entries: &[Entry]) -> Guard {
     consigner_storage::Disk::create_dir(&*disk, dir).unwrap();
     let wal = Arc::new(Wal::open(disk, dir, WalOptions::default()).unwrap());
     let (done, written) = std::sync::mpsc::channel();
-    let bytes = entries.iter().map(|entry| (typ::position(&entry.log_id), typ::encode_entry(entry))).collect();
+    let bytes =
+        entries.iter().map(|entry| (raft_types::position(&entry.log_id), raft_types::encode_entry(entry))).collect();
     wal.append(bytes, Box::new(move |result| done.send(result.is_ok()).unwrap()));
     assert!(written.recv().unwrap());
     let nodes: BTreeMap<u64, Member> =
@@ -82,11 +83,11 @@ fn headers(changes: &[(&'static str, &str)]) -> HeaderMap {
     headers
 }
 
-fn entry(term: u64, node: u64, index: u64, payload: EntryPayload<crate::typ::TypeConfig>) -> Entry {
+fn entry(term: u64, node: u64, index: u64, payload: EntryPayload<crate::consensus::raft_types::TypeConfig>) -> Entry {
     Entry { log_id: LogId::new(CommittedLeaderId::new(term, node), index), payload }
 }
 
-fn proposal(at: u64) -> EntryPayload<crate::typ::TypeConfig> {
+fn proposal(at: u64) -> EntryPayload<crate::consensus::raft_types::TypeConfig> {
     let batch = CommandBatch { proposed_at_ms: at, checkpoint: None, commands: vec![Command::RenewPolicy] };
     EntryPayload::Normal(Proposal(Arc::new(batch)))
 }
@@ -312,7 +313,7 @@ fn a_former_leader_that_wrote_an_entry_anew_stops_and_its_successor_does_not() {
         [2, 1].map(|content| guard(&[], &[entry(3, 1, 0, EntryPayload::Blank), entry(3, 1, 1, proposal(content))]));
     let from = former.admit("node2", &headers(&[]), wire::APPEND).unwrap();
     let mut first = append((4, 2), successor.wal.last(), Vec::new());
-    first.request.prev_log_id = successor.wal.last().as_ref().map(typ::log_id);
+    first.request.prev_log_id = successor.wal.last().as_ref().map(raft_types::log_id);
     assert!(former.check_append(from, &first).unwrap().is_ok(), "the log ids are the same");
     overlap::extend(&mut first.request, (1, 1), |indexes| overlap::read(&successor.wal, indexes));
     let refusal = former.check_append(from, &first).unwrap().unwrap_err();
@@ -396,8 +397,8 @@ fn a_leader_that_comes_back_deposed_is_left_to_openraft() {
 #[test]
 fn entries_survive_their_encoding() {
     let entry = entry(3, 2, 1, proposal(77));
-    let bytes: Bytes = typ::encode_entry(&entry);
-    assert_eq!(typ::decode_entry(&typ::position(&entry.log_id), &bytes).unwrap(), entry);
+    let bytes: Bytes = raft_types::encode_entry(&entry);
+    assert_eq!(raft_types::decode_entry(&raft_types::position(&entry.log_id), &bytes).unwrap(), entry);
 }
 
 #[test]

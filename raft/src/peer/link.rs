@@ -4,15 +4,15 @@
 //! this node for good stops it here.
 
 use crate::cluster::OnFatal;
-use crate::entry_gate::EntryGate;
-use crate::entry_gate::boots::{BootRefusal, Boots, is_put_back};
 use crate::peer::error::CallError;
+use crate::peer::latency::{Paces, Work};
 use crate::peer::moved::Moved;
-use crate::peer::pace::{Paces, Work};
 use crate::peer::probe::Probes;
 use crate::peer::refusal::expels;
 use crate::peer::tunnel::{Tunnels, detour};
 use crate::peer::wire;
+use crate::rejoin::EntryGate;
+use crate::rejoin::incarnations::{BootRefusal, Boots, is_put_back};
 use crate::types::Member;
 use bytes::Bytes;
 use consigner_base::error::one_line;

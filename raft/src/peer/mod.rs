@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`wire`] | paths, headers and messages |
 //! | [`link`], [`error`] | outgoing calls, over one pooled connection per peer |
-//! | [`pace`] | how long peers take to answer; deadlines follow it |
+//! | [`latency`] | how long peers take to answer; deadlines follow it |
 //! | [`probe`] | round trip and loss of each link |
 //! | [`presence`] | who has gone and who is back |
 //! | [`moved`] | members that are reached otherwise than the membership says |
@@ -16,11 +16,11 @@
 
 pub mod error;
 pub mod guard;
+pub mod latency;
 pub mod link;
 pub mod moved;
 pub mod network;
 pub mod overlap;
-pub mod pace;
 pub mod presence;
 pub mod probe;
 pub mod refusal;

@@ -4,18 +4,18 @@
 //! up for a round trip each. While an answer is awaited here, what has been written since is sent after it, and openraft
 //! finds the answer on its way when it asks for those entries.
 
-use crate::entry_gate::boots::BootRefusal;
-use crate::entry_gate::floors::Floors;
-use crate::log_store::{self, APPEND_BYTES_MAX};
-use crate::peer::error::CallError;
-use crate::peer::link::Links;
-use crate::peer::overlap;
-use crate::peer::pace::{PATIENCE_MAX, Work};
-use crate::peer::wire::{self, Holdings};
-use crate::typ::{
+use crate::consensus::log_store::{self, APPEND_BYTES_MAX};
+use crate::consensus::raft_types::{
     self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote, VoteRequest,
     VoteResponse,
 };
+use crate::peer::error::CallError;
+use crate::peer::latency::{PATIENCE_MAX, Work};
+use crate::peer::link::Links;
+use crate::peer::overlap;
+use crate::peer::wire::{self, Holdings};
+use crate::rejoin::acked::Floors;
+use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
 use consigner_storage::LogPosition;
 use consigner_storage::log::Wal;
@@ -142,13 +142,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Peer {
     /// The peer's disk holds this node's log up to `matched`, of which `committed` was agreed when it was sent.
     fn acknowledged(&self, vote: &Vote, matched: Option<LogId>, committed: Option<LogPosition>) {
-        let matched = matched.as_ref().map(typ::position);
+        let matched = matched.as_ref().map(raft_types::position);
         self.floors.acknowledged(self.target, vote.leader_id().term, matched, committed);
     }
 
     /// Whether the peer has acknowledged this entry under `vote`.
     fn has_taken(&self, vote: &Vote, entry: Option<LogId>) -> bool {
-        self.floors.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(typ::position)
+        self.floors.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(raft_types::position)
     }
 
     /// Whether this node still leads under `vote`. Once deposed, its log is its successor's: a replication that has not
@@ -269,7 +269,7 @@ impl Peer {
             None => {
                 let patience = self.links.paces.patience(self.target, Work::None, PATIENCE_MIN);
                 match self.links.call((self.target, &self.member), wire::HOLDINGS, &(), patience).await {
-                    Ok(Holdings { last, .. }) => last.as_ref().map(typ::log_id),
+                    Ok(Holdings { last, .. }) => last.as_ref().map(raft_types::log_id),
                     // An earlier version does not know the question.
                     Err(CallError::Refused { .. }) => None,
                     Err(error) => return Err(transport_error(&error)),
@@ -279,7 +279,7 @@ impl Peer {
         self.end.store(end.map_or(0, |end| end.index), Ordering::Relaxed);
         let is_here = |end: &LogId| {
             let here = self.wal.read(end.index..=end.index, APPEND_BYTES_MAX).unwrap_or_default();
-            here.first().is_some_and(|(position, _)| typ::log_id(position) == *end)
+            here.first().is_some_and(|(position, _)| raft_types::log_id(position) == *end)
         };
         Ok(end.filter(is_here))
     }
@@ -295,12 +295,12 @@ impl Peer {
         let entries: Vec<_> = written
             .iter()
             .take_while(|(at, _)| Some(*at) <= flushed)
-            .map_while(|(at, bytes)| typ::decode_entry(at, bytes).ok())
+            .map_while(|(at, bytes)| raft_types::decode_entry(at, bytes).ok())
             .collect();
         if entries.first()?.log_id.index != first {
             return None;
         }
-        let leader_commit = self.wal.committed().as_ref().map(typ::log_id);
+        let leader_commit = self.wal.committed().as_ref().map(raft_types::log_id);
         Some(AppendRequest { vote, prev_log_id: Some(previous), entries, leader_commit })
     }
 }
@@ -439,7 +439,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         let answer: InstallResponse = self.peer.call(wire::SNAPSHOT, &request, option.hard_ttl()).await?;
         if request.done && answer.vote == request.vote {
             // What a snapshot covers is committed.
-            let covered = request.meta.last_log_id.as_ref().map(typ::position);
+            let covered = request.meta.last_log_id.as_ref().map(raft_types::position);
             self.peer.floors.acknowledged(self.peer.target, request.vote.leader_id().term, covered, covered);
         }
         Ok(answer)

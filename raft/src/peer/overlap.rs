@@ -3,8 +3,8 @@
 //! A leader that was put back with its memory may write other entries under log ids that it has used, before it is
 //! stopped. After its next start they pass for the agreed ones: Raft compares ids only.
 
-use crate::log_store::APPEND_BYTES_MAX;
-use crate::typ::{self, AppendRequest, Entry};
+use crate::consensus::log_store::APPEND_BYTES_MAX;
+use crate::consensus::raft_types::{self, AppendRequest, Entry};
 use consigner_storage::log::Wal;
 use std::ops::RangeInclusive;
 
@@ -38,7 +38,7 @@ pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
     let (mut entries, mut size) = (Vec::new(), 0);
     // What cannot be read is openraft's to find out.
     for (at, bytes) in wal.read(indexes, usize::MAX).unwrap_or_default().iter().rev() {
-        let Ok(entry) = typ::decode_entry(at, bytes) else { break };
+        let Ok(entry) = raft_types::decode_entry(at, bytes) else { break };
         entries.insert(0, entry);
         size += bytes.len();
         if size > APPEND_BYTES_MAX {

@@ -1,9 +1,9 @@
 //! Why a call of another node is refused, and what follows for the two.
 
-use crate::entry_gate::boots::BootRefusal;
-use crate::entry_gate::floors::Behind;
-use crate::entry_gate::way_out;
 use crate::peer::wire;
+use crate::rejoin::acked::Behind;
+use crate::rejoin::incarnations::BootRefusal;
+use crate::rejoin::way_out;
 use consigner_storage::LogPosition;
 use http::StatusCode;
 

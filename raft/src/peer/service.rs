@@ -5,12 +5,12 @@
 
 use crate::archive::KeepError;
 use crate::cluster::Cluster;
+use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::due_floor::FLOOR_IS_DUE;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
-use crate::typ::{self, AppendResponse, InstallRequest, VoteRequest};
-use crate::versions;
+use crate::proposals::rules_version;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::{Entrance, LogThrottle, Peer};
@@ -170,7 +170,7 @@ impl PeerService {
     }
 
     async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
-        let theirs = request.last_log_id.as_ref().map(typ::position);
+        let theirs = request.last_log_id.as_ref().map(raft_types::position);
         if !self.cluster.inner.entry.may_back(theirs, self.cluster.inner.wal.last()) {
             let reason = "this node has just started, and votes only for who holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
@@ -251,7 +251,7 @@ impl PeerService {
         let append: wire::Append = codec::decode(body).map_err(|unread| {
             // From a member whose binary is newer: what it sends cannot be applied here, now or later.
             if unread.is_newer() && from.is_member {
-                self.cluster.stop_for(&versions::UnreadableAppend { from: from.node, source: unread });
+                self.cluster.stop_for(&rules_version::UnreadableAppend { from: from.node, source: unread });
             }
             Refused(StatusCode::BAD_REQUEST, "the append cannot be read by this binary".to_owned())
         })?;

@@ -6,7 +6,7 @@
 //! | 2 | 0.1 |
 
 use crate::clock::Instant;
-use crate::typ::{AppendRequest, Vote};
+use crate::consensus::raft_types::{AppendRequest, Vote};
 use crate::types::{Logged, Member};
 use consigner_rules::{Command, Outcome, SignIntent, Verdict};
 use consigner_storage::LogPosition;

@@ -7,7 +7,7 @@
 //! source that saw it.
 
 use super::source::{Source, SourceKind};
-use crate::backup::Maxima;
+use crate::restore::backup::Maxima;
 use consigner_rules::command::{ClusterIdentity, DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, CommandBatch, HistoryImport, Outcome, PublicKey, Root, State};

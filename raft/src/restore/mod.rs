@@ -8,9 +8,11 @@
 //! data directory in which a cluster of one node starts with it. Deliberately absent: keys (sealed anew by `keys`),
 //! any belief that the sources know everything: that is what the floor is for.
 
+pub(crate) mod backup;
 mod clock;
 mod floor;
 mod merge;
+pub(crate) mod old_members;
 mod source;
 #[cfg(test)]
 mod survivor_tests;

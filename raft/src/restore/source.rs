@@ -4,9 +4,9 @@
 //! snapshot and **every** entry of its log behind it, agreed or not: the others may have known that the last ones were
 //! agreed, and signed. Deliberately absent: the state store, which is a copy of this, and any write to the source.
 
-use crate::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
-use crate::snapshot_body::{self, Truncated};
-use crate::typ::{self, SnapshotMeta};
+use crate::consensus::raft_types::{self, SnapshotMeta};
+use crate::consensus::snapshot_body::{self, Truncated};
+use crate::restore::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
 use crate::types::Member;
 use consigner_rules::codec::{self, DecodeError};
 use consigner_rules::command::{Checkpoint, ClusterIdentity};
@@ -237,7 +237,7 @@ fn replay(survivor: &Survivor) -> Result<Replayed, SourceError> {
         // to be agreed, they never were and never will be.
         let lost = |at: &LogPosition| covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node));
         for (at, bytes) in entries.iter().filter(|(at, _)| !lost(at)) {
-            match typ::decode_entry(at, bytes)?.payload {
+            match raft_types::decode_entry(at, bytes)?.payload {
                 EntryPayload::Normal(proposal) => replayed.apply(&proposal.0, &digests)?,
                 EntryPayload::Membership(membership) => replayed.members = addresses(&membership),
                 EntryPayload::Blank => {}

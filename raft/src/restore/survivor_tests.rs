@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::{Divergence, Source, SourceError};
-use crate::snapshot_body;
-use crate::typ::{self, Entry, Proposal, SnapshotMeta};
+use crate::consensus::raft_types::{self, Entry, Proposal, SnapshotMeta};
+use crate::consensus::snapshot_body;
 use consigner_rules::command::{Checkpoint, ClusterIdentity, HistoryImport, ImportedBlock};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, CommandBatch, PublicKey, Root, State, codec};
@@ -53,8 +53,8 @@ fn disk(dir: &Path, batches: &[CommandBatch], committed: u64, snapshot: Option<u
     let mut state = State::default();
     for (index, batch) in (0..).zip(batches) {
         let payload = EntryPayload::Normal(Proposal(Arc::new(batch.clone())));
-        let entry = Entry { log_id: typ::log_id(&at(index)), payload };
-        written(|done| wal.append(vec![(at(index), typ::encode_entry(&entry))], done));
+        let entry = Entry { log_id: raft_types::log_id(&at(index)), payload };
+        written(|done| wal.append(vec![(at(index), raft_types::encode_entry(&entry))], done));
         state.apply(batch);
         if snapshot == Some(index) {
             let body = snapshot_body::encode(state.records());

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
+use crate::restore::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
 use crate::types::Member;
 use consigner_rules::command::{
     ClusterIdentity, DataKey, Floor, HistoryImport, ImportedAttestation, ImportedBlock, SignIntent,

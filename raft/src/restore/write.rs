@@ -4,8 +4,8 @@
 //! log that was purged up to it, a vote for nobody. It is made in `DIR/restoring` and moved up, the `initialized` marker
 //! last: what is interrupted starts nowhere. Deliberately absent: anything of the old disks but the state.
 
-use crate::snapshot_body;
-use crate::typ::{self, SnapshotMeta, StoredMembership, Vote};
+use crate::consensus::raft_types::{self, SnapshotMeta, StoredMembership, Vote};
+use crate::consensus::snapshot_body;
 use crate::types::Member;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{State, codec};
@@ -140,7 +140,7 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), WriteError> {
     let member = Member { incarnation: hex::encode(data.incarnation()), ..node.member.clone() };
     let membership: Membership<u64, Member> =
         Membership::new(vec![BTreeSet::from([node.node_id])], BTreeMap::from([(node.node_id, member)]));
-    let log_id = typ::log_id(&position);
+    let log_id = raft_types::log_id(&position);
     let meta = SnapshotMeta {
         last_log_id: Some(log_id),
         last_membership: StoredMembership::new(Some(log_id), membership),

@@ -10,7 +10,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// Modules that complain about each call between nodes.
-const REPEATING: [&str; 2] = ["consigner_raft::peer", "consigner_raft::entry_gate"];
+const REPEATING: [&str; 2] = ["consigner_raft::peer", "consigner_raft::rejoin"];
 
 /// How often the same complaint is written.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);

@@ -1,0 +1,202 @@
+//! Who should lead: a node that its operator prefers, or else the one with the nearest quorum. Every signature waits for
+//! the leader's quorum, whichever node is asked. And never one that its followers cannot call.
+
+use crate::cluster::Cluster;
+use crate::quorum::{distance, is_quorum};
+use crate::types::{Leadership, NodeStatus};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often a leader looks for a better one.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+/// In how many looks in a row the same node must be better: a machine that is busy for a moment looks far away.
+const LOOKS: u32 = 3;
+
+/// How long the leadership may take to move.
+const MOVE: Duration = Duration::from_secs(5);
+
+/// How much nearer the quorum of another must be: moving costs a pause, and distances vary.
+const GAIN_MIN: Duration = Duration::from_millis(10);
+
+/// Members call each other several times in this time, by a tunnel if need be. Whoever is not called by a quorum refuses
+/// it, by a clock or trust of its own that has gone wrong, say.
+const DEAF: Duration = Duration::from_millis(1_200);
+
+/// How often a node looks who calls it.
+const LISTEN_EVERY: Duration = Duration::from_millis(200);
+
+/// What speaks for a leader.
+#[derive(Debug, Clone, Copy)]
+struct Place {
+    is_preferred: bool,
+    /// `None` while it has no sound links to a quorum.
+    distance: Option<Duration>,
+}
+
+impl Place {
+    fn of(status: &NodeStatus, voters: &BTreeSet<u64>) -> Self {
+        let trip = |node| status.description.round_trips_us.get(&node).copied().map(Duration::from_micros);
+        let sets = std::slice::from_ref(voters);
+        let reached = status.description.round_trips_us.keys().copied().chain([status.id]).collect();
+        let distance = is_quorum(sets, &reached).then(|| distance(sets, status.id, trip));
+        Self { is_preferred: status.description.prefers_to_lead, distance }
+    }
+
+    fn is_better_than(&self, other: &Self) -> bool {
+        match (self.is_preferred, other.is_preferred) {
+            (true, false) => true,
+            (false, true) => false,
+            _ => self
+                .distance
+                .is_some_and(|here| other.distance.is_none_or(|there| here + GAIN_MIN.max(there / 4) < there)),
+        }
+    }
+}
+
+/// Whom a leader should let lead, by what the voters say of themselves.
+fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
+    let own = said.get(&me)?;
+    let voters = &own.voters.iter().copied().collect();
+    let here = Place::of(own, voters);
+    let others = voters.iter().filter(|node| **node != me).filter_map(|node| said.get(node));
+    let may_lead = others.filter(|status| status.ready && status.agrees_to_nothing.is_none());
+    let better = may_lead.map(|status| (Place::of(status, voters), status.id));
+    let better = better.filter(|(place, _)| place.is_better_than(&here));
+    better
+        .min_by_key(|(place, node)| (!place.is_preferred, place.distance.unwrap_or(Duration::MAX), *node))
+        .map(|(_, node)| node)
+}
+
+/// Moves the leadership to a better place while this node leads. Runs until it is cancelled.
+pub async fn place_leader(cluster: Cluster) {
+    let mut tick = tokio::time::interval(LOOK_EVERY);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut found = (None, 0);
+    loop {
+        tick.tick().await;
+        if cluster.leadership() != Leadership::This || cluster.elections().is_wanted.load(Ordering::Relaxed) {
+            found = (None, 0);
+            continue;
+        }
+        let said = cluster.cluster_status().await;
+        let said: BTreeMap<u64, NodeStatus> =
+            said.into_iter().filter_map(|(id, said)| Some((id, said.ok()?))).collect();
+        let better = better_leader(cluster.node_id(), &said);
+        found = (better, if better == found.0 { found.1 + 1 } else { 1 });
+        let (Some(node), LOOKS..) = found else { continue };
+        // A change of the membership goes on where it began.
+        let Ok(_turn) = cluster.inner.changing.try_lock() else { continue };
+        tracing::info!(node, "this member is a better place for the leader");
+        if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
+            tracing::info!(node, %error, "the leader stays where it is");
+        }
+        found = (None, 0);
+    }
+}
+
+impl Cluster {
+    /// Whether no quorum calls this leader, although enough voters are up to elect another.
+    fn is_deaf(&self, led_for: Duration) -> bool {
+        let links = &self.inner.links;
+        let membership = self.raft().metrics().borrow().membership_config.membership().clone();
+        let voters = membership.get_joint_config();
+        // Followers ask for their lease several times in its length.
+        let deaf = DEAF.max(self.inner.lease.length());
+        let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
+        let others = || membership.voter_ids().filter(|node| *node != self.node_id());
+        let up = others().filter(|node| links.is_connected(*node)).collect();
+        let calling = others().filter(calls).chain([self.node_id()]).collect();
+        is_quorum(voters, &up) && !is_quorum(voters, &calling)
+    }
+}
+
+/// Resigns if the others cannot call this leader. A leader transfer would not do: it counts on this node's vote, which
+/// nobody can ask for. Runs until it is cancelled.
+pub async fn listen(cluster: Cluster) {
+    let mut led_since = Instant::now();
+    loop {
+        // Silence is no event: it can only be looked for.
+        tokio::time::sleep(LISTEN_EVERY).await;
+        if cluster.leadership_in_raft() != Leadership::This {
+            led_since = Instant::now();
+        } else if cluster.is_deaf(led_since.elapsed()) {
+            tracing::error!("the others cannot call this leader: look for what it refuses, and at its clock");
+            let resigned = Instant::now();
+            cluster.elections().resign(true);
+            while cluster.is_deaf(led_since.elapsed()) && resigned.elapsed() < MOVE {
+                tokio::time::sleep(LISTEN_EVERY).await;
+            }
+            cluster.elections().resign(false);
+            if resigned.elapsed() >= MOVE {
+                // If nobody took over, this node is better than none for a while.
+                tokio::time::sleep(MOVE).await;
+            }
+            led_since = Instant::now();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+    use crate::status::description::Description;
+    use crate::types::{Member, Role};
+
+    fn said(id: u64, trips_ms: &[(u64, u64)], prefers_to_lead: bool) -> (u64, NodeStatus) {
+        let round_trips_us = trips_ms.iter().map(|(node, trip)| (*node, trip * 1_000)).collect();
+        let status = NodeStatus {
+            id,
+            member: Member::default(),
+            role: Role::Follower,
+            term: 1,
+            leader: None,
+            last_log_index: None,
+            commit_index: None,
+            applied_index: None,
+            snapshot_index: None,
+            digest: String::new(),
+            keys: 0,
+            ready: true,
+            not_ready: None,
+            version: String::new(),
+            voters: vec![1, 2, 3],
+            rules: 1,
+            rules_max: 1,
+            boot_counter: 1,
+            learners: Vec::new(),
+            outbox_rows: 0,
+            agrees_to_nothing: None,
+            description: Description { round_trips_us, prefers_to_lead, ..Description::default() },
+        };
+        (id, status)
+    }
+
+    #[test]
+    fn the_nearest_quorum_leads_unless_an_operator_prefers_another() {
+        // Nodes 1 and 2 are neighbours; node 3 is on another continent.
+        let mut all = BTreeMap::from([
+            said(1, &[(2, 5), (3, 90)], false),
+            said(2, &[(1, 5), (3, 80)], false),
+            said(3, &[(1, 90), (2, 80)], false),
+        ]);
+        assert_eq!(better_leader(3, &all), Some(1));
+        assert_eq!(better_leader(1, &all), None, "node 2 is as near");
+        all.get_mut(&1).unwrap().ready = false;
+        assert_eq!(better_leader(3, &all), Some(2));
+        all.extend([said(3, &[(1, 90), (2, 80)], true)]);
+        assert_eq!((better_leader(2, &all), better_leader(3, &all)), (Some(3), None));
+        all.extend([said(3, &[(1, 90)], true)]);
+        assert_eq!(better_leader(2, &all), Some(3), "although node 2 may be down for it");
+        all.extend([said(1, &[(2, 5)], false), said(3, &[(1, 90), (2, 80)], false)]);
+        all.get_mut(&2).unwrap().ready = false;
+        assert_eq!(better_leader(3, &all), Some(1), "it knows how far its nearest quorum is");
+        all.extend([said(1, &[], false)]);
+        assert_eq!(better_leader(3, &all), None, "nobody knows how far node 1 is from a quorum");
+        assert_eq!(better_leader(1, &all), Some(3), "far is better than lossy");
+    }
+}

@@ -1,0 +1,3 @@
+//! Starting and stopping a node.
+
+mod start;

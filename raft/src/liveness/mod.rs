@@ -1,0 +1,3 @@
+//! Whether this node is in contact with a leader that has a quorum.
+
+pub mod lease;

@@ -1,0 +1,226 @@
+//! What members tell each other of the membership: who joined while one was away, and who has moved.
+//!
+//! A node asks, and votes for, the members of its own log. Whoever joined later is a stranger to it, and if those that it
+//! knows are gone, nobody is left to send it a newer log. Then an operator may vouch for the stranger; Raft compares the
+//! logs.
+
+use super::add::check_not_taken;
+use super::{MembershipError, MembershipRefusal};
+use crate::cluster::Cluster;
+use crate::consensus::raft_types::StoredMembership;
+use crate::peer::error::CallError;
+use crate::peer::guard::Admitted;
+use crate::peer::refusal::Refusal;
+use crate::peer::wire;
+use crate::rejoin::Claim;
+use crate::types::Member;
+use http::StatusCode;
+use openraft::{ChangeMembers, Membership};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a member may take to look whether others have moved.
+const TELL_DEADLINE: Duration = Duration::from_secs(8);
+
+/// How long a member may take to answer at the address that this node knows: from another continent, over a new
+/// connection.
+const AT_OLD_ADDRESS: Duration = Duration::from_secs(2);
+
+/// How long a node must have been without a leader before it listens to a stranger.
+const STRANGERS_WAIT: Duration = Duration::from_secs(5);
+
+/// A stranger names no more members than these ...
+const MEMBERS_MAX: usize = 64;
+
+/// ... and by no longer names than a certificate may bear.
+const NAME_LENGTH_MAX: usize = 64;
+
+impl Cluster {
+    /// The membership that Raft goes by, each member as it is reached now.
+    fn membership_as_reached(&self) -> StoredMembership {
+        let metrics = self.raft().metrics();
+        let known = metrics.borrow().membership_config.as_ref().clone();
+        let nodes = known.membership().nodes().map(|(node, member)| {
+            let moved = if *node == self.node_id() {
+                Some(self.inner.member.clone())
+            } else {
+                self.inner.links.moved.now(*node, member)
+            };
+            (*node, moved.unwrap_or_else(|| member.clone()))
+        });
+        let nodes: BTreeMap<u64, Member> = nodes.collect();
+        StoredMembership::new(*known.log_id(), Membership::new(known.membership().get_joint_config().clone(), nodes))
+    }
+
+    /// Tells a member who the members are and where. Whether it has heard it.
+    pub(crate) async fn tell_members(&self, node: u64, member: &Member) -> bool {
+        let told = self.membership_as_reached();
+        let called = self.inner.links.call((node, member), wire::MEMBERS, &told, TELL_DEADLINE).await;
+        match called {
+            Ok(()) => true,
+            // An older version.
+            Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => true,
+            Err(_) => false,
+        }
+    }
+
+    /// Takes another node's word for who the members are and where.
+    pub(crate) async fn hear_members(
+        &self,
+        from: Admitted,
+        certificate: &str,
+        told: StoredMembership,
+    ) -> Result<(), Refusal> {
+        if !from.is_member {
+            return Err(self.hear_stranger(from, certificate, &told));
+        }
+        let looks = told.membership().nodes().map(|(node, theirs)| self.look_for_moved(*node, theirs));
+        futures::future::join_all(looks).await;
+        Ok(())
+    }
+
+    /// A stranger's word is kept for an operator: its certificate may be that of a node that was removed.
+    fn hear_stranger(&self, from: Admitted, certificate: &str, told: &StoredMembership) -> Refusal {
+        let me = self.inner.links.me();
+        let members: BTreeMap<u64, Member> =
+            told.membership().nodes().take(MEMBERS_MAX).map(|(node, member)| (*node, member.clone())).collect();
+        let knows_this_disk =
+            members.get(&me.node_id).is_some_and(|here| here.incarnation == me.boot.incarnation_hex());
+        let is_itself = members
+            .get(&from.node)
+            .is_some_and(|caller| caller.name == certificate && caller.incarnation == from.boot.incarnation_hex());
+        // Whom this node knows speaks for itself alone: nobody gets a second voice, or another's.
+        let known = self.known_members();
+        let keeps_identities = members.iter().all(|(node, told)| {
+            let is_same = |(id, member): (&u64, &Member)| {
+                if id == node { is_disk_of(member, told) } else { member.name != told.name }
+            };
+            told.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
+        });
+        let is_newer = told.log_id() > self.raft().metrics().borrow().membership_config.log_id();
+        let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
+        if is_credible && self.inner.lease.silence() >= STRANGERS_WAIT {
+            self.inner.entry.hear_claim(Claim {
+                here: me.node_id,
+                by: from.node,
+                certificate: certificate.to_owned(),
+                since: *told.log_id(),
+                members,
+            });
+        }
+        Refusal::NotMember(from.node)
+    }
+
+    /// Goes by another address of a member, if its disk answers there and no longer where this node knows it.
+    async fn look_for_moved(&self, node: u64, theirs: &Member) {
+        let Some(known) = self.guard().member(node) else { return };
+        let links = &self.inner.links;
+        let reached = links.moved.now(node, &known).unwrap_or_else(|| known.clone());
+        let is_same = theirs.peer_addr == reached.peer_addr && theirs.name == reached.name;
+        if is_same || !is_disk_of(&known, theirs) {
+            return;
+        }
+        if node == self.node_id() {
+            // Whether the old address still leads here only others can tell.
+            let own = &self.inner.member;
+            if (&theirs.peer_addr, &theirs.name) == (&own.peer_addr, &own.name) {
+                let now = as_reached(&known, own.clone());
+                links.moved.note(node, known, now);
+            }
+            return;
+        }
+        if theirs.peer_addr == reached.peer_addr || links.serves_at((node, &reached), AT_OLD_ADDRESS).await {
+            return;
+        }
+        // Only an operator can say that a member has another name: with it comes another certificate.
+        match self.find_member(node, &known, &theirs.peer_addr).await {
+            Ok(now) if now.name == known.name => self.note_moved(node, known, now),
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    /// The others may not have heard it: whoever moved could tell only those that it reached.
+    fn note_moved(&self, node: u64, known: Member, now: Member) {
+        self.inner.links.moved.note(node, known, now);
+        self.inner.entry.tell_all_again();
+    }
+
+    /// What a member says of itself at an address, if its disk answers there.
+    async fn find_member(&self, node: u64, known: &Member, address: &str) -> Result<Member, MembershipError> {
+        let (identified, _) = self.ask_who(node, address).await?;
+        let said = identified.member;
+        if !is_disk_of(known, &said) {
+            let why = "its disk is not the one that was admitted".to_owned();
+            return Err(MembershipRefusal::OtherIdentity { node, address: address.to_owned(), why }.into());
+        }
+        Ok(as_reached(known, Member { peer_addr: address.to_owned(), ..said }))
+    }
+
+    /// Goes by what a member says of itself at this address. That it has another name this node believes its own operator
+    /// alone: another member could give the vote to somebody else.
+    pub(super) async fn go_by(&self, node: u64, address: &str, is_operator: bool) -> Result<(), MembershipError> {
+        let mut view = self.members_view();
+        let known = view.member(node)?.clone();
+        if node == self.node_id() {
+            let own = &self.inner.member;
+            if own.peer_addr != address {
+                return Err(MembershipRefusal::Configured {
+                    node,
+                    what: "peer.advertise".to_owned(),
+                    configured: own.peer_addr.clone(),
+                    asked: address.to_owned(),
+                }
+                .into());
+            }
+            let now = as_reached(&known, own.clone());
+            if now != known {
+                self.inner.links.moved.note(node, known, now);
+            }
+            return Ok(());
+        }
+        let now = self.find_member(node, &known, address).await?;
+        view.nodes.remove(&node);
+        check_not_taken(&view, "name", &now.name, |member| &member.name)?;
+        let reached = self.inner.links.moved.now(node, &known).unwrap_or_else(|| known.clone());
+        if now.name != reached.name && !is_operator {
+            return Err(MembershipRefusal::Rejected(format!(
+                "node {node} has another name now, {}: only the leader's own operator can say so; ask node {} itself",
+                now.name,
+                self.node_id()
+            ))
+            .into());
+        }
+        if now != reached {
+            self.note_moved(node, known, now);
+        }
+        Ok(())
+    }
+
+    /// Writes down, as the leader, where members are reached that have moved.
+    pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
+        let view = self.members_view();
+        let is_alone = view.voters.iter().eq([&self.node_id()]);
+        let own_name = &self.inner.member.name;
+        let moved = view.nodes.iter().filter_map(|(node, known)| {
+            let renamed = (is_alone && *node == self.node_id() && known.name != *own_name)
+                .then(|| Member { name: own_name.clone(), ..known.clone() });
+            Some((*node, self.inner.links.moved.now(*node, known).or(renamed)?))
+        });
+        let moved: BTreeMap<u64, Member> = moved.collect();
+        if moved.is_empty() {
+            return Ok(());
+        }
+        self.agree_members(ChangeMembers::SetNodes(moved)).await
+    }
+}
+
+/// What a member says of itself; but where no clients were to be sent, none are.
+fn as_reached(known: &Member, said: Member) -> Member {
+    let api_url = if known.api_url.is_empty() { String::new() } else { said.api_url };
+    Member { api_url, ..said }
+}
+
+/// Memberships from before disks had names say nothing of them.
+fn is_disk_of(known: &Member, said: &Member) -> bool {
+    known.incarnation.is_empty() || known.incarnation == said.incarnation
+}

@@ -1,0 +1,168 @@
+//! Whether this node holds every record that the cluster has agreed on.
+//!
+//! Under a live lease it does. When the lease ends it still does, as long as it sees that the others cannot agree on
+//! anything without it: their processes are gone, have just started, or hear no leader either. A node that was frozen or cut
+//! off loses that certainty, and has it again with the next lease.
+
+use super::acked::Floors;
+use super::incarnations::BootRefusal;
+use crate::clock::Instant;
+use crate::cluster::Cluster;
+use crate::due_floor::now_ms;
+use crate::election::Answer;
+use crate::peer::error::CallError;
+use crate::peer::latency::Work;
+use crate::peer::wire::{self, Holdings};
+use crate::quorum::is_quorum;
+use crate::types::Member;
+use http::StatusCode;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+/// Looks at the others per lease length.
+pub const LOOKS_PER_LEASE: u32 = 3;
+
+/// Lease lengths without a sign after which a node no longer knows what the others have agreed on.
+const LEASES_UNSEEN: u32 = 2;
+
+/// What one look at another voter showed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sight {
+    /// It follows or leads, or may do so.
+    Active,
+    /// It hears no leader.
+    Idle,
+    /// Its process is gone or has just started.
+    Closed,
+    /// It refuses this node, or this node refuses it; it may follow or lead others.
+    Refused,
+    /// No answer.
+    Silent,
+}
+
+impl Sight {
+    /// Of a voter that answers. One that has lost what it acknowledged takes no more appends of this node.
+    pub fn of(node: u64, answer: &Answer, floors: &Floors) -> Self {
+        if answer.last.is_some() && answer.last < floors.matched(node, answer.term) {
+            return Self::Refused;
+        }
+        if answer.agrees { Self::Idle } else { Self::Active }
+    }
+}
+
+/// What this node saw of the others.
+#[derive(Debug)]
+pub struct Witness {
+    unseen_max: Duration,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Debug, Default)]
+struct Seen {
+    /// The newest moment at which this node held everything.
+    complete: Option<Instant>,
+    /// When each voter last answered.
+    answered: BTreeMap<u64, Instant>,
+    /// Whether a quorum that can take appends answered at the last look.
+    sees_quorum: bool,
+}
+
+impl Witness {
+    /// Has seen nothing yet.
+    pub fn new(lease: Duration) -> Self {
+        Self { unseen_max: lease * LEASES_UNSEEN, seen: Mutex::default() }
+    }
+
+    /// This node had applied everything that was agreed at `since`.
+    pub fn complete(&self, since: Instant) {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.complete = seen.complete.max(Some(since));
+    }
+
+    /// Whether it holds everything now.
+    pub fn is_complete(&self) -> bool {
+        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.complete.is_some_and(|complete| complete.age() < self.unseen_max)
+    }
+
+    /// Whether a quorum can be reached, whoever it follows.
+    pub fn sees_quorum(&self) -> bool {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).sees_quorum
+    }
+
+    /// Takes a look at all other voters that began at `asked`.
+    pub fn look(&self, configs: &[BTreeSet<u64>], me: u64, asked: Instant, sights: &BTreeMap<u64, Sight>) {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let reached = sights.iter().filter(|(_, sight)| matches!(sight, Sight::Active | Sight::Idle));
+        seen.sees_quorum = is_quorum(configs, &reached.map(|(node, _)| *node).chain([me]).collect());
+        let answered = sights.iter().filter(|(_, sight)| **sight != Sight::Silent);
+        seen.answered.extend(answered.map(|(node, _)| (*node, asked)));
+        let Some(complete) = seen.complete.filter(|complete| complete.age() < self.unseen_max) else { return };
+        // Who was silent long before this node last held everything is away, and must ask to come back.
+        let gone = complete.before(self.unseen_max);
+        let is_away = |node: &u64| seen.answered.get(node).is_none_or(|answered| *answered < gone);
+        let may_agree = |node: &u64| match sights.get(node) {
+            Some(Sight::Idle | Sight::Closed) => false,
+            Some(Sight::Active | Sight::Refused) | None => true,
+            Some(Sight::Silent) => !is_away(node),
+        };
+        let can_agree = |voters: &BTreeSet<u64>| {
+            voters.iter().filter(|node| **node != me && may_agree(node)).count() > voters.len() / 2
+        };
+        if !configs.iter().all(can_agree) {
+            seen.complete = Some(complete.max(asked));
+        }
+    }
+}
+
+/// Looks at the other voters until it is cancelled.
+pub async fn watch_voters(cluster: Cluster) {
+    let pause = cluster.inner.lease.length() / LOOKS_PER_LEASE;
+    loop {
+        if !cluster.inner.entry.is_open() {
+            // A start that was not let in says hello and nothing else: a member would take it for one that was.
+            tokio::time::sleep(pause).await;
+            continue;
+        }
+        let metrics = cluster.raft().metrics();
+        let membership = metrics.borrow().membership_config.membership().clone();
+        let (me, asked) = (cluster.node_id(), Instant::now());
+        let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
+        let looks = others.into_iter().filter_map(|node| {
+            let (member, cluster) = (membership.get_node(&node)?.clone(), &cluster);
+            Some(async move { (node, cluster.look_at_voter(node, &member, pause).await) })
+        });
+        let sights = futures::future::join_all(looks).await.into_iter().collect();
+        cluster.inner.witness.look(membership.get_joint_config(), me, asked, &sights);
+        tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
+    }
+}
+
+impl Cluster {
+    async fn look_at_voter(&self, node: u64, member: &Member, least: Duration) -> Sight {
+        // Two looks must fit into what this node may miss.
+        let deadline = self.inner.links.paces.patience(node, Work::None, least).min(least * 2);
+        let answered: Result<Answer, _> = self.inner.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
+        match answered {
+            Ok(answer) => Sight::of(node, &answer, &self.inner.floors),
+            Err(error) if error.is_refused() => Sight::Closed,
+            Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
+            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
+            Err(CallError::Channel { .. }) => Sight::Silent,
+            Err(
+                CallError::Refused { .. }
+                | CallError::Expelled { .. }
+                | CallError::Stranger { .. }
+                | CallError::Decode { .. },
+            ) => Sight::Refused,
+        }
+    }
+
+    /// What this node tells one that has started.
+    pub(crate) fn holdings(&self) -> Holdings {
+        let is_floor_due = self.inner.floor.is_due();
+        let is_complete = self.inner.entry.is_open() && !is_floor_due && self.inner.witness.is_complete();
+        Holdings { last: self.disk_position().0, is_complete, is_floor_due, clock_ms: now_ms() }
+    }
+}

@@ -1,0 +1,84 @@
+//! The start of a single node: nobody else can tell whether its disk is a copy.
+
+use super::handshake::{TELL_EVERY, WHO_DEADLINE};
+use crate::cluster::Cluster;
+use crate::peer::refusal::Refusal;
+use crate::restore::old_members::is_other_machine_at;
+use crate::types::Member;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long the original of a copied disk may take to start again.
+const RESTART_MAX: Duration = Duration::from_secs(3);
+
+/// As [`WHO_DEADLINE`], of a machine that may be at another site.
+const FAR_DEADLINE: Duration = Duration::from_secs(2);
+
+/// What is seen of the node from which the disk of a single node may be copied.
+#[derive(Debug, PartialEq, Eq)]
+enum Original {
+    Silent,
+    /// Somebody takes connections at its address.
+    May(String),
+    Serves(String),
+}
+
+impl Cluster {
+    /// Whether this disk is the only one of a single node. Of a copy nobody else can tell. Once the original was seen it may
+    /// also come back, so that only the operator can say that it will not; what it signed is unknown here, and all
+    /// histories are raised first.
+    pub(super) async fn is_alone(&self) -> bool {
+        let node = self.node_id();
+        let own_address = &self.inner.member.peer_addr;
+        // On a machine with another address the disk may be a copy, whose original is just starting again.
+        let known = self.guard().member(node).filter(|known| known.peer_addr != *own_address);
+        let way_out = format!("when that one is gone for good, `consigner cluster accept-restart --id {node}`");
+        let begun = Instant::now();
+        let mut is_copy = self.inner.floor.is_due();
+        while !self.inner.entry.is_expelled() && !self.inner.entry.is_open() {
+            let original = self.find_original(known.as_ref()).await;
+            is_copy |= original != Original::Silent;
+            if !is_copy && (known.is_none() || begun.elapsed() >= RESTART_MAX) {
+                return true;
+            }
+            if is_copy {
+                // In each round: the original may sign until its last moment.
+                let is_held_back = !self.demand_floor().await || matches!(original, Original::Serves(_));
+                let reason = match original {
+                    Original::Serves(address) => Refusal::TwoStarts { node, address }.to_string(),
+                    Original::May(address) => {
+                        format!("this disk comes from the node at {address}, where somebody answers; {way_out}")
+                    }
+                    Original::Silent => {
+                        format!("this disk is a copy, and another machine signed with it; {way_out}")
+                    }
+                };
+                if self.inner.entry.waits_for().as_ref() != Some(&reason) {
+                    tracing::error!(reason, "this node takes no part");
+                }
+                self.inner.entry.wait(reason, BTreeSet::new(), is_held_back);
+            }
+            drop(tokio::time::timeout(TELL_EVERY, self.inner.entry.news.notified()).await);
+        }
+        self.inner.entry.is_open()
+    }
+
+    /// Looks at this node's own address, and at the one that its disk knows.
+    async fn find_original(&self, known: Option<&Member>) -> Original {
+        let me = self.inner.links.me();
+        let member = &self.inner.member;
+        let serving = self.inner.links.who((me.node_id, member), WHO_DEADLINE).await.ok();
+        if serving.is_some_and(|serving| serving != me.boot) {
+            return Original::Serves(member.peer_addr.clone());
+        }
+        let Some(known) = known else { return Original::Silent };
+        match self.inner.links.who((me.node_id, known), FAR_DEADLINE).await.ok() {
+            Some(serving) if serving == me.boot => Original::Silent,
+            Some(_) => Original::Serves(known.peer_addr.clone()),
+            // It may be frozen, or not know this machine's certificate.
+            None if is_other_machine_at(&known.peer_addr).await => Original::May(known.peer_addr.clone()),
+            None => Original::Silent,
+        }
+    }
+}

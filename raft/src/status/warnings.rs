@@ -1,0 +1,163 @@
+//! Probes the links to the other members; warns of one that is gone, and of a link or a disk that is too bad to serve on.
+
+use crate::cluster::Cluster;
+use crate::peer::error::CallError;
+use crate::peer::latency::Work;
+use crate::peer::presence::{News, Presence};
+use crate::peer::probe::Quality;
+use crate::types::Member;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, MissedTickBehavior};
+
+const PROBE_EVERY: Duration = Duration::from_millis(500);
+
+/// Far beyond what can serve, so that a warning has the true figure.
+const PROBE_DEADLINE: Duration = Duration::from_secs(3);
+
+/// The longest round trip, and the longest write to a disk, that the default timers are made for.
+const DELAY_MAX: Duration = Duration::from_millis(300);
+
+/// How often the log repeats a warning.
+const REPEAT_EVERY: Duration = Duration::from_secs(60);
+
+/// What a warning is about; links go by the node at their other end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    Far(u64),
+    Lossy(u64),
+    SlowDisk,
+    OtherNetwork(u64),
+}
+
+/// A probe that has ended.
+struct Probe {
+    node: u64,
+    member: Member,
+    began: Instant,
+    round_trip: Result<Duration, CallError>,
+}
+
+fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap<Trouble, String> {
+    let too_long = |time: Option<Duration>| {
+        let millis = time?.as_millis();
+        let most = DELAY_MAX.as_millis();
+        (millis > most).then(|| format!("takes {millis} ms; beyond {most} ms requests may fail"))
+    };
+    let mut warnings = BTreeMap::new();
+    for (node, link) in links {
+        if let Some(takes) = too_long(link.round_trip) {
+            warnings.insert(Trouble::Far(*node), format!("the round trip to node {node} {takes}"));
+        }
+        if link.is_lossy() {
+            let causes = "look for packet loss, or a node that is down or overloaded";
+            let warning = format!("{} % of the probes to node {node} are lost or late: {causes}", link.loss_percent);
+            warnings.insert(Trouble::Lossy(*node), warning);
+        }
+    }
+    if let Some(takes) = too_long(write) {
+        warnings.insert(Trouble::SlowDisk, format!("a write to the disk {takes}"));
+    }
+    warnings
+}
+
+impl Cluster {
+    /// The link to each other member.
+    pub(crate) fn link_qualities(&self) -> BTreeMap<u64, Quality> {
+        let others = self.known_members().into_keys().filter(|node| *node != self.node_id());
+        others.map(|node| (node, self.inner.links.probes.quality(node))).collect()
+    }
+
+    /// What is too far, lossy, slow or on another fork schedule right now, in words.
+    pub(crate) fn warnings(&self) -> BTreeMap<Trouble, String> {
+        let mut all = warnings(&self.link_qualities(), self.inner.links.paces.usual(self.node_id(), Work::Write));
+        all.extend(
+            self.inner.network.differing().iter().map(|(node, how)| (Trouble::OtherNetwork(*node), how.clone())),
+        );
+        all
+    }
+
+    /// Runs until it is cancelled.
+    pub(crate) async fn probe_links(self) {
+        let mut tick = tokio::time::interval(PROBE_EVERY);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut probes = FuturesUnordered::new();
+        let mut published = BTreeMap::new();
+        let mut logged = BTreeMap::new();
+        let mut presence = Presence::default();
+        while !self.inner.entry.is_expelled() {
+            tokio::select! {
+                Some(probe) = probes.next() => {
+                    self.note_probe(probe, &mut presence);
+                    continue;
+                }
+                _ = tick.tick() => {}
+            }
+            let others = self.known_members().into_iter().filter(|(node, _)| *node != self.node_id());
+            probes.extend(others.map(|(node, member)| self.probe_link(node, member)));
+            // A gauge cannot be removed: those of a member that has left go to zero, so that its alerts end.
+            published.values_mut().for_each(|quality| *quality = Quality::default());
+            published.extend(self.link_qualities());
+            crate::status::telemetry::links(&published);
+            // A peer that is gone has had its line, and its link looks lossy for a while after its return.
+            let gone = published.keys().filter(|node| presence.is_gone(**node));
+            logged.extend(gone.map(|node| (Trouble::Lossy(*node), Instant::now())));
+            self.log_warnings(&mut logged);
+        }
+    }
+
+    async fn probe_link(&self, node: u64, member: Member) -> Probe {
+        let links = &self.inner.links;
+        let began = Instant::now();
+        let probe = async {
+            if !links.is_connected(node) {
+                // The handshakes are not part of the round trip.
+                links.who((node, &member), PROBE_DEADLINE).await?;
+            }
+            let sent = Instant::now();
+            links.who((node, &member), PROBE_DEADLINE).await?;
+            Ok(sent.elapsed())
+        };
+        let round_trip = probe.await;
+        Probe { node, member, began, round_trip }
+    }
+
+    fn note_probe(&self, probe: Probe, presence: &mut Presence) {
+        let Probe { node, member: Member { name, .. }, began, round_trip } = probe;
+        self.inner.links.probes.note(node, round_trip.as_ref().ok().copied());
+        match presence.note(node, began, round_trip.as_ref().err()) {
+            Some(News::Gone(reason)) => tracing::warn!(reason, "node {node} ({name}) does not answer"),
+            Some(News::Back(seconds)) => tracing::info!("node {node} ({name}) answers again after {seconds} s"),
+            None => {}
+        }
+    }
+
+    fn log_warnings(&self, logged: &mut BTreeMap<Trouble, Instant>) {
+        logged.retain(|_, at| at.elapsed() < REPEAT_EVERY);
+        for (trouble, warning) in self.warnings() {
+            logged.entry(trouble).or_insert_with(|| {
+                tracing::warn!("{warning}");
+                Instant::now()
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_past_a_limit_is_named_with_its_figure() {
+        let ms = |millis| Some(Duration::from_millis(millis));
+        let link = |round_trip, loss_percent| Quality { round_trip, loss_percent };
+        assert_eq!(warnings(&[(2, link(ms(300), 25)), (3, link(None, 0))].into(), ms(300)), BTreeMap::new());
+        let found = warnings(&[(2, link(ms(700), 0)), (3, link(ms(1), 60))].into(), ms(450));
+        assert_eq!(found.len(), 3, "{found:?}");
+        assert!(found[&Trouble::Far(2)].contains("node 2 takes 700 ms"), "{found:?}");
+        assert!(found[&Trouble::Lossy(3)].contains("60 % of the probes to node 3"), "{found:?}");
+        assert!(found[&Trouble::SlowDisk].contains("takes 450 ms"), "{found:?}");
+    }
+}

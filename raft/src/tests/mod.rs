@@ -1,0 +1,3 @@
+//! Tests that span the crate.
+
+pub mod simulation;

@@ -1,0 +1,165 @@
+//! A request on its way through the batcher to a signature, and the lease under which that leaves.
+
+use super::calls::{Call, Question, Reply};
+use super::log::commands;
+use super::node::{Event, Node, Output};
+use crate::clock::Instant;
+use crate::peer::latency::turn;
+use crate::peer::wire::{Failure, Pong};
+use crate::proposals::authorize::order;
+use crate::proposals::batcher::{Batch, Batcher, Queue, Replies, answer_each};
+use crate::types::Logged;
+use consigner_rules::{Command, Outcome, Ruling, SignIntent, Verdict};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use std::rc::Rc;
+use tokio::sync::OwnedSemaphorePermit;
+
+/// An intent that waits for its verdict.
+struct Order {
+    outcome: LocalBoxFuture<'static, Result<Logged<Outcome>, Failure>>,
+    forwarded: Option<Rc<Call>>,
+}
+
+/// An entry that is not agreed yet.
+struct Proposed {
+    index: usize,
+    replies: Replies,
+    place: Option<OwnedSemaphorePermit>,
+    _slot: OwnedSemaphorePermit,
+}
+
+pub struct Signing {
+    batcher: Rc<Batcher>,
+    queue: Queue,
+    orders: Vec<Order>,
+    proposed: Vec<Proposed>,
+    /// A renewal that waits until an index is applied: that index, the leader, and from when it counts.
+    renewal: Option<(u64, u64, Instant)>,
+}
+
+impl Signing {
+    pub fn new() -> Self {
+        let (batcher, queue) = Batcher::new();
+        Self { batcher: Rc::new(batcher), queue, orders: Vec::new(), proposed: Vec::new(), renewal: None }
+    }
+
+    /// The leader has changed: no outcome is known.
+    pub fn give_up(&mut self) {
+        self.orders.clear();
+        self.proposed.clear();
+    }
+}
+
+impl Node {
+    pub fn request(&mut self, intent: Box<SignIntent>, forwarded: Option<Rc<Call>>) {
+        if self.leads && !self.driver.lacks_quorum() {
+            let (batcher, lease, me) = (Rc::clone(&self.signing.batcher), Rc::clone(&self.lease), self.id);
+            let outcome = async move { order(&batcher, &lease, me, *intent).await }.boxed_local();
+            self.poll(Order { outcome, forwarded });
+            self.propose();
+        } else if let Some(leader) = self.disk.leader().filter(|_| !self.leads && forwarded.is_none()) {
+            self.call(leader, Question::Authorize(intent));
+        }
+    }
+
+    fn poll(&mut self, mut order: Order) {
+        let Some(outcome) = order.outcome.as_mut().now_or_never() else { return self.signing.orders.push(order) };
+        let Ok(Logged { answer: Outcome::Judged(verdict), .. }) = outcome else { return };
+        let verdict = Box::new(verdict);
+        match order.forwarded {
+            Some(call) => self.reply(call, Reply::Verdict(verdict)),
+            None => self.release(verdict),
+        }
+    }
+
+    fn propose(&mut self) {
+        while let Some(Batch { commands, replies, place, slot }) = self.signing.queue.next().now_or_never().flatten() {
+            let index = self.disk.log.len();
+            self.signing.proposed.push(Proposed { index, replies, place: Some(place), _slot: slot });
+            self.disk.write(commands);
+            self.replicate(None);
+            self.after(turn(self.pace), Event::TurnOver(index));
+        }
+    }
+
+    pub fn leave_line(&mut self, index: usize) {
+        if let Some(proposed) = self.signing.proposed.iter_mut().find(|proposed| proposed.index == index) {
+            proposed.place = None;
+            self.propose();
+        }
+    }
+
+    /// The first `length` entries are committed.
+    pub fn apply(&mut self, length: usize) {
+        while self.disk.applied < length {
+            let index = self.disk.applied;
+            let entry = self.disk.log[index].clone();
+            let answer = commands(&entry).iter().map(|command| self.judge(command)).collect();
+            self.disk.applied += 1;
+            self.outputs.push(Output::Applied(entry));
+            if self.signing.proposed.first().is_some_and(|proposed| proposed.index == index) {
+                answer_each(self.signing.proposed.remove(0).replies, Logged { index: index as u64, answer });
+            }
+        }
+        if self.leads {
+            std::mem::take(&mut self.signing.orders).into_iter().for_each(|order| self.poll(order));
+            self.propose();
+        }
+        self.renew_if_applied();
+    }
+
+    fn judge(&mut self, command: &Command) -> Outcome {
+        let Command::Sign(SignIntent { request_id, public_key, duty, signing_root, .. }) = *command else {
+            panic!("nobody proposes {command:?}")
+        };
+        let ruling = self.disk.history.judge(&duty, &signing_root, None);
+        Outcome::Judged(Verdict { request_id, public_key, duty, signing_root, ruling })
+    }
+
+    pub fn release(&mut self, verdict: Box<Verdict>) {
+        if matches!(verdict.ruling, Ruling::Safe | Ruling::Repeat) && self.lease.is_alive() {
+            self.outputs.push(Output::Signed(verdict));
+        }
+    }
+
+    pub fn renew_lease(&mut self) {
+        match self.disk.leader() {
+            Some(leader) if !self.leads => self.call(leader, Question::Ping),
+            Some(_) if !self.driver.lacks_quorum() => {
+                self.replicate(Some(&self.tally()));
+                if self.is_established() {
+                    self.call_each(self.others(), &Question::Voted(self.disk.vote, self.tally()));
+                }
+            }
+            Some(_) if self.witness.sees_quorum() => self.replicate(Some(&self.tally())),
+            Some(_) | None => {}
+        }
+    }
+
+    pub fn pong(&self) -> Pong {
+        let overdue = self.lease.overdue(self.id).filter(|_| self.is_established() && !self.driver.lacks_quorum());
+        Pong::new(self.disk.term(), self.disk.committed().map(|committed| committed.index), overdue)
+    }
+
+    pub fn ponged(&mut self, call: &Call, pong: Pong) {
+        if (self.disk.term(), self.disk.leader()) == (pong.term, Some(call.to))
+            && let Some((index, since)) = pong.commit_index.zip(pong.renews_from(call.sent))
+        {
+            self.signing.renewal = Some((index, call.to, since));
+            self.renew_if_applied();
+        }
+    }
+
+    fn renew_if_applied(&mut self) {
+        if let Some((_, leader, since)) = self.signing.renewal.take_if(|(index, ..)| *index < self.disk.applied as u64)
+        {
+            self.renew(leader, since);
+        }
+    }
+
+    pub fn renew(&self, leader: u64, since: Instant) {
+        self.lease.renew(leader, since);
+        self.witness.complete(since);
+    }
+}
