@@ -4,6 +4,7 @@
 //! and purges beside those that openraft makes by number of entries. Deliberately absent: what a level means
 //! ([`crate::disk::guard`]).
 
+use crate::clock;
 use crate::cluster::{Cluster, Unavailable};
 use crate::disk::guard::{DiskLevel, DiskStatus, MARGIN};
 use crate::election::transfer::HandOverError;
@@ -12,7 +13,7 @@ use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 /// How often the file system is asked: a disk fills by some hundred MiB a second at most, and the marks leave room.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -46,8 +47,7 @@ impl Cluster {
 
     /// Looks and acts for ever.
     pub(crate) async fn watch_disk(self) {
-        let mut tick = tokio::time::interval(LOOK_EVERY);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = clock::ticker(LOOK_EVERY);
         let (mut looks, mut bound) = (0_u32, LogBound::default());
         loop {
             tick.tick().await;

@@ -4,11 +4,13 @@
 //! another was away or put back. Whatever was signed is of the past by then, so that nothing at or below the floor can be
 //! a rival, at the price of one epoch of duties.
 
+use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, State};
@@ -17,7 +19,7 @@ use http::StatusCode;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// The name of the file that remembers it through a restart.
 pub const FLOOR_DUE: &str = "floor-due";
@@ -74,7 +76,7 @@ impl DueFloor {
 
     /// The floor by this machine's clock, so many times [`CLOCKS_APART_MAX`] ahead of it.
     fn by_clock(&self, margins: u64) -> Option<Floor> {
-        let margin = u64::try_from(CLOCKS_APART_MAX.as_millis()).unwrap_or(u64::MAX);
+        let margin = clock::millis(CLOCKS_APART_MAX);
         (self.floor_at)(now_ms().saturating_add(margin.saturating_mul(margins)))
     }
 
@@ -111,12 +113,6 @@ impl DueFloor {
 
 fn higher(one: Floor, other: Floor) -> Floor {
     Floor { slot: one.slot.max(other.slot), source: one.source.max(other.source), target: one.target.max(other.target) }
-}
-
-/// Milliseconds since the Unix epoch.
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn parse(body: &str) -> Option<Floor> {

@@ -12,6 +12,7 @@
 use super::messages::{Action, Answer, Input, Now, Settings, View};
 use crate::peer::latency::PATIENCE_MAX;
 use crate::quorum::is_quorum;
+use consigner_base::backoff::Backoff;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -26,13 +27,16 @@ const EXCUSES_MAX: u32 = 3;
 /// below are for nodes side by side; [`View::pace`] is added for those that are not.
 const LEADERLESS: Duration = Duration::from_millis(250);
 
-/// Pause between the first rounds of questions: peers notice a dead leader some milliseconds apart ...
-const ROUND: Duration = Duration::from_millis(10);
+/// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead leader some
+/// milliseconds apart.
+const ROUNDS: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(160));
 
-/// ... of which there are so many; afterwards the pause doubles ...
 const QUICK_ROUNDS: u32 = 12;
 
-/// ... up to this: a cluster that heals finds its leader within L1's second.
+/// Pauses after failed elections.
+const RESTS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(800));
+
+/// Longest pause between rounds over a distance: a cluster that heals finds its leader within a second.
 const ROUND_MAX: Duration = Duration::from_millis(200);
 
 /// A suspicion must be so old before a node stands: two rounds, in which a better candidate notices, too.
@@ -46,12 +50,6 @@ const DEFER: Duration = Duration::from_millis(120);
 
 /// How long an election may take before it has failed: two fsyncs and two round trips on a busy machine.
 const STAND: Duration = Duration::from_millis(300);
-
-/// Rest after the first failed election; it doubles with each further one ...
-const REST: Duration = Duration::from_millis(50);
-
-/// ... so many times, up to 800 ms.
-const REST_DOUBLINGS: u32 = 4;
 
 /// openraft's lease is over strictly after its end, and travels in microseconds.
 const LEASE_MARGIN: Duration = Duration::from_millis(1);
@@ -348,10 +346,7 @@ impl Driver {
     }
 
     fn ask(&mut self, now: Now) -> Vec<Action> {
-        let pause = match self.rounds.checked_sub(QUICK_ROUNDS) {
-            None => ROUND,
-            Some(slow) => (ROUND * 2_u32.pow(slow.min(REST_DOUBLINGS))).min(ROUND_MAX),
-        };
+        let pause = ROUNDS.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
         // Over a distance a row of questions fills TCP's window, and the request for votes waits behind them.
         let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
         let due = self.asked.map_or(now, |asked| asked + pause);
@@ -405,8 +400,8 @@ impl Driver {
 
     /// An election failed: so long this node leaves the field to others.
     fn rest(&mut self) -> Duration {
-        let longest = REST * 2_u32.pow(self.failures.min(REST_DOUBLINGS));
         self.failures = self.failures.saturating_add(1);
+        let longest = RESTS.pause_after(self.failures);
         longest / 2 + self.jitter(longest / 2)
     }
 

@@ -1,6 +1,7 @@
 //! Who should lead: a node that its operator prefers, or else the one with the nearest quorum. Every signature waits for
 //! the leader's quorum, whichever node is asked. And never one that its followers cannot call.
 
+use crate::clock;
 use crate::cluster::Cluster;
 use crate::quorum::{distance, is_quorum};
 use crate::types::{Leadership, NodeStatus};
@@ -72,8 +73,7 @@ fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
 
 /// Moves the leadership to a better place while this node leads. Runs until it is cancelled.
 pub async fn place_leader(cluster: Cluster) {
-    let mut tick = tokio::time::interval(LOOK_EVERY);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut tick = clock::ticker(LOOK_EVERY);
     let mut found = (None, 0);
     loop {
         tick.tick().await;

@@ -163,7 +163,7 @@ impl Cluster {
             let answered = if id == self.node_id() {
                 Ok(self.settle_here(index, turn).await)
             } else {
-                let question = wire::Settle { index, turn_ms: u64::try_from(turn.as_millis()).unwrap_or(u64::MAX) };
+                let question = wire::Settle { index, turn_ms: clock::millis(turn) };
                 self.inner.links.call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN).await
             };
             let reason = match answered {

@@ -4,7 +4,7 @@
 //! Deliberately absent: elections ([`crate::election`], [`crate::election::transfer`]).
 
 use crate::archive::guard::OutboxGuard;
-use crate::clock;
+use crate::clock::{self, millis};
 use crate::cluster::{Cluster, ClusterOptions, Inner};
 use crate::consensus::log_store::{APPEND_BYTES_MAX, LogStore};
 use crate::consensus::raft_types::Raft;
@@ -12,9 +12,8 @@ use crate::consensus::state_machine::{Machine, MachineParts, Shared};
 use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, OpenError, Recovered};
 use crate::due_floor::{self, DueFloor, FLOOR_DUE};
-use crate::election::Elections;
-use crate::election::placement;
 use crate::election::transfer::HandOverError;
+use crate::election::{Elections, placement};
 use crate::keyring::wait::SETTLES_MAX;
 use crate::liveness::lease::Lease;
 use crate::membership::finish_joint_changes;
@@ -295,7 +294,6 @@ fn machine_parts(
 }
 
 fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, OpenError> {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "consigner".to_owned(),
         heartbeat_interval: millis(timing.heartbeat),

@@ -4,12 +4,14 @@
 
 use super::identify::{Identified, Identify, join_proof};
 use super::{MembershipError, MembershipRefusal};
+use crate::clock;
 use crate::cluster::Cluster;
 use crate::proposals::propose::ProposeError;
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_rules::command::{JoinToken, Proposal, proposal};
 use sha2::{Digest as _, Sha256};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// What the text of every join token begins with, so that scanners for leaked secrets find it.
@@ -43,11 +45,6 @@ pub fn join_token_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.trim().as_bytes()).into()
 }
 
-pub(super) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
 impl Cluster {
     /// Makes a token with which node `node`, and no other, may be added once within `lifetime`.
     ///
@@ -61,7 +58,7 @@ impl Cluster {
         self.check_id_is_free(node)?;
         let (id, text) = random_text()?;
         let created_ms = now_ms();
-        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+        let lifetime_ms = clock::millis(lifetime);
         let expires_ms = created_ms.saturating_add(lifetime_ms);
         let token = JoinToken { id, node, hash: join_token_hash(&text), created_ms, expires_ms };
         self.propose_one(proposal::add_join_token(token)).await?;

@@ -13,6 +13,7 @@ use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::types::Logged;
+use consigner_base::time::now_ms;
 use consigner_rules::command::COMMAND_BYTES_MAX;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Command, CommandBatch, Outcome, codec};
@@ -20,7 +21,7 @@ use openraft::raft::ClientWriteResult;
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -327,12 +328,6 @@ impl Lanes {
         }
         taken
     }
-}
-
-/// Wall time, for the archive only.
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! node that meets rules it does not know ([`crate::consensus::state_machine`], before it applies them), and lowering rules, which nothing
 //! can.
 
+use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::wire::Failure;
 use crate::proposals::propose::ProposeError;
@@ -49,8 +50,7 @@ pub async fn raise_rules(cluster: Cluster) {
         return;
     }
     drop(applied);
-    let mut tick = tokio::time::interval(ASK_EVERY);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut tick = clock::ticker(ASK_EVERY);
     loop {
         tick.tick().await;
         if cluster.leadership() != Leadership::This {

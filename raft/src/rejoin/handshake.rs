@@ -13,13 +13,14 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
 use crate::consensus::raft_types::Vote;
-use crate::due_floor::now_ms;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
 use crate::types::{Election, Member};
+use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,11 +34,11 @@ pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 /// How long whoever serves at a member's address may take to say which start it is.
 pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
 
-/// First pause between two rounds; doubled each time: nodes that start together find each other within milliseconds.
-pub const PAUSE_MIN: Duration = Duration::from_millis(5);
-
 /// Longest pause between two rounds.
 pub const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// First pause between two rounds: nodes that start together find each other within milliseconds.
+pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// How often members that were away are tried.
 pub const TELL_EVERY: Duration = Duration::from_secs(1);
@@ -85,7 +86,8 @@ impl Cluster {
     /// Returns when the gate is open, by the members' or the operator's word, or shut for good.
     async fn seek_entry(&self, electorate: &Electorate) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
-        let (mut pause, mut known) = (PAUSE_MIN, Said::new());
+        let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut known = Said::new();
         let was_floor_due = self.inner.floor.is_due();
         // The first and the latest round in which nobody could know.
         let mut unknown: Option<(Instant, Instant)> = None;
@@ -120,13 +122,13 @@ impl Cluster {
             if let Some(waited) = waited {
                 reason = unsure(&reason, UNKNOWN_MAX.saturating_sub(waited), &heard.holdings);
             }
+            let pause = pauses.next_pause();
             if pause >= PAUSE_MAX {
                 tracing::warn!(reason, "not let in yet");
             }
             self.inner.entry.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
             // News, the operator's word among them, cut the pause short.
             drop(tokio::time::timeout(pause, self.inner.entry.news.notified()).await);
-            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 

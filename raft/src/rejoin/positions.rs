@@ -5,6 +5,7 @@
 //! last note moved: an idle cluster writes nothing.
 
 use super::acked;
+use crate::clock;
 use crate::cluster::Cluster;
 use crate::types::Leadership;
 use consigner_base::error::one_line;
@@ -24,8 +25,7 @@ type Positions = BTreeMap<u64, NodePosition>;
 /// Notes positions while this node leads. Runs until it is cancelled.
 pub async fn note_positions(cluster: Cluster) {
     let needed = Command::NotePositions(Positions::new()).rules_needed();
-    let mut tick = tokio::time::interval(NOTE_EVERY);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut tick = clock::ticker(NOTE_EVERY);
     let mut last_note = 0;
     loop {
         tick.tick().await;

@@ -1,8 +1,7 @@
 //! Whether this machine's clock is behind what the old cluster has left: a floor that is reckoned from it is too low then.
 
-use consigner_base::time;
+use consigner_base::time::format_ms;
 use consigner_storage::backup::Restored;
-use std::time::{Duration, UNIX_EPOCH};
 
 /// Two machines' clocks may differ by this much, an Ethereum slot: far less than the margin of a floor.
 const CLOCKS_APART_MS: u64 = 12_000;
@@ -31,6 +30,5 @@ pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), ClockBehind> 
     if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {
         return Ok(());
     }
-    let shown = |ms| time::format(UNIX_EPOCH + Duration::from_millis(ms));
-    Err(ClockBehind { now: shown(now_ms), newest: shown(*newest_ms), newest_of: newest_of.clone() })
+    Err(ClockBehind { now: format_ms(now_ms), newest: format_ms(*newest_ms), newest_of: newest_of.clone() })
 }

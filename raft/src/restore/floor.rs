@@ -1,10 +1,9 @@
 //! From which epoch on a restored cluster may sign: the clock says it; a future record binds its own validator alone.
 
-use consigner_base::time;
+use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
 use serde::{Deserialize, Serialize};
-use std::time::{Duration, UNIX_EPOCH};
 
 /// Epochs between the one that the clock shows and the first one that is signed for: the old cluster may have signed
 /// for the current epoch, and for the next one where a validator client runs ahead; clocks may differ.
@@ -194,7 +193,7 @@ pub fn check_ahead<'h>(
             return Err(FarAhead {
                 public_key: history.public_key,
                 epoch,
-                date: network.epoch_start_ms(epoch).map(date),
+                date: network.epoch_start_ms(epoch).map(format_ms),
                 latest,
             });
         }
@@ -217,15 +216,11 @@ pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
     Some(Floor { source: epoch.saturating_sub(1), ..floor_before(network, epoch.saturating_add(1)) })
 }
 
-fn date(ms: u64) -> String {
-    time::format(UNIX_EPOCH + Duration::from_millis(ms))
-}
-
 /// The validator of a history that reaches `from` or a later epoch.
 #[must_use]
 pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<Ahead> {
     let epoch = newest_epoch(network, history).filter(|epoch| *epoch >= from)?;
-    Some(Ahead { pubkey: history.public_key, epoch, date: date(network.epoch_start_ms(epoch)?) })
+    Some(Ahead { pubkey: history.public_key, epoch, date: format_ms(network.epoch_start_ms(epoch)?) })
 }
 
 /// The epoch from which on keys may sign, and the floor below it. `clock` is the network, if its genesis time is known.
@@ -252,14 +247,14 @@ pub fn resume_floor(
         return Err(FloorError::TooEarly { asked, current, least });
     }
     if asked - least > AHEAD_MAX {
-        return Err(FloorError::TooLate { asked, begins: date(begins_ms), least });
+        return Err(FloorError::TooLate { asked, begins: format_ms(begins_ms), least });
     }
     let ahead: Vec<Ahead> = state.histories().filter_map(|history| ahead(network, &history, asked)).collect();
     if !allow_future {
         check_clock_by_records(state, &ahead, asked, least, now_ms)?;
     }
     let seconds = begins_ms.saturating_sub(now_ms) / 1000;
-    let wait = Wait { current_epoch: current, epochs: asked - current, seconds, until: date(begins_ms) };
+    let wait = Wait { current_epoch: current, epochs: asked - current, seconds, until: format_ms(begins_ms) };
     Ok(Resumption { epoch: asked, floor: floor_before(network, asked), wait, ahead })
 }
 
@@ -282,5 +277,5 @@ fn check_clock_by_records(
     let mut majorities = epochs.windows(validators / 2 + 1).filter_map(|most| most.first().zip(most.last()));
     let Some((_, newest)) = majorities.rfind(|(oldest, newest)| *newest - *oldest < AHEAD_MAX) else { return Ok(()) };
     let least = Some(newest + 1).filter(|above| above - least <= AHEAD_MAX);
-    Err(FloorError::SlowClock { asked, now: date(now_ms), ahead: epochs.len(), validators, least })
+    Err(FloorError::SlowClock { asked, now: format_ms(now_ms), ahead: epochs.len(), validators, least })
 }

@@ -1,7 +1,7 @@
 //! A node signs only for the network of its cluster: it compares its own with its disk, the state and the other members.
 
-use crate::cluster::{Cluster, Unavailable};
-use crate::due_floor::now_ms;
+use crate::cluster::Unavailable;
+use consigner_base::time::now_ms;
 use consigner_rules::State;
 use consigner_rules::network::{NetworkSpec, OtherNetwork};
 use consigner_storage::network as note;

@@ -1,5 +1,6 @@
 //! Probes the links to the other members; warns of one that is gone, and of a link or a disk that is too bad to serve on.
 
+use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
@@ -10,7 +11,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
@@ -81,8 +82,7 @@ impl Cluster {
 
     /// Runs until it is cancelled.
     pub(crate) async fn probe_links(self) {
-        let mut tick = tokio::time::interval(PROBE_EVERY);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = clock::ticker(PROBE_EVERY);
         let mut probes = FuturesUnordered::new();
         let mut published = BTreeMap::new();
         let mut logged = BTreeMap::new();
