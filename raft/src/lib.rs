@@ -29,7 +29,9 @@ mod election;
 mod keyring;
 mod lifecycle;
 mod liveness;
+mod local;
 mod membership;
+mod options;
 mod outbox;
 mod peer;
 mod proposals;
@@ -38,6 +40,7 @@ mod rejoin;
 pub mod restore;
 mod same_network;
 mod status;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -46,37 +49,29 @@ pub use archive::{
     AdvanceError, Healing, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, Retention, Salvaged,
     SpillLimits, Unheard,
 };
-pub use cluster::{Cluster, ClusterOptions, OnFatal, OnPolicy, Release, Unavailable};
+pub use cluster::Cluster;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use disk::recover::OpenError;
 pub use due_floor::FloorAt;
 pub use election::transfer::HandOverError;
+pub use keyring::OnSettle;
 pub use keyring::updates::{KeyFeed, OnKeys};
-pub use keyring::wait::{OnSettle, Settlement};
+pub use keyring::wait::Settlement;
 pub use membership::{
-    AddMember, Change, MembershipChange, MembershipError, MembershipRefusal, NewJoinToken, join_token_hash,
+    AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal, NewJoinToken,
+    join_token_hash,
 };
+pub use options::ClusterOptions;
 pub use outbox::{Recorded, RecordedError};
 pub use peer::service::PeerService;
-pub use proposals::authorize::{Admit, AuthorizeError, Routing};
-pub use proposals::propose::{InitialiseError, ProposeError};
-pub use rejoin::{AcceptRestartError, Claim};
-pub use restore::backup::{BackupError, BackupMember, BackupSummary, Maxima, ReadBackupError, read_backup};
+pub use proposals::authorization::{Admit, AuthorizeError, Release, Routing};
+pub use proposals::propose::ProposeError;
+pub use rejoin::guard::{AcceptRestartError, Claim};
+pub use restore::backup::{BackupMember, BackupSummary, Maxima, ReadBackupError, read_backup};
 pub use restore::old_members::{NotYet, ask_old_members};
+pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::description::{
     CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing,
 };
-pub use types::{Election, Leadership, Logged, Member, NodeStatus, Role, Timing};
-
-/// Runs a task without which the node must not live on: a panic in it stops the node.
-fn supervise(name: &'static str, on_fatal: &OnFatal, task: impl Future<Output = ()> + Send + 'static) {
-    let on_fatal = OnFatal::clone(on_fatal);
-    tokio::spawn(async move {
-        if let Err(ended) = tokio::spawn(task).await
-            && ended.is_panic()
-        {
-            on_fatal(&format!("the task \"{name}\" panicked"));
-        }
-    });
-}
+pub use types::{Election, Leadership, Logged, Member, NodeStatus, OnFatal, OnPolicy, Role, Timing, Unavailable};

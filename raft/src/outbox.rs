@@ -3,8 +3,9 @@
 //! In: a log index. Out: the changes of the entries after it, in log order, and from where on none is missing on this
 //! node. Deliberately absent: what they are for (an export, the archive), and how the outbox is kept ([`crate::archive`]).
 
-use crate::cluster::{Cluster, Unavailable};
+use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
+use crate::types::Unavailable;
 use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::{Arc, PoisonError};
@@ -92,7 +93,7 @@ impl Cluster {
     /// Index of the last entry whose changes can be read from the outbox.
     #[must_use]
     pub fn applied_index(&self) -> u64 {
-        self.inner.shared.watch_index().borrow().map_or(0, |position| position.index)
+        self.consensus.applied.watch_index().borrow().map_or(0, |position| position.index)
     }
 
     /// The outbox, until the node stops.
@@ -104,7 +105,7 @@ impl Cluster {
     /// Entries that wait here, in store and segments, as the keeper saw them last: the outbox itself may wait for a disk
     /// that hangs, and statuses are told on async threads.
     pub(crate) fn outbox_rows(&self) -> u64 {
-        self.inner.outbox.status().rows
+        self.outbox.status().rows
     }
 
     /// The last log index that a durable snapshot covers: entries up to it are never applied again.
@@ -115,7 +116,7 @@ impl Cluster {
 
     /// Reads from the open storage; `None` once it is closed.
     pub(crate) fn recovered<T>(&self, read: impl FnOnce(&Recovered) -> T) -> Option<T> {
-        let recovered = self.inner.recovered.lock().unwrap_or_else(PoisonError::into_inner);
+        let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         recovered.as_ref().map(read)
     }
 }

@@ -1,7 +1,9 @@
 //! The plain values that cross the border of this crate.
 
 use crate::status::description::Description;
+use consigner_rules::State;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A member of the cluster as it advertises itself to the others; part of the replicated membership.
@@ -179,4 +181,24 @@ pub struct Logged<T> {
     pub index: u64,
     /// The answer.
     pub answer: T,
+}
+
+/// See [`crate::ClusterOptions::on_fatal`].
+pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// See [`crate::ClusterOptions::on_policy`].
+pub type OnPolicy = Arc<dyn Fn(&State) + Send + Sync>;
+
+/// The cluster could not, within the deadline.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{reason}")]
+pub struct Unavailable {
+    /// What is missing.
+    pub reason: String,
+}
+
+impl Unavailable {
+    pub(crate) fn because(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into() }
+    }
 }

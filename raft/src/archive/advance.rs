@@ -49,7 +49,7 @@ impl Cluster {
     /// The life of the cluster that rows belong to: its id. A restored cluster has another, and its log begins anew.
     #[must_use]
     pub fn lineage(&self) -> ClusterId {
-        self.inner.links.me().cluster_id
+        self.peers.links.me().cluster_id
     }
 
     /// Moves the mark on from `after`, the index of the mark that the caller knew (0 without one). All entries up to

@@ -5,11 +5,13 @@
 //! ```
 //! The levels only warn. A missing archive must not cost a signature, so only the disk's own guard stops proposals.
 
-use super::serve::ANSWERS_MAX;
 use super::{Healing, OutboxLevel, OutboxOptions, OutboxStatus};
 use crate::disk::guard::MARGIN;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
+
+/// Answers that are read at once, each on a thread of its own that a hung disk keeps; who comes then comes again.
+const ANSWERS_MAX: usize = 2;
 
 /// Shares of the share, percent: when somebody should look, when somebody must, and when there is none left.
 const HALF_PERCENT: u64 = 50;

@@ -83,12 +83,12 @@ impl Cluster {
             let left = self.heal_one(outbox, hole, first.is_none(), &mut turn).await;
             first = first.or(left);
         }
-        self.inner.outbox.heals(first);
+        self.outbox.heals(first);
     }
 
     /// Rows up to here are in the archive, or are not wanted from others.
     fn archived_upto(&self) -> u64 {
-        match self.inner.outbox.options.mode {
+        match self.outbox.options.mode {
             OutboxMode::Archived => self.archive_mark().map_or(0, |mark| mark.index),
             OutboxMode::Embedded(_) => 0,
         }
@@ -101,10 +101,10 @@ impl Cluster {
             let mut asked = Healing { after, upto, members: self.ask_since((after, upto), turn).await };
             if is_first {
                 // Who waits for the hole must not act on what was said before.
-                self.inner.outbox.heals(Some(asked.clone()));
+                self.outbox.heals(Some(asked.clone()));
             }
             // On a disk that is nearly full the rows of others are not added; that they are there is told all the same.
-            if turn.is_over() || !self.inner.disk.has_room_for_healing() {
+            if turn.is_over() || !self.disk.has_room_for_healing() {
                 return Some(asked);
             }
             let filled = self.fill_one(outbox, &mut asked, turn).await;
@@ -188,7 +188,7 @@ fn best(members: &BTreeMap<u64, MemberRows>, upto: u64) -> Option<(u64, u64)> {
 impl Cluster {
     pub(super) fn other_members(&self) -> Vec<(u64, Member)> {
         let me = self.node_id();
-        self.inner.shared.read_standing(|_, standing| {
+        self.consensus.applied.read_standing(|_, standing| {
             let nodes = standing.membership.nodes().filter(|(id, _)| **id != me);
             nodes.map(|(id, member)| (*id, member.clone())).collect()
         })
@@ -227,7 +227,7 @@ impl Cluster {
     }
 
     async fn ask_rows(&self, to: (u64, &Member), question: AskRows, left: Duration) -> Result<Rows, String> {
-        let called = self.inner.links.call(to, wire::RECORDED, &question, left.min(CALL_DEADLINE)).await;
+        let called = self.peers.links.call(to, wire::RECORDED, &question, left.min(CALL_DEADLINE)).await;
         called.map_err(|error| one_line(&error))
     }
 

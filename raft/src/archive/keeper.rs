@@ -58,22 +58,22 @@ impl Cluster {
         settled: &mut Settled,
     ) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
         let (mark, applied) = (self.archive_mark(), self.applied_index());
-        let options = &self.inner.outbox.options;
+        let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, mark, applied);
-        let before = self.inner.outbox.status();
+        let before = self.outbox.status();
         // Copies of what the archive has must not bring the disk to a stop; a few of them make no difference to it.
-        let has_room = self.inner.disk.has_room_for_healing() || before.kept_bytes < self.disk().free_bytes / 100;
+        let has_room = self.disk.has_room_for_healing() || before.kept_bytes < self.disk().free_bytes / 100;
         let keeps = has_room && !options.keep_confirmed.is_zero();
         let keep = keeps.then(|| Keep {
             age: options.keep_confirmed,
-            bytes: self.inner.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
+            bytes: self.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
             settled: settled.index(confirmed.map_or(0, |mark| mark.index), Instant::now()),
         });
         let orders = Orders {
             confirmed,
             keep,
             // A segment is written before its rows go: where hardly anything fits, it is left for later.
-            spill: (!self.inner.disk.is_starved()).then_some(options.spill),
+            spill: (!self.disk.is_starved()).then_some(options.spill),
             // Rows of entries that no durable snapshot covers are written again when the log is replayed after a crash.
             spill_upto: self.durable_index(),
             retention: match &options.mode {
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     fn saw_outbox(&self, seen: OutboxStatus) {
-        let guard = &self.inner.outbox;
+        let guard = &self.outbox;
         let limit_bytes = guard.limit(self.disk().total_bytes).unwrap_or_default();
         let status = OutboxStatus { limit_bytes, ..seen };
         let known = guard.status().faults;

@@ -25,7 +25,8 @@ mod serve;
 pub use advance::AdvanceError;
 pub use salvage::{Salvaged, Unheard};
 
-use crate::cluster::{Cluster, Unavailable};
+use crate::cluster::Cluster;
+use crate::types::Unavailable;
 use consigner_storage::OutboxError;
 pub use consigner_storage::outbox::{Retention, SpillLimits};
 use serde::{Deserialize, Serialize};
@@ -155,7 +156,7 @@ impl Cluster {
     /// What this node knows about its outbox.
     #[must_use]
     pub fn outbox_status(&self) -> OutboxStatus {
-        self.inner.outbox.status()
+        self.outbox.status()
     }
 }
 

@@ -17,9 +17,6 @@ pub(super) const ROWS_MAX: usize = 8_192;
 /// [`crate::peer::wire::BODY_BYTES_MAX`].
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// Answers that are read at once, each on a thread of its own that a hung disk keeps; who comes then comes again.
-pub(super) const ANSWERS_MAX: usize = 2;
-
 /// Rows read at once: entries are small, but the limit must hold for large ones, too.
 const READ_ROWS: usize = 128;
 
@@ -29,7 +26,7 @@ impl Cluster {
     /// # Errors
     /// [`KeepError`].
     pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, KeepError> {
-        let place = Arc::clone(&self.inner.outbox.answers).try_acquire_owned().map_err(|_| KeepError::Busy)?;
+        let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| KeepError::Busy)?;
         // Before the rows: what is applied now has its row in the store.
         let (outbox, applied) = (self.outbox()?, self.applied_index());
         super::off_the_runtime(move || {

@@ -9,3 +9,107 @@ pub mod snapshot_body;
 pub mod state_machine;
 #[cfg(test)]
 mod state_machine_tests;
+
+use crate::consensus::raft_types::{Metrics, Raft, nodes};
+use crate::consensus::state_machine::Shared;
+use crate::peer::wire::Voted;
+use crate::types::{Leadership, Member, Unavailable};
+use consigner_storage::LogPosition;
+use consigner_storage::log::Wal;
+use openraft::{Membership, ServerState};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// This node's Raft instance, its log and its applied state.
+pub struct Consensus {
+    pub raft: Raft,
+    pub wal: Arc<Wal>,
+    pub applied: Arc<Shared>,
+}
+
+impl Consensus {
+    /// The newest membership in the log, committed or not: the one that Raft acts on.
+    pub fn membership(&self) -> Membership<u64, Member> {
+        self.raft.metrics().borrow().membership_config.membership().clone()
+    }
+
+    /// Voters and learners of [`Consensus::membership`].
+    pub fn members(&self) -> BTreeMap<u64, Member> {
+        nodes(self.raft.metrics().borrow().membership_config.membership())
+    }
+
+    /// Voters and learners of the applied membership.
+    pub fn applied_members(&self) -> BTreeMap<u64, Member> {
+        self.applied.read_standing(|_, standing| nodes(standing.membership.membership()))
+    }
+
+    pub fn commit_index(&self) -> Option<u64> {
+        self.wal.committed().map(|committed| committed.index)
+    }
+
+    pub async fn await_applied(&self, index: Option<u64>, deadline: Instant) -> Result<(), Unavailable> {
+        let mut applied = self.applied.watch_index();
+        let reached = applied.wait_for(|applied| applied.map(|position| position.index) >= index);
+        match tokio::time::timeout_at(deadline, reached).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(Unavailable::because("this node lags behind the leader")),
+        }
+    }
+
+    /// Gives up on a call to a leader as soon as this node follows another one, or none.
+    pub async fn unless_deposed<T>(&self, leader: u64, call: impl Future<Output = T>) -> Option<T> {
+        let mut server = self.raft.server_metrics();
+        tokio::select! {
+            answer = call => Some(answer),
+            _ = server.wait_for(|now| now.current_leader != Some(leader)) => None,
+        }
+    }
+
+    /// The newest vote of this node, which may still be on its way to the disk.
+    pub fn voted(&self) -> Option<Voted> {
+        let vote = log_store::read_vote(&self.wal).ok().flatten()?;
+        Some(Voted { vote, last: self.wal.last() })
+    }
+
+    /// How far this disk has come, and in which term it voted last.
+    pub fn disk_position(&self) -> (Option<LogPosition>, u64) {
+        let applied = *self.applied.watch_index().borrow();
+        let vote = log_store::read_vote(&self.wal).ok().flatten();
+        (self.wal.last().max(applied), vote.map_or(0, |vote| vote.leader_id().term))
+    }
+
+    /// Whether nothing was ever voted, logged or applied here.
+    pub fn is_fresh(&self) -> bool {
+        let applied = self.applied.read_standing(|state, standing| {
+            standing.applied.is_some() || state.identity().is_some() || standing.membership.nodes().next().is_some()
+        });
+        !applied && self.wal.vote().is_none() && self.wal.last().is_none()
+    }
+
+    pub async fn make_snapshot(&self) {
+        if let Err(error) = self.raft.trigger().snapshot().await {
+            tracing::debug!(%error, "raft has stopped");
+        }
+    }
+}
+
+/// A node leads only once it has applied an entry of its own term: a restarted or deposed leader may claim the role
+/// for a moment, and its state may be behind.
+pub fn leadership(now: &Metrics, is_suspended: bool) -> Leadership {
+    match now.current_leader {
+        Some(leader) if leader == now.id => {
+            let applied = now.last_applied.is_some_and(|applied| applied.leader_id == *now.vote.leader_id());
+            if now.state == ServerState::Leader && applied && !is_suspended {
+                Leadership::This
+            } else {
+                Leadership::Unknown
+            }
+        }
+        Some(id) => match now.membership_config.membership().get_node(&id) {
+            Some(member) => Leadership::Other { id, member: member.clone() },
+            None => Leadership::Unknown,
+        },
+        None => Leadership::Unknown,
+    }
+}

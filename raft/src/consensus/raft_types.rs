@@ -5,8 +5,9 @@ use bytes::Bytes;
 use consigner_rules::codec::{self, DecodeError};
 use consigner_rules::{CommandBatch, Outcome};
 use consigner_storage::LogPosition;
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::{CommittedLeaderId, EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::sync::Arc;
 
@@ -65,4 +66,9 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 pub fn decode_entry(position: &LogPosition, bytes: &[u8]) -> Result<Entry, DecodeError> {
     let payload: EntryPayload<TypeConfig> = codec::decode(bytes)?;
     Ok(Entry { log_id: log_id(position), payload })
+}
+
+/// Voters and learners.
+pub fn nodes(membership: &Membership<u64, Member>) -> BTreeMap<u64, Member> {
+    membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
 }

@@ -4,7 +4,6 @@
 //! here, and a far peer or a slow disk needs more. How long a peer gets is decided by [`crate::peer::latency`]; openraft's own
 //! deadline only ends what that one missed.
 
-use crate::peer::latency::PATIENCE_MAX;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;
 use std::time::Duration;
@@ -63,3 +62,6 @@ impl AsyncRuntime for Patient {
         Tokio::oneshot()
     }
 }
+
+/// No answer is waited for longer, but where a caller has reason to: twice 300 ms of distance and as much of disk.
+pub const PATIENCE_MAX: Duration = Duration::from_millis(1_500);

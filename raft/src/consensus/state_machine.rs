@@ -5,12 +5,12 @@
 //! Deliberately absent: anything that could make two nodes apply differently.
 
 use crate::clock;
-use crate::cluster::{OnFatal, OnPolicy};
 use crate::consensus::raft_types::{
     self, Answer, Entry, LogId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
 use crate::consensus::snapshot_body;
 use crate::keyring::updates::{self, KeyFeed, OnKeys};
+use crate::types::{OnFatal, OnPolicy};
 use consigner_base::error::one_line;
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};

@@ -2,12 +2,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-use crate::cluster::OnFatal;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{self, Entry, LogId, Proposal, TypeConfig};
 use crate::consensus::state_machine::{Machine, MachineParts, Shared, Standing};
 use crate::disk::recover::{OpenError, recover};
-use crate::types::Member;
+use crate::types::{Member, OnFatal};
 use consigner_base::error::one_line;
 use consigner_rules::command::{Checkpoint, ClusterIdentity};
 use consigner_rules::primitives::ClusterId;

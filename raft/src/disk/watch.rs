@@ -5,10 +5,10 @@
 //! ([`crate::disk::guard`]).
 
 use crate::clock;
-use crate::cluster::{Cluster, Unavailable};
+use crate::cluster::Cluster;
 use crate::disk::guard::{DiskLevel, DiskStatus, MARGIN};
 use crate::election::transfer::HandOverError;
-use crate::types::Leadership;
+use crate::types::{Leadership, Unavailable};
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl Cluster {
     /// What this node knows about its disk.
     #[must_use]
     pub fn disk(&self) -> DiskStatus {
-        self.inner.disk.status()
+        self.disk.status()
     }
 
     /// Whether this node's disk has room for proposals.
@@ -42,7 +42,7 @@ impl Cluster {
     /// # Errors
     /// [`Unavailable`] with the numbers.
     pub(crate) fn takes_proposals(&self) -> Result<(), Unavailable> {
-        self.inner.disk.refusal().map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
+        self.disk.refusal().map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
     }
 
     /// Looks and acts for ever.
@@ -53,10 +53,10 @@ impl Cluster {
             tick.tick().await;
             self.look_at_disk(looks.is_multiple_of(LOOKS_PER_SUM)).await;
             looks = looks.wrapping_add(1);
-            if self.inner.disk.is_stopped() {
+            if self.disk.is_stopped() {
                 self.give_up_the_lead().await;
             }
-            if self.inner.disk.is_starved() {
+            if self.disk.is_starved() {
                 self.check_store().await;
             } else {
                 self.bound_log(&mut bound).await;
@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     async fn look_at_disk(&self, sums_up: bool) {
-        let (probe, dir) = (self.inner.disk.options.probe.clone(), self.inner.disk.dir.clone());
+        let (probe, dir) = (self.disk.options.probe.clone(), self.disk.dir.clone());
         let look = tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
             Ok((probe(&dir)?, sums_up.then(|| data_use(&dir)).transpose()?))
         });
@@ -76,7 +76,7 @@ impl Cluster {
         };
         match looked {
             Ok((space, data)) => {
-                let (before, now) = self.inner.disk.saw(&space, data.as_ref(), self.outbox_rows());
+                let (before, now) = self.disk.saw(&space, data.as_ref(), self.outbox_rows());
                 if before != now {
                     self.disk_changed(before, now).await;
                 }
@@ -89,7 +89,7 @@ impl Cluster {
 
     async fn disk_changed(&self, before: DiskLevel, level: DiskLevel) {
         let DiskStatus { used_percent, free_bytes, .. } = self.disk();
-        let options = &self.inner.disk.options;
+        let options = &self.disk.options;
         if before == DiskLevel::Stopped || level == DiskLevel::Stopped {
             self.stand_for_elections(level != DiskLevel::Stopped);
         }
@@ -99,7 +99,7 @@ impl Cluster {
                 let (stop_percent, data) = (options.stop_percent, self.disk());
                 tracing::warn!(used_percent, free_bytes, stop_percent, ?data, "the disk fills up");
                 // What a snapshot lets go of is free before the disk is full.
-                self.make_snapshot().await;
+                self.consensus.make_snapshot().await;
             }
             DiskLevel::Stopped => tracing::error!(
                 used_percent,
@@ -116,7 +116,7 @@ impl Cluster {
         let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else { return };
         let flush = tokio::task::spawn_blocking(move || store.flush_durable());
         if let Ok(Ok(Err(error))) = tokio::time::timeout(LOOK_DEADLINE, flush).await {
-            self.stop_for(&error);
+            self.tasks.stop_for(&error);
         }
     }
 
@@ -133,28 +133,22 @@ impl Cluster {
 
     /// A snapshot when enough log has gathered behind the newest one; and no more log behind a snapshot than that.
     async fn bound_log(&self, bound: &mut LogBound) {
-        let limit = self.inner.disk.options.snapshot_bytes;
-        let wal = &self.inner.wal;
-        let snapshot = self.raft().metrics().borrow().snapshot.map(|snapshot| snapshot.index);
+        let limit = self.disk.options.snapshot_bytes;
+        let wal = &self.consensus.wal;
+        let snapshot = self.consensus.raft.metrics().borrow().snapshot.map(|snapshot| snapshot.index);
         let (gathered, live) = (wal.bytes_after(snapshot), wal.bytes_after(None));
         gauge("consigner_log_since_snapshot_bytes", gathered);
         gauge("consigner_log_live_bytes", live);
         gauge("consigner_log_segments", wal.segments() as u64);
         if gathered >= limit && bound.asks(snapshot, Instant::now()) {
-            self.make_snapshot().await;
+            self.consensus.make_snapshot().await;
         }
         // openraft keeps a number of entries behind a snapshot, however large they are.
         let upto = wal.before_last(limit).map(|position| position.index).min(snapshot);
         let purged = wal.purged().map(|position| position.index);
         if let Some(upto) = upto.filter(|upto| live > limit && Some(*upto) > purged)
-            && let Err(error) = self.raft().trigger().purge_log(upto).await
+            && let Err(error) = self.consensus.raft.trigger().purge_log(upto).await
         {
-            tracing::debug!(%error, "raft has stopped");
-        }
-    }
-
-    async fn make_snapshot(&self) {
-        if let Err(error) = self.raft().trigger().snapshot().await {
             tracing::debug!(%error, "raft has stopped");
         }
     }

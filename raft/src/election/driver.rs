@@ -10,7 +10,7 @@
 //! openraft.
 
 use super::messages::{Action, Answer, Input, Now, Settings, View};
-use crate::peer::latency::PATIENCE_MAX;
+use crate::consensus::runtime::PATIENCE_MAX;
 use crate::quorum::is_quorum;
 use consigner_base::backoff::Backoff;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::rejoin::EntryGate;
+use crate::rejoin::guard::EntryGate;
 use crate::tests::simulation::{LEASE, Sim, X, ms};
 use std::collections::BTreeSet;
 

@@ -15,7 +15,5 @@ mod links_tests;
 pub mod messages;
 pub mod placement;
 mod run;
+pub mod state;
 pub mod transfer;
-
-pub use messages::Answer;
-pub use run::Elections;

@@ -77,7 +77,7 @@ pub async fn place_leader(cluster: Cluster) {
     let mut found = (None, 0);
     loop {
         tick.tick().await;
-        if cluster.leadership() != Leadership::This || cluster.elections().is_wanted.load(Ordering::Relaxed) {
+        if cluster.leadership() != Leadership::This || cluster.liveness.elections.is_wanted.load(Ordering::Relaxed) {
             found = (None, 0);
             continue;
         }
@@ -88,7 +88,7 @@ pub async fn place_leader(cluster: Cluster) {
         found = (better, if better == found.0 { found.1 + 1 } else { 1 });
         let (Some(node), LOOKS..) = found else { continue };
         // A change of the membership goes on where it began.
-        let Ok(_turn) = cluster.inner.changing.try_lock() else { continue };
+        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else { continue };
         tracing::info!(node, "this member is a better place for the leader");
         if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
             tracing::info!(node, %error, "the leader stays where it is");
@@ -100,11 +100,11 @@ pub async fn place_leader(cluster: Cluster) {
 impl Cluster {
     /// Whether no quorum calls this leader, although enough voters are up to elect another.
     fn is_deaf(&self, led_for: Duration) -> bool {
-        let links = &self.inner.links;
-        let membership = self.raft().metrics().borrow().membership_config.membership().clone();
+        let links = &self.peers.links;
+        let membership = self.consensus.membership();
         let voters = membership.get_joint_config();
         // Followers ask for their lease several times in its length.
-        let deaf = DEAF.max(self.inner.lease.length());
+        let deaf = DEAF.max(self.liveness.lease.length());
         let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
         let others = || membership.voter_ids().filter(|node| *node != self.node_id());
         let up = others().filter(|node| links.is_connected(*node)).collect();
@@ -125,11 +125,11 @@ pub async fn listen(cluster: Cluster) {
         } else if cluster.is_deaf(led_since.elapsed()) {
             tracing::error!("the others cannot call this leader: look for what it refuses, and at its clock");
             let resigned = Instant::now();
-            cluster.elections().resign(true);
+            cluster.liveness.elections.resign(true);
             while cluster.is_deaf(led_since.elapsed()) && resigned.elapsed() < MOVE {
                 tokio::time::sleep(LISTEN_EVERY).await;
             }
-            cluster.elections().resign(false);
+            cluster.liveness.elections.resign(false);
             if resigned.elapsed() >= MOVE {
                 // If nobody took over, this node is better than none for a while.
                 tokio::time::sleep(MOVE).await;

@@ -59,7 +59,7 @@ struct Turn<'c>(&'c Cluster);
 
 impl<'c> Turn<'c> {
     fn take(cluster: &'c Cluster) -> Result<Self, HandOverError> {
-        let is_taken = cluster.elections().handing_over.swap(true, Ordering::Relaxed);
+        let is_taken = cluster.liveness.elections.handing_over.swap(true, Ordering::Relaxed);
         if is_taken { Err(HandOverError::InProgress) } else { Ok(Self(cluster)) }
     }
 }
@@ -67,11 +67,11 @@ impl<'c> Turn<'c> {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let cluster = self.0;
-        let is_stopping = cluster.inner.stopping.load(Ordering::Relaxed);
-        cluster.raft().runtime_config().heartbeat(true);
-        let stands = !is_stopping && !cluster.inner.disk.is_stopped();
-        cluster.raft().runtime_config().elect(cluster.timing().election == Election::Builtin && stands);
-        cluster.elections().handing_over.store(false, Ordering::Relaxed);
+        let is_stopping = cluster.liveness.is_stopping();
+        cluster.consensus.raft.runtime_config().heartbeat(true);
+        let stands = !is_stopping && !cluster.disk.is_stopped();
+        cluster.consensus.raft.runtime_config().elect(cluster.liveness.timing.election == Election::Builtin && stands);
+        cluster.liveness.elections.handing_over.store(false, Ordering::Relaxed);
     }
 }
 
@@ -93,7 +93,7 @@ impl Cluster {
         to: Option<u64>,
         deadline: Duration,
     ) -> Result<u64, HandOverError> {
-        if self.elections().is_handing_over() {
+        if self.liveness.elections.is_handing_over() {
             return Err(HandOverError::InProgress);
         }
         if self.leadership() != Leadership::This {
@@ -126,8 +126,8 @@ impl Cluster {
     /// This node is about to stop: it stands for no election any more, and hands over leadership while it still serves
     /// as a follower.
     pub async fn step_aside(&self, deadline: Duration) {
-        self.elections().retire();
-        self.raft().runtime_config().elect(false);
+        self.liveness.elections.retire();
+        self.consensus.raft.runtime_config().elect(false);
         match self.hand_over(None, deadline).await {
             Ok(_) | Err(HandOverError::NotLeader | HandOverError::NobodyElse) => {}
             Err(HandOverError::Refused) => tracing::info!("no other node may take over"),
@@ -137,12 +137,11 @@ impl Cluster {
 
     /// Tells the other members that this node stops.
     pub(crate) async fn say_goodbye(&self) {
-        let metrics = self.raft().metrics();
-        let membership = metrics.borrow().membership_config.membership().clone();
+        let membership = self.consensus.membership();
         let me = self.node_id();
         let told = membership.nodes().filter(|(id, _)| **id != me).map(|(id, member)| async move {
-            let patience = self.inner.links.paces.patience(*id, Work::None, GOODBYE);
-            let told: Result<(), _> = self.inner.links.call((*id, member), wire::GOODBYE, &(), patience).await;
+            let patience = self.peers.links.paces.patience(*id, Work::None, GOODBYE);
+            let told: Result<(), _> = self.peers.links.call((*id, member), wire::GOODBYE, &(), patience).await;
             if let Err(error) = told {
                 tracing::debug!(node = id, error = one_line(&error), "a peer did not hear the goodbye");
             }
@@ -153,12 +152,12 @@ impl Cluster {
     /// `None`: all of them refuse.
     async fn until_succeeded(&self, is_wanted: bool, successors: Vec<Successor>) -> Option<u64> {
         // Nothing is on its way and nothing new sets out: the log's end stands still.
-        let _pause = self.batcher().pause().await;
-        self.raft().runtime_config().elect(false);
+        let _pause = self.proposals.batcher.pause().await;
+        self.consensus.raft.runtime_config().elect(false);
         let (mut tried, mut refused) = (BTreeSet::new(), BTreeSet::new());
         // A peer without a connection cannot become level either.
         let may_yet = |refused: &BTreeSet<u64>| {
-            successors.iter().any(|(id, _)| !refused.contains(id) && self.inner.links.is_connected(*id))
+            successors.iter().any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))
         };
         while may_yet(&refused) {
             let Some((id, member)) = self.level_successor(&successors, &mut tried).await else {
@@ -168,13 +167,13 @@ impl Cluster {
                     None => continue,
                 }
             };
-            self.raft().runtime_config().heartbeat(false);
+            self.consensus.raft.runtime_config().heartbeat(false);
             if !self.is_quorum_with(id) {
                 // A third voter must agree, and none does while it heard a leader within its lease.
-                tokio::time::sleep(self.timing().voters_faith() + LEASE_MARGIN).await;
+                tokio::time::sleep(self.liveness.timing.voters_faith() + LEASE_MARGIN).await;
             }
             let asked: Result<bool, _> =
-                self.inner.links.call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace()).await;
+                self.peers.links.call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace()).await;
             match asked {
                 Ok(true) => {
                     if let Some(leader) = self.successor().await {
@@ -188,7 +187,7 @@ impl Cluster {
             }
             tried.insert(id);
             // Whoever is asked next must be level, and for that it must hear this leader.
-            self.raft().runtime_config().heartbeat(true);
+            self.consensus.raft.runtime_config().heartbeat(true);
             tokio::time::sleep(AGAIN).await;
         }
         None
@@ -197,7 +196,7 @@ impl Cluster {
     /// The first voter that holds all of this leader's log; those that failed before come last. `None` when this node does
     /// not lead any more: it knows nobody's log then.
     async fn level_successor(&self, successors: &[Successor], tried: &mut BTreeSet<u64>) -> Option<Successor> {
-        let mut metrics = self.raft().metrics();
+        let mut metrics = self.consensus.raft.metrics();
         loop {
             let level: Vec<&Successor> = {
                 let now = metrics.borrow_and_update();
@@ -222,21 +221,21 @@ impl Cluster {
     /// The other node that leads now, if one came to it in time.
     async fn successor(&self) -> Option<u64> {
         let me = self.node_id();
-        let mut metrics = self.raft().metrics();
+        let mut metrics = self.consensus.raft.metrics();
         let succeeded = metrics.wait_for(|now| now.current_leader.is_some_and(|leader| leader != me));
         timeout(TAKE_OVER + self.pace() * 3, succeeded).await.ok()?.ok()?.current_leader
     }
 
     /// Whether this node and that one can elect it by themselves: a leader's own faith is long over.
     fn is_quorum_with(&self, other: u64) -> bool {
-        let metrics = self.raft().metrics();
+        let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let both = BTreeSet::from([self.node_id(), other]);
         crate::quorum::is_quorum(now.membership_config.membership().get_joint_config(), &both)
     }
 
     fn successors(&self, to: Option<u64>) -> Result<Vec<Successor>, HandOverError> {
-        let metrics = self.raft().metrics();
+        let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let membership = now.membership_config.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != now.id).collect();

@@ -10,19 +10,15 @@
 //! after the barrier leaves X/2 for clocks that do not run alike. X is the longest lease of all who have called this node.
 
 use crate::clock;
-use crate::cluster::{Cluster, Release, Unavailable};
+use crate::cluster::Cluster;
+use crate::keyring::TURN;
 use crate::peer::wire::{self, Settling};
-use crate::proposals::authorize::{AWAITING_FLOOR, Admit};
-use crate::types::Member;
+use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Release};
+use crate::types::{Member, Unavailable};
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
-use futures::future::BoxFuture;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// See [`crate::ClusterOptions::on_settle`].
-pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Who has applied what was committed and whose keyring follows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,12 +30,6 @@ pub struct Settlement {
     /// Members, by node id, that gave no answer. After a strict settlement their leases have run out.
     pub unreached: Vec<u64>,
 }
-
-/// Calls of other nodes that may wait here at once; more are told to come again. Each is one sleeping task.
-pub const SETTLES_MAX: usize = 64;
-
-/// How long a member waits for its own keyring before it answers "not yet": a slow member must not look like a dead one.
-const TURN: Duration = Duration::from_millis(500);
 
 /// How long the answer of a member may take beyond its turn; who needs longer counts as not reached.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
@@ -72,7 +62,7 @@ impl Cluster {
     /// be passed by the second that a last answer may take).
     pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         // One lost connection is no reason to leave a member out.
-        self.settle_within(deadline, self.inner.lease.length() / 2).await
+        self.settle_within(deadline, self.liveness.lease.length() / 2).await
     }
 
     /// As [`Cluster::settle`], but waits, for members that give no answer, until their serving leases must have run
@@ -81,11 +71,11 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::settle`]; also when `deadline` ends before such a lease must have.
     pub async fn settle_strictly(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
-        let grace = self.inner.links.longest_lease() * LEASES_WAITED;
+        let grace = self.peers.links.longest_lease() * LEASES_WAITED;
         let until = Instant::now() + deadline;
         let settlement = self.settle_within(deadline, grace).await?;
         // A node that left just before is asked by nobody, and may still have a lease.
-        let left = self.inner.shared.since_a_node_left();
+        let left = self.consensus.applied.since_a_node_left();
         if left < grace {
             let over = Instant::now() + (grace - left);
             if over > until {
@@ -96,15 +86,6 @@ impl Cluster {
         Ok(settlement)
     }
 
-    /// Waits until this node's serving lease is alive: the last thing before a signature leaves. Follow it by a look
-    /// whether the key is still held, in this order, or use [`Cluster::may_release`], which does both.
-    ///
-    /// # Errors
-    /// [`Unavailable`] when the lease is not alive at the deadline.
-    pub async fn await_release(&self, deadline: Duration) -> Result<(), Unavailable> {
-        self.await_lease(Instant::now() + deadline).await
-    }
-
     /// Whether a signature of this key may leave now: the lease is alive, the key is still held, and who asked for it is
     /// still admitted.
     ///
@@ -113,14 +94,14 @@ impl Cluster {
     /// key, or the right, gone.
     ///
     /// # Errors
-    /// As [`Cluster::await_release`]; also while a restored cluster waits for its floor.
+    /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
     pub async fn may_release(
         &self,
         public_key: &PublicKey,
         deadline: Duration,
         admit: Admit<'_>,
     ) -> Result<Release, Unavailable> {
-        self.await_release(deadline).await?;
+        self.liveness.await_lease(Instant::now() + deadline).await?;
         self.read(|state| match admit(state) {
             _ if state.awaiting_floor() => Err(Unavailable::because(AWAITING_FLOOR)),
             _ if !state.holds(public_key) => Ok(Release::KeyGone),
@@ -133,7 +114,7 @@ impl Cluster {
         let until = Instant::now() + deadline;
         let index = self.barrier_index(until).await?;
         let grace = Grace { since: clock::Instant::now(), length: grace };
-        let members = self.members();
+        let members = self.consensus.applied_members();
         let asked = members.iter().map(|(id, member)| self.settle_member(*id, member, index, until, grace));
         let answers = futures::future::join_all(asked).await;
         let mut settlement = Settlement { index, settled: Vec::new(), unreached: Vec::new() };
@@ -161,10 +142,10 @@ impl Cluster {
             // The turn fits into what is left: a member that only has to wait still answers in time.
             let turn = until.saturating_duration_since(Instant::now()).min(TURN);
             let answered = if id == self.node_id() {
-                Ok(self.settle_here(index, turn).await)
+                Ok(self.keyring.settle_here(&self.consensus, index, turn).await)
             } else {
                 let question = wire::Settle { index, turn_ms: clock::millis(turn) };
-                self.inner.links.call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN).await
+                self.peers.links.call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN).await
             };
             let reason = match answered {
                 Ok(Settling::Done) => return Ok(true),
@@ -180,31 +161,5 @@ impl Cluster {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-    }
-
-    /// The answer to another node's call, bounded in time and number.
-    pub(crate) async fn settle_for_peer(&self, question: wire::Settle) -> Settling {
-        match self.inner.settles.try_acquire() {
-            Ok(_place) => self.settle_here(question.index, Duration::from_millis(question.turn_ms).min(TURN)).await,
-            Err(_) => Settling::Busy,
-        }
-    }
-
-    async fn settle_here(&self, index: Option<u64>, turn: Duration) -> Settling {
-        let until = Instant::now() + turn;
-        if self.await_applied(index, until).await.is_err() {
-            return Settling::Applying;
-        }
-        match tokio::time::timeout_at(until, (self.inner.on_settle)()).await {
-            Ok(()) => Settling::Done,
-            Err(_) => Settling::Keys,
-        }
-    }
-
-    /// Voters and learners, as this node has applied them.
-    fn members(&self) -> Vec<(u64, Member)> {
-        self.inner.shared.read_standing(|_, standing| {
-            standing.membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
-        })
     }
 }

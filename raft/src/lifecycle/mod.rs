@@ -1,3 +1,5 @@
 //! Starting and stopping a node.
 
 mod start;
+mod stop;
+mod watchdog;

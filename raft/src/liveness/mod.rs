@@ -1,3 +1,49 @@
 //! Whether this node is in contact with a leader that has a quorum.
 
 pub mod lease;
+pub mod renewal;
+
+use crate::election::state::Elections;
+use crate::liveness::lease::Lease;
+use crate::types::{Timing, Unavailable};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Pause between two looks at a lease that is not alive; short against an election.
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+
+/// The timers, and what they have found out about the leader.
+pub struct Liveness {
+    pub timing: Timing,
+    pub lease: Lease,
+    pub elections: Elections,
+    stopping: AtomicBool,
+}
+
+impl Liveness {
+    pub fn new(node_id: u64, timing: Timing) -> Self {
+        let elections = Elections::new(node_id, &timing);
+        Self { lease: Lease::new(timing.lease), elections, timing, stopping: AtomicBool::new(false) }
+    }
+
+    /// From now on this node is not ready, does not lead and stands for no election.
+    pub fn stop(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+        self.elections.retire();
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    pub async fn await_lease(&self, deadline: Instant) -> Result<(), Unavailable> {
+        while !self.lease.is_alive() {
+            if Instant::now() >= deadline {
+                return Err(Unavailable::because("this node has not heard of a leader with a quorum lately"));
+            }
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+        Ok(())
+    }
+}

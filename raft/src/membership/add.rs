@@ -15,7 +15,7 @@ const STAYS_A_LEARNER: &str = "it stays a learner: try again, or take it out wit
 
 impl Cluster {
     pub(super) async fn add_here(&self, new: &AddMember, warnings: &mut Vec<String>) -> Result<(), MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         if new.promote && view.voters.len() >= VOTERS_MAX {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
@@ -37,7 +37,7 @@ impl Cluster {
         new: &AddMember,
         warnings: &mut Vec<String>,
     ) -> Result<(), MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         let replaced = view.member(old)?;
         if view.is_learner(old) {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
@@ -64,7 +64,7 @@ impl Cluster {
             return self.leave_the_lead().await;
         }
         // Somebody may have joined or left while the new node caught up.
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         let after = successors(&view, old, new.node);
         self.check_live_quorum(&after, &view.nodes).await?;
         self.agree_members(ChangeMembers::ReplaceAllVoters(after)).await?;
@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     pub(super) async fn promote_here(&self, nodes: BTreeSet<u64>, catch_up: Duration) -> Result<(), MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         for node in nodes.iter().copied() {
             view.member(node)?;
             if !view.is_learner(node) {
@@ -96,7 +96,7 @@ impl Cluster {
 
     /// The last step, one for all: the others must have a quorum with them, and they count from here on.
     async fn give_votes(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         for node in &nodes {
             // A replacement that was cut off leaves a learner with the certificate of a voter: no machine gets two votes.
             check_distinct(&view.without(&[*node]), view.member(*node)?)?;
@@ -108,7 +108,7 @@ impl Cluster {
 
     /// Whether nobody has or had the id.
     pub(super) fn check_id_is_free(&self, node: u64) -> Result<(), MembershipRefusal> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         if node == 0 {
             return Err(MembershipRefusal::IdZero);
         }

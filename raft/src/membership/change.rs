@@ -4,88 +4,16 @@ use super::quorum::warning;
 use super::{MembershipError, VOTERS_MAX};
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::TypeConfig;
+use crate::membership::request::{AddMember, Change, MembershipChange};
+use crate::membership::view::View;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// A node that should become a member.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddMember {
-    /// Its id, which no node ever had.
-    pub node: u64,
-    /// Where the other nodes reach it, `host:port`. In a replacement, empty means the address of the node that goes.
-    pub peer_addr: String,
-    /// Where clients reach it; empty: as it advertises itself.
-    pub api_url: String,
-    /// How long it may take to catch up.
-    pub catch_up: Duration,
-    /// Whether it votes once it has; else it stays a learner.
-    pub promote: bool,
-}
-
-/// A change of the membership.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
-    /// Takes a node in.
-    Add(AddMember),
-    /// Gives a learner a vote, once it has caught up.
-    Promote {
-        /// The learner.
-        node: u64,
-        /// How long it may take to catch up.
-        catch_up: Duration,
-    },
-    /// Gives several learners a vote in one step: there is no moment with an even number of voters.
-    PromoteTogether {
-        /// The learners.
-        nodes: BTreeSet<u64>,
-        /// How long each may take to catch up.
-        catch_up: Duration,
-    },
-    /// A member is reached elsewhere, or has another name.
-    Move {
-        /// The member.
-        node: u64,
-        /// Where it answers, `host:port`.
-        peer_addr: String,
-    },
-    /// Lets a node go.
-    Remove {
-        /// The member.
-        node: u64,
-    },
-    /// Takes a node in and lets another go, in one step.
-    Replace {
-        /// Who goes.
-        old: u64,
-        /// Who comes.
-        new: AddMember,
-    },
-    /// Another node shall lead.
-    Transfer {
-        /// Which; `None`: the most advanced.
-        to: Option<u64>,
-    },
-}
-
-/// The membership after a change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MembershipChange {
-    /// Who votes.
-    pub voters: Vec<u64>,
-    /// Who receives the log without a vote.
-    pub learners: Vec<u64>,
-    /// Who leads; 0: nobody yet.
-    pub leader: u64,
-    /// What is odd about it.
-    pub warnings: Vec<String>,
-}
 
 /// How long a change waits for a leader while none is known.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
@@ -163,7 +91,7 @@ impl Cluster {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()
         {
-            new.peer_addr.clone_from(&self.members_view().member(*old)?.peer_addr);
+            new.peer_addr.clone_from(&View::of(&self.consensus).member(*old)?.peer_addr);
         }
         if let Change::Move { node, peer_addr } = &change {
             // Here first: where all have moved there is no leader before they find each other.
@@ -207,7 +135,7 @@ impl Cluster {
         change: &Change,
         deadline: Duration,
     ) -> Result<MembershipChange, MembershipError> {
-        let called = self.inner.links.call((leader, member), wire::MEMBERSHIP, change, deadline).await;
+        let called = self.peers.links.call((leader, member), wire::MEMBERSHIP, change, deadline).await;
         match called {
             Ok(answer) => answer,
             // Certainly not begun there.
@@ -224,7 +152,7 @@ impl Cluster {
     }
 
     async fn change_alone(&self, change: Change) -> Result<MembershipChange, MembershipError> {
-        let turn = tokio::time::timeout(TURN_WAIT, self.inner.changing.lock());
+        let turn = tokio::time::timeout(TURN_WAIT, self.proposals.membership_change.lock());
         let _turn = turn.await.map_err(|_| MembershipError::Busy)?;
         self.check_leads()?;
         tracing::info!(?change, "membership change begins");
@@ -272,12 +200,12 @@ impl Cluster {
                 self.node_id()
             }
         };
-        warnings.extend(warning(self.members_view().voters.len()));
+        warnings.extend(warning(View::of(&self.consensus).voters.len()));
         Ok(self.membership(leader, warnings))
     }
 
     fn membership(&self, leader: u64, warnings: Vec<String>) -> MembershipChange {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         let learners = view.learners();
         MembershipChange { voters: view.voters.into_iter().collect(), learners, leader, warnings }
     }
@@ -293,7 +221,7 @@ impl Cluster {
     pub(super) async fn agree_members(&self, change: ChangeMembers<u64, Member>) -> Result<(), MembershipError> {
         let late = |_| MembershipError::Unavailable("no quorum agreed on the membership in time".to_owned());
         // Whom a change drops from the voters, it drops altogether.
-        let agreed = tokio::time::timeout(AGREE_DEADLINE, self.raft().change_membership(change, false)).await;
+        let agreed = tokio::time::timeout(AGREE_DEADLINE, self.consensus.raft.change_membership(change, false)).await;
         agreed.map_err(late)?.map(drop).map_err(|error| self.refused_by_raft(error))
     }
 

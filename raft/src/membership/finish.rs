@@ -3,6 +3,7 @@
 
 use super::MembershipError;
 use crate::cluster::Cluster;
+use crate::membership::view::View;
 use openraft::ChangeMembers;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 impl Cluster {
     /// Completes the last change of voters, if it is half made.
     pub(super) async fn finish_joint(&self) -> Result<(), MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         if !view.joint {
             return Ok(());
         }
@@ -25,7 +26,7 @@ impl Cluster {
     /// Uses up the ids of nodes that took part and are no members any more: whoever removed them may have died before
     /// it could, or have been refused.
     async fn retire_the_gone(&self) {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         if view.joint {
             return;
         }
@@ -46,15 +47,15 @@ impl Cluster {
 /// Does so whenever nobody else changes anything here.
 pub(crate) async fn finish_joint_changes(cluster: Cluster) {
     let mut tick = tokio::time::interval(LOOK_EVERY);
-    let mut leader = cluster.elections().watch_leader();
+    let mut leader = cluster.liveness.elections.watch_leader();
     loop {
         // Where members have moved is written at once: the next one may be stopped as soon as this one is ready.
         tokio::select! {
             _ = tick.tick() => {}
-            () = cluster.inner.links.moved.news.notified() => {}
+            () = cluster.peers.links.moved.news.notified() => {}
             Ok(()) = leader.changed() => {}
         }
-        let Ok(_turn) = cluster.inner.changing.try_lock() else { continue };
+        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else { continue };
         if cluster.check_leads().is_err() {
             continue;
         }

@@ -4,16 +4,40 @@
 use super::MembershipError;
 use super::identify::Identified;
 use crate::cluster::Cluster;
-use crate::proposals::propose::InitialiseError;
 use crate::types::Member;
+use consigner_base::error::one_line;
+use consigner_rules::command::{ClusterIdentity, Rejection};
+use consigner_rules::{Command, Outcome};
+use openraft::error::{InitializeError, RaftError};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Why a cluster could not be initialised.
+#[derive(Debug, thiserror::Error)]
+pub enum InitialiseError {
+    /// The member list is not usable.
+    #[error("{0}")]
+    Members(String),
+    /// There is a cluster already.
+    #[error("this node belongs to an initialised cluster already")]
+    AlreadyInitialised,
+    /// No quorum came together in time; the call may be repeated.
+    #[error("the members did not elect a leader and agree in time: {0}")]
+    Unavailable(String),
+    /// Raft refused.
+    #[error("raft refused: {0}")]
+    Raft(String),
+}
+
+/// How long initialisation waits for the first election and agreement.
+const INITIALISE_DEADLINE: Duration = Duration::from_secs(20);
 
 impl Cluster {
     /// The members, each with the incarnation of its disk.
     ///
     /// # Errors
     /// One gives no answer yet, or is not who the list says, or has a past.
-    pub(crate) async fn identify_founders(
+    async fn identify_founders(
         &self,
         members: BTreeMap<u64, Member>,
     ) -> Result<BTreeMap<u64, Member>, InitialiseError> {
@@ -29,6 +53,64 @@ impl Cluster {
             founder(node, member, identified)
         });
         futures::future::join_all(asked).await.into_iter().collect()
+    }
+
+    /// Makes a new cluster out of these members; called once, on one node, which must be among them.
+    ///
+    /// # Errors
+    /// [`InitialiseError`]; after `Unavailable` the call may be repeated.
+    pub async fn initialise(
+        &self,
+        members: BTreeMap<u64, Member>,
+        identity: ClusterIdentity,
+    ) -> Result<(), InitialiseError> {
+        self.check_members(&members)?;
+        if self.read(|state| state.identity().is_some()) {
+            return Err(InitialiseError::AlreadyInitialised);
+        }
+        // A first call may have been cut off between the two halves; the second half follows.
+        if self.consensus.is_fresh() {
+            let members = self.identify_founders(members).await?;
+            match self.consensus.raft.initialize(members).await {
+                Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+                Err(error) => return Err(InitialiseError::Raft(one_line(&error))),
+            }
+        }
+        let outcomes = self.propose(vec![Command::Initialise(identity.clone())], INITIALISE_DEADLINE).await;
+        match outcomes.map_err(|error| InitialiseError::Unavailable(error.to_string()))?.first() {
+            Some(Outcome::Initialised) => Ok(()),
+            // The first try may have been agreed although its answer was lost.
+            Some(Outcome::Rejected(Rejection::AlreadyInitialised(id))) if *id == identity.cluster_id => Ok(()),
+            _ => Err(InitialiseError::AlreadyInitialised),
+        }
+    }
+
+    fn check_members(&self, members: &BTreeMap<u64, Member>) -> Result<(), InitialiseError> {
+        let me = self.node_id();
+        if members.contains_key(&0) {
+            return Err(InitialiseError::Members("node ids begin at 1".to_owned()));
+        }
+        let expected = &self.local.member;
+        let same = |member: &Member| Member { incarnation: String::new(), ..member.clone() };
+        if members.get(&me).is_none_or(|member| same(member) != same(expected)) {
+            return Err(InitialiseError::Members(format!(
+                "the member list must name this node as it advertises itself: id {me}, name {}, peer address {}, API \
+                 URL {}",
+                expected.name, expected.peer_addr, expected.api_url
+            )));
+        }
+        let unique = |values: Vec<&String>| {
+            let mut sorted = values.clone();
+            sorted.sort_unstable();
+            sorted.dedup();
+            sorted.len() == values.len()
+        };
+        let names = members.values().map(|member| &member.name).collect();
+        let addresses = members.values().map(|member| &member.peer_addr).collect();
+        if !unique(names) || !unique(addresses) {
+            return Err(InitialiseError::Members("two members have the same name or peer address".to_owned()));
+        }
+        Ok(())
     }
 }
 

@@ -8,11 +8,12 @@ use super::add::check_not_taken;
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::StoredMembership;
+use crate::membership::view::View;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
-use crate::rejoin::Claim;
+use crate::rejoin::guard::Claim;
 use crate::types::Member;
 use http::StatusCode;
 use openraft::{ChangeMembers, Membership};
@@ -38,13 +39,13 @@ const NAME_LENGTH_MAX: usize = 64;
 impl Cluster {
     /// The membership that Raft goes by, each member as it is reached now.
     fn membership_as_reached(&self) -> StoredMembership {
-        let metrics = self.raft().metrics();
+        let metrics = self.consensus.raft.metrics();
         let known = metrics.borrow().membership_config.as_ref().clone();
         let nodes = known.membership().nodes().map(|(node, member)| {
             let moved = if *node == self.node_id() {
-                Some(self.inner.member.clone())
+                Some(self.local.member.clone())
             } else {
-                self.inner.links.moved.now(*node, member)
+                self.peers.links.moved.now(*node, member)
             };
             (*node, moved.unwrap_or_else(|| member.clone()))
         });
@@ -55,7 +56,7 @@ impl Cluster {
     /// Tells a member who the members are and where. Whether it has heard it.
     pub(crate) async fn tell_members(&self, node: u64, member: &Member) -> bool {
         let told = self.membership_as_reached();
-        let called = self.inner.links.call((node, member), wire::MEMBERS, &told, TELL_DEADLINE).await;
+        let called = self.peers.links.call((node, member), wire::MEMBERS, &told, TELL_DEADLINE).await;
         match called {
             Ok(()) => true,
             // An older version.
@@ -81,7 +82,7 @@ impl Cluster {
 
     /// A stranger's word is kept for an operator: its certificate may be that of a node that was removed.
     fn hear_stranger(&self, from: Admitted, certificate: &str, told: &StoredMembership) -> Refusal {
-        let me = self.inner.links.me();
+        let me = self.peers.links.me();
         let members: BTreeMap<u64, Member> =
             told.membership().nodes().take(MEMBERS_MAX).map(|(node, member)| (*node, member.clone())).collect();
         let knows_this_disk =
@@ -90,17 +91,17 @@ impl Cluster {
             .get(&from.node)
             .is_some_and(|caller| caller.name == certificate && caller.incarnation == from.boot.incarnation_hex());
         // Whom this node knows speaks for itself alone: nobody gets a second voice, or another's.
-        let known = self.known_members();
+        let known = self.consensus.members();
         let keeps_identities = members.iter().all(|(node, told)| {
             let is_same = |(id, member): (&u64, &Member)| {
                 if id == node { is_disk_of(member, told) } else { member.name != told.name }
             };
             told.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
         });
-        let is_newer = told.log_id() > self.raft().metrics().borrow().membership_config.log_id();
+        let is_newer = told.log_id() > self.consensus.raft.metrics().borrow().membership_config.log_id();
         let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
-        if is_credible && self.inner.lease.silence() >= STRANGERS_WAIT {
-            self.inner.entry.hear_claim(Claim {
+        if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
+            self.rejoin.guard.hear_claim(Claim {
                 here: me.node_id,
                 by: from.node,
                 certificate: certificate.to_owned(),
@@ -113,8 +114,8 @@ impl Cluster {
 
     /// Goes by another address of a member, if its disk answers there and no longer where this node knows it.
     async fn look_for_moved(&self, node: u64, theirs: &Member) {
-        let Some(known) = self.guard().member(node) else { return };
-        let links = &self.inner.links;
+        let Some(known) = self.peers.guard.member(node) else { return };
+        let links = &self.peers.links;
         let reached = links.moved.now(node, &known).unwrap_or_else(|| known.clone());
         let is_same = theirs.peer_addr == reached.peer_addr && theirs.name == reached.name;
         if is_same || !is_disk_of(&known, theirs) {
@@ -122,7 +123,7 @@ impl Cluster {
         }
         if node == self.node_id() {
             // Whether the old address still leads here only others can tell.
-            let own = &self.inner.member;
+            let own = &self.local.member;
             if (&theirs.peer_addr, &theirs.name) == (&own.peer_addr, &own.name) {
                 let now = as_reached(&known, own.clone());
                 links.moved.note(node, known, now);
@@ -141,8 +142,8 @@ impl Cluster {
 
     /// The others may not have heard it: whoever moved could tell only those that it reached.
     fn note_moved(&self, node: u64, known: Member, now: Member) {
-        self.inner.links.moved.note(node, known, now);
-        self.inner.entry.tell_all_again();
+        self.peers.links.moved.note(node, known, now);
+        self.rejoin.guard.tell_all_again();
     }
 
     /// What a member says of itself at an address, if its disk answers there.
@@ -159,10 +160,10 @@ impl Cluster {
     /// Goes by what a member says of itself at this address. That it has another name this node believes its own operator
     /// alone: another member could give the vote to somebody else.
     pub(super) async fn go_by(&self, node: u64, address: &str, is_operator: bool) -> Result<(), MembershipError> {
-        let mut view = self.members_view();
+        let mut view = View::of(&self.consensus);
         let known = view.member(node)?.clone();
         if node == self.node_id() {
-            let own = &self.inner.member;
+            let own = &self.local.member;
             if own.peer_addr != address {
                 return Err(MembershipRefusal::Configured {
                     node,
@@ -174,14 +175,14 @@ impl Cluster {
             }
             let now = as_reached(&known, own.clone());
             if now != known {
-                self.inner.links.moved.note(node, known, now);
+                self.peers.links.moved.note(node, known, now);
             }
             return Ok(());
         }
         let now = self.find_member(node, &known, address).await?;
         view.nodes.remove(&node);
         check_not_taken(&view, "name", &now.name, |member| &member.name)?;
-        let reached = self.inner.links.moved.now(node, &known).unwrap_or_else(|| known.clone());
+        let reached = self.peers.links.moved.now(node, &known).unwrap_or_else(|| known.clone());
         if now.name != reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
                 "node {node} has another name now, {}: only the leader's own operator can say so; ask node {} itself",
@@ -198,13 +199,13 @@ impl Cluster {
 
     /// Writes down, as the leader, where members are reached that have moved.
     pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         let is_alone = view.voters.iter().eq([&self.node_id()]);
-        let own_name = &self.inner.member.name;
+        let own_name = &self.local.member.name;
         let moved = view.nodes.iter().filter_map(|(node, known)| {
             let renamed = (is_alone && *node == self.node_id() && known.name != *own_name)
                 .then(|| Member { name: own_name.clone(), ..known.clone() });
-            Some((*node, self.inner.links.moved.now(*node, known).or(renamed)?))
+            Some((*node, self.peers.links.moved.now(*node, known).or(renamed)?))
         });
         let moved: BTreeMap<u64, Member> = moved.collect();
         if moved.is_empty() {

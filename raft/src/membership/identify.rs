@@ -64,28 +64,19 @@ pub(super) fn join_proof(token_hash: &[u8; 32], challenge: &[u8; 32], node: u64,
 impl Cluster {
     /// This node's answer.
     pub(crate) fn identify_myself(&self, question: Identify) -> Identified {
-        let inner = &self.inner;
-        let member = inner.member.clone();
+        let member = self.local.member.clone();
         let node = self.node_id();
         let join_proof =
-            (inner.join_token)().map(|token_hash| join_proof(&token_hash, &question.challenge, node, &member));
+            (self.local.join_token)().map(|token_hash| join_proof(&token_hash, &question.challenge, node, &member));
         Identified {
             node,
             member,
             rules_max: consigner_rules::RULES_VERSION,
-            fresh: self.is_fresh(),
+            fresh: self.consensus.is_fresh(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             join_proof,
-            network: inner.network.own.clone(),
+            network: self.network.own.clone(),
         }
-    }
-
-    /// Whether nothing was ever voted, logged or applied here.
-    pub(crate) fn is_fresh(&self) -> bool {
-        let applied = self.inner.shared.read_standing(|state, standing| {
-            standing.applied.is_some() || state.identity().is_some() || standing.membership.nodes().next().is_some()
-        });
-        !applied && self.inner.wal.vote().is_none() && self.inner.wal.last().is_none()
     }
 
     /// Asks whoever answers at `address` whether it is node `node` of this cluster.
@@ -100,7 +91,7 @@ impl Cluster {
             return Ok((self.identify_myself(question), question));
         }
         let target = Member { peer_addr: address.to_owned(), ..Member::default() };
-        let called = self.inner.links.call_seen((node, &target), wire::IDENTIFY, &question, IDENTIFY_DEADLINE).await;
+        let called = self.peers.links.call_seen((node, &target), wire::IDENTIFY, &question, IDENTIFY_DEADLINE).await;
         let other = |why: String| MembershipRefusal::OtherIdentity { node, address: address.to_owned(), why };
         let (identified, server): (Identified, _) = called.map_err(|error| match error {
             // It answers, and says why it is not the one.
@@ -127,7 +118,7 @@ impl Cluster {
             .into());
         }
         // No refusal of its own: an older node that passes the change on could not read one.
-        if let Err(differs) = self.inner.network.check_newcomer(identified.network.as_ref()) {
+        if let Err(differs) = self.network.check_newcomer(identified.network.as_ref()) {
             return Err(other(format!(
                 "it is configured for another network than node {}: {differs}. Give all nodes the same network, \
                  genesis-validators-root and genesis-time",

@@ -22,15 +22,17 @@ mod identify;
 mod join_token;
 mod quorum;
 mod remove;
+mod request;
 #[cfg(test)]
 mod tests;
 mod transfer;
 mod view;
 
-pub use change::{AddMember, Change, MembershipChange};
 pub use error::{MembershipError, MembershipRefusal};
 pub(crate) use finish::finish_joint_changes;
+pub use founders::InitialiseError;
 pub use join_token::{NewJoinToken, join_token_hash};
+pub use request::{AddMember, Change, MembershipChange};
 
 /// Most voters: above seven every signature waits for five disks (DESIGN 1).
 pub const VOTERS_MAX: usize = 7;

@@ -72,7 +72,7 @@ impl Cluster {
         if node == self.node_id() {
             return Ok(self.status());
         }
-        let called = self.inner.links.call((node, member), wire::STATUS, &wire::STATUS_FORM, LOOK).await;
+        let called = self.peers.links.call((node, member), wire::STATUS, &wire::STATUS_FORM, LOOK).await;
         called.map_err(|error| one_line(&error))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
+use crate::membership::view::View;
 use consigner_rules::command::proposal;
 use openraft::ChangeMembers;
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use std::collections::BTreeSet;
 impl Cluster {
     /// Answers with what is odd about it.
     pub(super) async fn remove_here(&self, node: u64) -> Result<Option<String>, MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         view.member(node)?;
         if view.is_learner(node) {
             self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;

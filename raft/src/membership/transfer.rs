@@ -2,6 +2,7 @@
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
+use crate::membership::view::View;
 use consigner_base::error::one_line;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,14 +13,14 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_secs(5);
 impl Cluster {
     /// Who leads afterwards.
     pub(super) async fn transfer_here(&self, to: Option<u64>) -> Result<u64, MembershipError> {
-        let view = self.members_view();
+        let view = View::of(&self.consensus);
         if let Some(to) = to {
             view.member(to)?;
             if view.is_learner(to) {
                 return Err(MembershipRefusal::NotVoter { node: to }.into());
             }
             if to == self.node_id() {
-                self.elections().is_wanted.store(true, Ordering::Relaxed);
+                self.liveness.elections.is_wanted.store(true, Ordering::Relaxed);
                 return Ok(to);
             }
         }

@@ -1,7 +1,7 @@
 //! The membership as this node's Raft has it, which may not be agreed yet.
 
 use super::MembershipRefusal;
-use crate::cluster::Cluster;
+use crate::consensus::{Consensus, raft_types};
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,16 @@ pub(super) struct View {
 }
 
 impl View {
+    pub fn of(consensus: &Consensus) -> Self {
+        let membership = consensus.membership();
+        let configs = membership.get_joint_config();
+        Self {
+            voters: configs.last().cloned().unwrap_or_default(),
+            nodes: raft_types::nodes(&membership),
+            joint: configs.len() > 1,
+        }
+    }
+
     pub fn is_learner(&self, node: u64) -> bool {
         self.nodes.contains_key(&node) && !self.voters.contains(&node)
     }
@@ -43,26 +53,4 @@ impl View {
 /// `1, 2, 3`.
 pub(super) fn list<'n>(nodes: impl IntoIterator<Item = &'n u64>) -> String {
     nodes.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-impl Cluster {
-    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that was removed may never
-    /// be told so; it only loses contact.
-    #[must_use]
-    pub fn is_in_contact(&self) -> bool {
-        let is_member = self.members_view().nodes.contains_key(&self.node_id());
-        is_member && self.entry_waits_for().is_none() && self.lease_is_alive()
-    }
-
-    pub(super) fn members_view(&self) -> View {
-        let metrics = self.raft().metrics();
-        let now = metrics.borrow();
-        let membership = now.membership_config.membership();
-        let configs = membership.get_joint_config();
-        View {
-            voters: configs.last().cloned().unwrap_or_default(),
-            nodes: membership.nodes().map(|(node, member)| (*node, member.clone())).collect(),
-            joint: configs.len() > 1,
-        }
-    }
 }

@@ -5,7 +5,7 @@
 
 use crate::consensus::raft_types::{self, AppendRequest};
 use crate::consensus::state_machine::Shared;
-use crate::peer::link::Me;
+use crate::peer::headers::Me;
 use crate::peer::moved::Moved;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;

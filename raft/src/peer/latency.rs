@@ -3,14 +3,12 @@
 //! Deadlines follow it, so that neither distance nor a slow disk is taken for a failure.
 
 use crate::consensus::raft_types::Metrics;
+use crate::consensus::runtime::PATIENCE_MAX;
 use crate::peer::wire;
 use crate::quorum::distance;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-/// No answer is waited for longer, but where a caller has reason to: twice 300 ms of distance and as much of disk.
-pub const PATIENCE_MAX: Duration = Duration::from_millis(1_500);
 
 /// Appends on their way to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
 /// questions of the leader's lease come to them.

@@ -3,75 +3,34 @@
 //! In: a member, a question. Out: its answer, if it comes from a start of that member that was let in. Whoever refuses
 //! this node for good stops it here.
 
-use crate::cluster::OnFatal;
 use crate::peer::error::CallError;
+use crate::peer::headers::{Me, named, sender, value};
 use crate::peer::latency::{Paces, Work};
 use crate::peer::moved::Moved;
 use crate::peer::probe::Probes;
 use crate::peer::refusal::expels;
-use crate::peer::tunnel::{Tunnels, detour};
+use crate::peer::sequence::Calls;
+use crate::peer::tunnel::Tunnels;
 use crate::peer::wire;
-use crate::rejoin::EntryGate;
+use crate::rejoin::guard::EntryGate;
 use crate::rejoin::incarnations::{BootRefusal, Boots, is_put_back};
-use crate::types::Member;
+use crate::types::{Member, OnFatal};
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;
-use consigner_net::{ChannelError, PeerCertificate, PeerChannel};
+use consigner_net::{ChannelError, Detour, PeerCertificate, PeerChannel, Tunnel};
 use consigner_rules::codec;
-use consigner_rules::primitives::ClusterId;
 use consigner_storage::Boot;
+use futures::future::select_ok;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
-
-/// Who this process is, towards other nodes.
-#[derive(Debug, Clone)]
-pub struct Me {
-    /// Node id.
-    pub node_id: u64,
-    /// Cluster.
-    pub cluster_id: ClusterId,
-    /// Which start of which life of its disk.
-    pub boot: Boot,
-    /// Its serving lease.
-    pub lease: Duration,
-}
-
-impl Me {
-    /// Who speaks, and nothing by which others know its disk.
-    pub fn node_header(&self) -> (HeaderName, HeaderValue) {
-        (HeaderName::from_static(wire::HEADER_FROM), HeaderValue::from(self.node_id))
-    }
-
-    /// Who speaks, and by which others know this start again, in every call and in every answer.
-    pub fn headers(&self) -> [(HeaderName, HeaderValue); 3] {
-        [
-            self.node_header(),
-            (HeaderName::from_static(wire::HEADER_INCARNATION), value(&self.boot.incarnation_hex())),
-            (HeaderName::from_static(wire::HEADER_BOOT), value(&self.boot.tag())),
-        ]
-    }
-}
-
-/// The start that an answer names.
-fn named(headers: &HeaderMap) -> Option<Boot> {
-    let text = |name| headers.get(name)?.to_str().ok();
-    Boot::parse(text(wire::HEADER_INCARNATION)?, text(wire::HEADER_BOOT)?)
-}
-
-/// The id of the node that gave an answer.
-fn sender(headers: &HeaderMap) -> Option<u64> {
-    headers.get(wire::HEADER_FROM)?.to_str().ok()?.parse().ok()
-}
-
-fn value(text: &str) -> HeaderValue {
-    HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(""))
-}
 
 /// A channel to `host:port`, whose certificate must name that host.
 pub fn channel_to(address: &str, tls: &Arc<ClientConfig>) -> Result<PeerChannel, ChannelError> {
@@ -104,44 +63,11 @@ pub struct Links {
     seen: Mutex<BTreeMap<u64, Calls>>,
 }
 
+/// How long a tunnel may take to stand: a few round trips between continents.
+const TUNNEL_DEADLINE: Duration = Duration::from_secs(1);
+
 /// Longer than the others let pass between two looks at a voter.
 const SHOW_ITSELF: Duration = Duration::from_millis(600);
-
-/// After this no call is still on its way.
-const CALL_MAX: Duration = Duration::from_secs(3);
-
-/// The calls of one start of a node.
-#[derive(Debug, Clone, Copy)]
-struct Calls {
-    boot: Boot,
-    /// The greatest number so far.
-    newest: u64,
-    /// No call below this is still on its way.
-    settled: u64,
-    /// What will be settled [`CALL_MAX`] after this moment.
-    settles: (Instant, u64),
-    /// When the last one came.
-    last: Instant,
-    /// Its serving lease; zero if it did not say.
-    lease: Duration,
-}
-
-impl Calls {
-    const fn new(boot: Boot, number: u64, now: Instant) -> Self {
-        Self { boot, newest: number, settled: 0, settles: (now, number), last: now, lease: Duration::ZERO }
-    }
-
-    /// Whether a call can only come from an earlier moment of the same start.
-    fn take(&mut self, number: u64, now: Instant) -> bool {
-        self.newest = self.newest.max(number);
-        self.last = now;
-        let (since, settles) = self.settles;
-        if now.saturating_duration_since(since) >= CALL_MAX {
-            (self.settled, self.settles) = (settles, (now, self.newest));
-        }
-        number < self.settled
-    }
-}
 
 impl Links {
     /// No connection is made yet.
@@ -480,21 +406,39 @@ impl Links {
         }
         headers
     }
+
+    /// A tunnel to a member, for bytes that are to arrive at `to`, and came `from` there if they are passed on.
+    pub async fn tunnel(
+        &self,
+        (id, member, channel): (u64, Member, Arc<PeerChannel>),
+        to: u64,
+        from: Option<SocketAddr>,
+    ) -> io::Result<Tunnel> {
+        let mut headers = self.headers(self.next_number(), id, &member);
+        headers.push((HeaderName::from_static(wire::HEADER_TUNNEL), HeaderValue::from(to)));
+        if let Some(from) = from.and_then(|from| HeaderValue::from_str(&from.to_string()).ok()) {
+            headers.push((HeaderName::from_static(wire::HEADER_TUNNEL_FROM), from));
+        }
+        channel.tunnel(&headers, TUNNEL_DEADLINE).await.map_err(io::Error::other)
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_call_from_an_earlier_moment_is_told_from_one_that_was_overtaken() {
-        let begin = Instant::now();
-        let at = |milliseconds| begin + Duration::from_millis(milliseconds);
-        let mut calls = Calls::new(Boot { incarnation: [1; 16], counter: 1, nonce: [2; 16] }, 1_000, begin);
-        assert!(!calls.take(1_100, at(10)) && !calls.take(1_050, at(20)), "overtaken");
-        assert!(!calls.take(2_000, at(3_000)) && !calls.take(1_001, at(3_010)));
-        assert!(calls.take(999, at(3_020)), "nothing from before the first moment is on its way any more");
-        assert!(!calls.take(2_001, at(6_000)) && calls.take(1_500, at(6_010)));
-        assert_eq!(calls.newest, 2_001);
-    }
+/// How a channel reaches `node` when its address does not answer.
+fn detour(links: &Weak<Links>, node: u64) -> Detour {
+    let links = links.clone();
+    Arc::new(move || {
+        let links = links.upgrade();
+        Box::pin(async move {
+            let links = links.ok_or(io::ErrorKind::NotConnected)?;
+            if let Some(lent) = links.tunnels.take(node) {
+                return Ok(lent);
+            }
+            let helpers = links.connected().into_iter().filter(|(helper, ..)| *helper != node);
+            let asked: Vec<_> = helpers.map(|helper| Box::pin(links.tunnel(helper, node, None))).collect();
+            if asked.is_empty() {
+                return Err(io::ErrorKind::HostUnreachable.into());
+            }
+            select_ok(asked).await.map(|(tunnel, _rest)| tunnel)
+        })
+    })
 }

@@ -16,6 +16,7 @@
 
 pub mod error;
 pub mod guard;
+pub mod headers;
 pub mod latency;
 pub mod link;
 pub mod moved;
@@ -24,6 +25,20 @@ pub mod overlap;
 pub mod presence;
 pub mod probe;
 pub mod refusal;
+pub mod relay;
+pub mod sequence;
 pub mod service;
 pub mod tunnel;
 pub mod wire;
+
+use crate::peer::guard::Guard;
+use crate::peer::link::Links;
+use std::sync::Arc;
+
+/// Calls to and from the other nodes.
+pub struct Peers {
+    /// Outgoing calls.
+    pub links: Arc<Links>,
+    /// Checks incoming calls.
+    pub guard: Guard,
+}

@@ -9,8 +9,9 @@ use crate::consensus::raft_types::{
     self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote, VoteRequest,
     VoteResponse,
 };
+use crate::consensus::runtime::PATIENCE_MAX;
 use crate::peer::error::CallError;
-use crate::peer::latency::{PATIENCE_MAX, Work};
+use crate::peer::latency::Work;
 use crate::peer::link::Links;
 use crate::peer::overlap;
 use crate::peer::wire::{self, Holdings};

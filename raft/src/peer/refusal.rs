@@ -2,8 +2,7 @@
 
 use crate::peer::wire;
 use crate::rejoin::acked::Behind;
-use crate::rejoin::incarnations::BootRefusal;
-use crate::rejoin::way_out;
+use crate::rejoin::incarnations::{BootRefusal, way_out};
 use consigner_storage::LogPosition;
 use http::StatusCode;
 

@@ -26,6 +26,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
 
 /// Serves the peer door; a tower service to be handed to [`consigner_net::Door::serve`].
 #[derive(Clone)]
@@ -35,10 +36,16 @@ pub struct PeerService {
     told: Arc<Mutex<Option<Instant>>>,
     /// Lines about refusals: whoever has a certificate of the peers' CA can cause them at will.
     lines: LogThrottle,
+    /// One permit for each append that openraft has not answered yet.
+    appends: Arc<Semaphore>,
 }
 
 /// How long a body may take: enough for the largest, a snapshot chunk, over a far and lossy link.
 const BODY_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Appends handed to openraft at once. The leader resends what it gave up on, and cancelling a call
+/// does not take the message back out of openraft's queue: a hung disk would fill the memory.
+const APPENDS_MAX: usize = 16;
 
 /// A refusal with its status.
 struct Refused(StatusCode, String);
@@ -48,13 +55,14 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 
 impl PeerService {
     pub(crate) fn new(cluster: Cluster) -> Self {
-        Self { cluster, told: Arc::default(), lines: LogThrottle::default() }
+        let appends = Arc::new(Semaphore::new(APPENDS_MAX));
+        Self { cluster, appends, told: Arc::default(), lines: LogThrottle::default() }
     }
 
     /// Takes calls that arrive inside others, too. `entrance` is that of the door that this service is handed to.
     #[must_use]
     pub fn with_entrance(self, entrance: Entrance) -> Self {
-        self.cluster.inner.links.tunnels.open(entrance);
+        self.cluster.peers.links.tunnels.open(entrance);
         self
     }
 
@@ -63,7 +71,7 @@ impl PeerService {
         let Some(addr) = request.extensions().get::<Peer>().map(|peer| peer.addr) else {
             return StatusCode::INTERNAL_SERVER_ERROR;
         };
-        match self.cluster.guard().admit(name, &headers, wire::TUNNEL) {
+        match self.cluster.peers.guard.admit(name, &headers, wire::TUNNEL) {
             Ok(from) if from.is_member => self.cluster.take_tunnel((from.node, addr), &headers, request).await,
             Ok(_) => StatusCode::FORBIDDEN,
             Err(refusal) => self.refused(name, refusal).0,
@@ -78,8 +86,8 @@ impl PeerService {
             return response;
         }
         let (parts, body) = request.into_parts();
-        let (me, path) = (self.cluster.inner.links.me(), parts.uri.path());
-        let (answered, headers) = match self.cluster.guard().admit(&name, &parts.headers, path) {
+        let (me, path) = (self.cluster.peers.links.me(), parts.uri.path());
+        let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
             // Who may not call is told so before a byte of the body is read.
             Err(refusal) => {
                 let headers = if refusal.is_to_stranger() { vec![me.node_header()] } else { me.headers().into() };
@@ -87,7 +95,7 @@ impl PeerService {
             }
             Ok(from) => {
                 let answered = self.answer_member(&name, from, &parts.headers, path, body).await;
-                let links = &self.cluster.inner.links;
+                let links = &self.cluster.peers.links;
                 (answered, me.headers().into_iter().chain(links.time_headers(from.node)).collect())
             }
         };
@@ -110,15 +118,15 @@ impl PeerService {
         body: Incoming,
     ) -> Result<Bytes, Refused> {
         if from.is_member {
-            let noted = self.cluster.inner.links.note_call(from.node, from.boot, from.sequence, headers);
+            let noted = self.cluster.peers.links.note_call(from.node, from.boot, from.sequence, headers);
             noted.map_err(|reason| {
-                self.cluster.inner.links.put_back(from.node, reason.clone());
+                self.cluster.peers.links.put_back(from.node, reason.clone());
                 Refused(StatusCode::SERVICE_UNAVAILABLE, reason)
             })?;
         }
         if path == wire::VOTE {
             // Before the look at the gate, which may shut meanwhile.
-            self.cluster.elections().outwait_lease().await;
+            self.cluster.liveness.elections.outwait_lease().await;
         }
         match self.cluster.entry_waits_for() {
             Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
@@ -133,18 +141,18 @@ impl PeerService {
             wire::VOTE => self.vote(from.node, read(&body)?).await,
             wire::SNAPSHOT => {
                 let part = read::<InstallRequest>(&body)?;
-                cluster.elections().heard(&part.vote, cluster.elections().now(), false);
-                answer(&cluster.raft().install_snapshot(part).await)
+                cluster.liveness.elections.heard(&part.vote, cluster.liveness.elections.now(), false);
+                answer(&cluster.consensus.raft.install_snapshot(part).await)
             }
-            wire::VOTED => answer(&cluster.voted()),
-            wire::PRE_VOTE => answer(&cluster.elections().pre_vote(from.node, read(&body).ok())),
+            wire::VOTED => answer(&cluster.consensus.voted()),
+            wire::PRE_VOTE => answer(&cluster.liveness.elections.pre_vote(from.node, read(&body).ok())),
             wire::GOODBYE => answer(&cluster.take_leave(from.node)),
             // An older leader does not say whether an operator wants it.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
             wire::AUTHORIZE => answer(&cluster.authorize_forwarded(read(&body)?).await),
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
             wire::BARRIER => answer(&cluster.confirm_together().await),
-            wire::SETTLE => answer(&cluster.settle_for_peer(read(&body)?).await),
+            wire::SETTLE => answer(&cluster.keyring.settle_for_peer(&cluster.consensus, read(&body)?).await),
             wire::PING => Ok(codec::encode_named(&cluster.pong()).into()),
             wire::STATUS => Ok(codec::encode_named(&cluster.status()).into()),
             wire::RECORDED => self.recorded(&body).await,
@@ -171,28 +179,28 @@ impl PeerService {
 
     async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
         let theirs = request.last_log_id.as_ref().map(raft_types::position);
-        if !self.cluster.inner.entry.may_back(theirs, self.cluster.inner.wal.last()) {
+        if !self.cluster.rejoin.guard.may_back(theirs, self.cluster.consensus.wal.last()) {
             let reason = "this node has just started, and votes only for who holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
         if !self.cluster.knows_of_floor(candidate) {
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, FLOOR_IS_DUE.to_owned()));
         }
-        answer(&self.cluster.raft().vote(request).await)
+        answer(&self.cluster.consensus.raft.vote(request).await)
     }
 
     /// Tells of a refusal, and stops this node if it is the one that must not go on.
     fn refused(&self, caller: &str, refusal: Refusal) -> Refused {
         let status = refusal.status();
         if let Refusal::NotMember(_) = &refusal {
-            self.cluster.inner.entry.tell_all_again();
+            self.cluster.rejoin.guard.tell_all_again();
         }
         if let Refusal::Boot(refusal) = &refusal {
             metrics::counter!("consigner_peer_boot_refusals_total", "reason" => refusal.name()).increment(1);
         }
         if refusal.is_our_end() {
-            self.cluster.inner.entry.expel(&refusal.to_string());
-            self.cluster.stop_for(&refusal);
+            self.cluster.rejoin.guard.expel(&refusal.to_string());
+            self.cluster.tasks.stop_for(&refusal);
         } else if let Refusal::OtherDisk { .. } = &refusal {
             let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
             if told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
@@ -233,15 +241,15 @@ impl PeerService {
     /// Tells why a leader is not followed. This node ends only if it is the one that was put back.
     fn unfollowed(&self, from: Admitted, refusal: &Refusal) -> Refused {
         if refusal.is_our_end() {
-            self.cluster.inner.entry.expel(&refusal.to_string());
-            self.cluster.stop_for(refusal);
+            self.cluster.rejoin.guard.expel(&refusal.to_string());
+            self.cluster.tasks.stop_for(refusal);
         }
         if let Refusal::LostLog { .. } = refusal {
             metrics::counter!("consigner_raft_lost_log_refusals_total").increment(1);
         }
         if let Refusal::AgreedIsLost { .. } = refusal {
             // What it holds is kept as it is, and nothing is written behind it.
-            self.cluster.inner.entry.expel(&refusal.to_string());
+            self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
         tracing::error!(node = from.node, %refusal, "append refused");
         Refused(refusal.status(), refusal.to_string())
@@ -251,38 +259,38 @@ impl PeerService {
         let append: wire::Append = codec::decode(body).map_err(|unread| {
             // From a member whose binary is newer: what it sends cannot be applied here, now or later.
             if unread.is_newer() && from.is_member {
-                self.cluster.stop_for(&rules_version::UnreadableAppend { from: from.node, source: unread });
+                self.cluster.tasks.stop_for(&rules_version::UnreadableAppend { from: from.node, source: unread });
             }
             Refused(StatusCode::BAD_REQUEST, "the append cannot be read by this binary".to_owned())
         })?;
         // A log that could not be written would stop this node for good; one that waits catches up. The leader lives.
-        if self.cluster.inner.disk.is_starved() {
-            self.cluster.elections().heard(&append.request.vote, self.cluster.elections().now(), false);
+        if self.cluster.disk.is_starved() {
+            self.cluster.liveness.elections.heard(&append.request.vote, self.cluster.liveness.elections.now(), false);
             return Err(Refused(StatusCode::INSUFFICIENT_STORAGE, "the disk of this node is full".to_owned()));
         }
-        match self.cluster.guard().check_append(from, &append) {
+        match self.cluster.peers.guard.check_append(from, &append) {
             Ok(Ok(())) => {}
             Ok(Err(refusal)) => return Err(self.unfollowed(from, &refusal)),
             Err(error) => {
-                self.cluster.stop_for(&error);
+                self.cluster.tasks.stop_for(&error);
                 return Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()));
             }
         }
-        if !self.cluster.inner.entry.may_back(append.leader_last, self.cluster.inner.wal.last()) {
+        if !self.cluster.rejoin.guard.may_back(append.leader_last, self.cluster.consensus.wal.last()) {
             let reason = "this node has just started, and follows only who holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
         let busy = || Refused(StatusCode::TOO_MANY_REQUESTS, "earlier appends are still being written".to_owned());
-        let place = Arc::clone(&self.cluster.inner.appends).try_acquire_owned().map_err(|_| busy())?;
-        let (cluster, arrived) = (self.cluster.clone(), self.cluster.elections().now());
+        let place = Arc::clone(&self.appends).try_acquire_owned().map_err(|_| busy())?;
+        let (cluster, arrived) = (self.cluster.clone(), self.cluster.liveness.elections.now());
         let vote = append.request.vote;
         // A leader that sends lives, even if this node's disk keeps it waiting.
-        cluster.elections().heard(&vote, arrived, false);
+        cluster.liveness.elections.heard(&vote, arrived, false);
         // In a task of its own: the place is held until openraft has answered, even if the caller gives up before.
         let appended = tokio::spawn(async move {
-            let answer = cluster.raft().append_entries(append.request).await;
+            let answer = cluster.consensus.raft.append_entries(append.request).await;
             if answer.as_ref().is_ok_and(|answer| !matches!(answer, AppendResponse::HigherVote(_))) {
-                cluster.elections().heard(&vote, arrived, true);
+                cluster.liveness.elections.heard(&vote, arrived, true);
             }
             drop(place);
             answer

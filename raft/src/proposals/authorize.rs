@@ -5,85 +5,22 @@
 //! [`crate::cluster`] alone) and status codes.
 
 use crate::clock;
-use crate::cluster::{Cluster, Unavailable};
+use crate::cluster::Cluster;
 use crate::due_floor::FLOOR_IS_DUE;
 use crate::liveness::lease::Lease;
 use crate::peer::latency::Work;
-use crate::peer::wire::Failure;
+use crate::peer::wire::{self, Failure};
+use crate::proposals::authorization::{AWAITING_FLOOR, Admit, AuthorizeError, Leave, Routing};
 use crate::proposals::batcher::Batcher;
 use crate::types::{Leadership, Logged};
 use consigner_rules::message::SignPath;
 use consigner_rules::primitives::RequestId;
 use consigner_rules::slashing::AgreedDuty;
-use consigner_rules::{
-    Command, Outcome, Root, Ruling, SignIntent, SignRequest, State, Unslashable, Verdict, Violation,
-};
+use consigner_rules::{Command, Outcome, Ruling, SignIntent, SignRequest, State, Verdict};
+use openraft::ServerState;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-/// What a follower does with a request that only the leader can order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Routing {
-    /// Answer with the leader's URL, if it has one.
-    Redirect,
-    /// Send the intent to the leader over the peer channel and sign here.
-    Forward,
-}
-
-/// Whether the applied state admits a request, or why not. Asked under the lock of the state: it must be short and not
-/// read it again.
-pub type Admit<'a> = &'a (dyn Fn(&State) -> Result<(), String> + Send + Sync);
-
-/// Why there is no permit.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AuthorizeError {
-    /// Slashable; refused for ever (412).
-    #[error("{violation}")]
-    Refused {
-        /// Why.
-        violation: Violation,
-        /// The log index of the entry in which it was refused.
-        log_index: u64,
-    },
-    /// The request is for another chain (412).
-    #[error("genesis validators root {got} of the request is not the cluster's {expected}")]
-    OtherChain {
-        /// The cluster's.
-        expected: Root,
-        /// The request's.
-        got: Root,
-    },
-    /// The policy does not let this client have it (403).
-    #[error("{reason}")]
-    Denied {
-        /// What is missing.
-        reason: String,
-    },
-    /// The cluster holds no such key (404).
-    #[error("no key {0} in this cluster")]
-    UnknownKey(consigner_rules::PublicKey),
-    /// Ask the leader (307).
-    #[error("the leader is at {api_url}")]
-    Redirect {
-        /// The leader's advertised API URL.
-        api_url: String,
-    },
-    /// Could not; the same request may be tried again (503).
-    #[error("{reason}")]
-    Unavailable {
-        /// What is missing.
-        reason: String,
-    },
-}
-
-/// What [`Cluster::authorize`] mints a permit from.
-pub enum Leave {
-    /// A committed verdict with a ruling that allows signing.
-    Agreed(Logged<Verdict>),
-    /// A message that cannot be slashed, under a live lease.
-    Local(Unslashable),
-}
 
 /// A request that must be agreed, and who asks.
 #[derive(Clone, Copy)]
@@ -113,7 +50,7 @@ impl Cluster {
         admit: Admit<'_>,
     ) -> Result<Leave, AuthorizeError> {
         // What an election takes longer over a distance must not cost the requests that wait for its end.
-        let deadline = Instant::now() + self.timing().leader_wait + (self.pace() * 2).min(FARTHER);
+        let deadline = Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
         self.check_admission(admit, deadline).await?;
         self.check_key_and_chain(request, deadline).await?;
         match (&request.path, request.unslashable()) {
@@ -123,7 +60,7 @@ impl Cluster {
                 self.agree(&asked, routing, deadline).await.map(Leave::Agreed)
             }
             (SignPath::Local(_), Some(unslashable)) => {
-                self.await_lease(deadline).await.map_err(|error| unavailable(&error.reason))?;
+                self.liveness.await_lease(deadline).await.map_err(|error| unavailable(&error.reason))?;
                 // After the wait: with a live lease this node knows every change that was acknowledged.
                 self.read(admit).map_err(denied)?;
                 if self.read(State::awaiting_floor) {
@@ -142,14 +79,14 @@ impl Cluster {
         if self.read(admit).is_ok() {
             return Ok(());
         }
-        self.await_lease(deadline).await.map_err(|error| unavailable(&error.reason))?;
+        self.liveness.await_lease(deadline).await.map_err(|error| unavailable(&error.reason))?;
         self.read(admit).map_err(denied)
     }
 
     /// A key that is not held here may have been imported elsewhere a moment ago: "unknown" is said only by a node
     /// that has applied what the leader had committed when the request arrived.
     async fn check_key_and_chain(&self, request: &SignRequest, deadline: Instant) -> Result<(), AuthorizeError> {
-        let held = || self.holds(&request.public_key);
+        let held = || self.read(|state| state.holds(&request.public_key));
         if !held() {
             let left = deadline.saturating_duration_since(Instant::now());
             self.barrier(left).await.map_err(|error| unavailable(&error.reason))?;
@@ -166,16 +103,6 @@ impl Cluster {
         }
     }
 
-    pub(crate) async fn await_lease(&self, deadline: Instant) -> Result<(), Unavailable> {
-        while !self.lease_is_alive() {
-            if Instant::now() >= deadline {
-                return Err(Unavailable::because("this node has not heard of a leader with a quorum lately"));
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-        Ok(())
-    }
-
     /// Brings an intent before the leader, through elections, until the deadline. Sending the same intent twice is
     /// harmless: the second verdict is `Repeat`.
     async fn agree(
@@ -185,9 +112,9 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Logged<Verdict>, AuthorizeError> {
         let mut reason = "no leader is known".to_owned();
-        let mut least = self.timing().forward_try;
+        let mut least = self.liveness.timing.forward_try;
         let mut stale = 0;
-        let mut leader = self.elections().watch_leader();
+        let mut leader = self.liveness.elections.watch_leader();
         loop {
             leader.borrow_and_update();
             let left = deadline.saturating_duration_since(Instant::now());
@@ -201,9 +128,9 @@ impl Cluster {
                     if routing == Routing::Redirect && !member.api_url.is_empty() && self.is_there(id) {
                         return Err(AuthorizeError::Redirect { api_url: member.api_url });
                     }
-                    let patience = self.inner.links.paces.patience(id, Work::Agree, least).min(left);
-                    let ask = self.forwarder().ask((id, member), intent.clone(), patience);
-                    tokio::time::timeout(patience, self.unless_deposed(id, ask))
+                    let patience = self.peers.links.paces.patience(id, Work::Agree, least).min(left);
+                    let ask = self.proposals.forwarder.ask((id, member), intent.clone(), patience);
+                    tokio::time::timeout(patience, self.consensus.unless_deposed(id, ask))
                         .await
                         .map(|asked| asked.unwrap_or(Err(Failure::Unknown)))
                 }
@@ -248,12 +175,12 @@ impl Cluster {
     /// Whether a client may be sent to this leader: it answered lately, and its process has not gone since. A dead one
     /// would be redirected to until the next election.
     fn is_there(&self, leader: u64) -> bool {
-        self.vouches_for(leader) && self.inner.links.is_connected(leader)
+        self.liveness.lease.vouches_for(leader) && self.peers.links.is_connected(leader)
     }
 
     /// Waits until this node knows the policy under which the intent is to be admitted anew; whether it came to that.
     async fn await_policy(&self, version: u64, deadline: Instant) -> bool {
-        let mut applied = self.inner.shared.watch_index();
+        let mut applied = self.consensus.applied.watch_index();
         let known = applied.wait_for(|_| self.read(|state| state.cluster().policy_version >= version));
         tokio::time::timeout_at(deadline, known).await.is_ok_and(|known| known.is_ok())
     }
@@ -277,14 +204,33 @@ impl Cluster {
 
     /// Submits an intent to the local batcher; only a leader has use for it.
     pub(crate) async fn submit(&self, intent: SignIntent) -> Result<Logged<Verdict>, Failure> {
-        if self.inner.floor.is_due() {
+        if self.floor.is_due() {
             return Err(Failure::Unreachable(FLOOR_IS_DUE.to_owned()));
         }
         let handed = clock::Instant::now();
-        let Logged { index, answer } = order(self.batcher(), &self.inner.lease, self.node_id(), intent).await?;
-        self.elections().obeyed(handed);
+        let Logged { index, answer } =
+            order(&self.proposals.batcher, &self.liveness.lease, self.node_id(), intent).await?;
+        self.liveness.elections.obeyed(handed);
         let Outcome::Judged(answer) = answer else { return Err(Failure::Unknown) };
         Ok(Logged { index, answer })
+    }
+
+    /// Answers a follower's intents, in order.
+    pub(crate) async fn authorize_forwarded(&self, intents: wire::Authorize) -> wire::Authorized {
+        if !self.accepts_intents() {
+            return vec![Err(Failure::NotLeader { node: self.node_id() }); intents.len()];
+        }
+        if self.disk.is_starved() {
+            return vec![Err(Failure::Unreachable("its disk is full".to_owned())); intents.len()];
+        }
+        futures::future::join_all(intents.into_iter().map(|intent| self.submit(intent))).await
+    }
+
+    /// Whether intents can be ordered here. Their verdicts are found when they are applied, so that a leader whose election
+    /// was a moment ago need not have applied an entry of its term, as it must for [`Leadership::This`].
+    fn accepts_intents(&self) -> bool {
+        let is_leader = self.consensus.raft.metrics().borrow().state == ServerState::Leader;
+        is_leader && !self.liveness.is_stopping() && !self.liveness.elections.is_suspended()
     }
 }
 
@@ -298,10 +244,6 @@ pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intent: SignIntent
     lease.renew(me, handed);
     Ok(agreed)
 }
-
-/// Why a restored cluster signs nothing yet, and the way out.
-pub const AWAITING_FLOOR: &str = "the cluster was restored and signs nothing until `consigner cluster resume \
-                                  --at-epoch N` has raised all histories";
 
 /// Longest client name kept with a record; names come from certificates that the operator's CA signed.
 const PEER_CHARS_MAX: usize = 128;
@@ -325,7 +267,7 @@ fn unavailable(reason: &str) -> AuthorizeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_rules::PublicKey;
+    use consigner_rules::{PublicKey, Root};
 
     #[test]
     fn a_verdict_on_another_root_answers_nothing() {

@@ -6,13 +6,13 @@
 //! In: commands, each with somebody who waits. Out: one outcome each, or a failure that says that the outcome is
 //! unknown. Deliberately absent: retries; the caller knows whether it still wants an answer.
 
-use crate::cluster::OnFatal;
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::Shared;
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
-use crate::types::Logged;
+use crate::tasks::supervise;
+use crate::types::{Logged, OnFatal};
 use consigner_base::time::now_ms;
 use consigner_rules::command::COMMAND_BYTES_MAX;
 use consigner_rules::slashing::AgreedDuty;
@@ -67,7 +67,7 @@ impl Batcher {
     /// `lease` bounds how old a quorum's acknowledgement may be for a leader to propose at all.
     pub fn start(raft: Raft, shared: Arc<Shared>, links: Arc<Links>, lease: Duration, on_fatal: &OnFatal) -> Self {
         let (batcher, queue) = Self::new();
-        crate::supervise("batcher", on_fatal, Worker { raft, shared, links, lease }.run(queue));
+        supervise("batcher", on_fatal, Worker { raft, shared, links, lease }.run(queue));
         batcher
     }
 

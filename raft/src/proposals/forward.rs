@@ -3,11 +3,11 @@
 //! In: intents, each with somebody who waits. Out: the leader's verdicts, or a failure. Deliberately absent: HTTP
 //! proxying; this node computed the root and will sign, the leader only orders.
 
-use crate::cluster::OnFatal;
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::{self, Failure};
-use crate::types::{Logged, Member};
+use crate::tasks::supervise;
+use crate::types::{Logged, Member, OnFatal};
 use consigner_base::error::one_line;
 use consigner_rules::{SignIntent, Verdict};
 use std::pin::pin;
@@ -48,7 +48,7 @@ impl Forwarder {
     pub fn start(links: Arc<Links>, on_fatal: &OnFatal) -> Self {
         // Unbounded in form only: every job holds one of `waiting`.
         let (jobs, queue) = mpsc::unbounded_channel();
-        crate::supervise("forwarder", on_fatal, run(links, queue));
+        supervise("forwarder", on_fatal, run(links, queue));
         Self { jobs, waiting: Arc::new(Semaphore::new(WAITING_MAX)) }
     }
 

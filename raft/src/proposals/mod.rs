@@ -1,8 +1,45 @@
 //! The way of a command into the log, from any node, and reads that are not stale.
 
+pub mod authorization;
 pub mod authorize;
+mod barrier;
 pub mod batcher;
 pub mod forward;
 pub mod propose;
 pub mod rules_version;
 pub mod single_flight;
+
+use crate::consensus::Consensus;
+use crate::peer::link::Links;
+use crate::peer::wire::Failure;
+use crate::proposals::batcher::Batcher;
+use crate::proposals::forward::Forwarder;
+use crate::proposals::single_flight::Rounds;
+use crate::types::OnFatal;
+use std::sync::Arc;
+
+/// The queues on the way into the log.
+pub struct Proposals {
+    pub batcher: Batcher,
+    pub forwarder: Forwarder,
+    /// Callers on this node that ask for the cluster's commit index.
+    pub barriers: Rounds<Result<Option<u64>, String>>,
+    /// Callers anywhere that ask this node, as the leader, to confirm its commit index.
+    pub confirmations: Rounds<Result<Option<u64>, Failure>>,
+    /// Held while this node changes the membership.
+    pub membership_change: tokio::sync::Mutex<()>,
+}
+
+impl Proposals {
+    /// Starts the batcher and the forwarder.
+    pub fn start(consensus: &Consensus, links: &Arc<Links>, on_fatal: &OnFatal) -> Self {
+        let applied = Arc::clone(&consensus.applied);
+        Self {
+            batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), links.me().lease, on_fatal),
+            forwarder: Forwarder::start(Arc::clone(links), on_fatal),
+            barriers: Rounds::default(),
+            confirmations: Rounds::default(),
+            membership_change: tokio::sync::Mutex::default(),
+        }
+    }
+}

@@ -45,7 +45,7 @@ pub struct UnreadableAppend {
 /// until it is cancelled.
 pub async fn raise_rules(cluster: Cluster) {
     // At once after the birth: until a cluster has an instance id, nobody can tell it from another one.
-    let mut applied = cluster.inner.shared.watch_index();
+    let mut applied = cluster.consensus.applied.watch_index();
     if applied.wait_for(|_| cluster.read(|state| state.identity().is_some())).await.is_err() {
         return;
     }
@@ -130,7 +130,7 @@ impl Cluster {
         if current() >= needed || self.read(|state| state.identity().is_none()) {
             return Ok(());
         }
-        let mut applied = self.inner.shared.watch_index();
+        let mut applied = self.consensus.applied.watch_index();
         let raised = applied.wait_for(|_| current() >= needed);
         let until = deadline.min(Instant::now() + RULES_WAIT);
         if tokio::time::timeout_at(until, raised).await.is_ok_and(|raised| raised.is_ok()) {

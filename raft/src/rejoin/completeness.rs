@@ -5,17 +5,9 @@
 //! off loses that certainty, and has it again with the next lease.
 
 use super::acked::Floors;
-use super::incarnations::BootRefusal;
 use crate::clock::Instant;
-use crate::cluster::Cluster;
-use crate::election::Answer;
-use crate::peer::error::CallError;
-use crate::peer::latency::Work;
-use crate::peer::wire::{self, Holdings};
+use crate::election::messages::Answer;
 use crate::quorum::is_quorum;
-use crate::types::Member;
-use consigner_base::time::now_ms;
-use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -113,56 +105,5 @@ impl Witness {
         if !configs.iter().all(can_agree) {
             seen.complete = Some(complete.max(asked));
         }
-    }
-}
-
-/// Looks at the other voters until it is cancelled.
-pub async fn watch_voters(cluster: Cluster) {
-    let pause = cluster.inner.lease.length() / LOOKS_PER_LEASE;
-    loop {
-        if !cluster.inner.entry.is_open() {
-            // A start that was not let in says hello and nothing else: a member would take it for one that was.
-            tokio::time::sleep(pause).await;
-            continue;
-        }
-        let metrics = cluster.raft().metrics();
-        let membership = metrics.borrow().membership_config.membership().clone();
-        let (me, asked) = (cluster.node_id(), Instant::now());
-        let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
-        let looks = others.into_iter().filter_map(|node| {
-            let (member, cluster) = (membership.get_node(&node)?.clone(), &cluster);
-            Some(async move { (node, cluster.look_at_voter(node, &member, pause).await) })
-        });
-        let sights = futures::future::join_all(looks).await.into_iter().collect();
-        cluster.inner.witness.look(membership.get_joint_config(), me, asked, &sights);
-        tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
-    }
-}
-
-impl Cluster {
-    async fn look_at_voter(&self, node: u64, member: &Member, least: Duration) -> Sight {
-        // Two looks must fit into what this node may miss.
-        let deadline = self.inner.links.paces.patience(node, Work::None, least).min(least * 2);
-        let answered: Result<Answer, _> = self.inner.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
-        match answered {
-            Ok(answer) => Sight::of(node, &answer, &self.inner.floors),
-            Err(error) if error.is_refused() => Sight::Closed,
-            Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
-            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
-            Err(CallError::Channel { .. }) => Sight::Silent,
-            Err(
-                CallError::Refused { .. }
-                | CallError::Expelled { .. }
-                | CallError::Stranger { .. }
-                | CallError::Decode { .. },
-            ) => Sight::Refused,
-        }
-    }
-
-    /// What this node tells one that has started.
-    pub(crate) fn holdings(&self) -> Holdings {
-        let is_floor_due = self.inner.floor.is_due();
-        let is_complete = self.inner.entry.is_open() && !is_floor_due && self.inner.witness.is_complete();
-        Holdings { last: self.disk_position().0, is_complete, is_floor_due, clock_ms: now_ms() }
     }
 }

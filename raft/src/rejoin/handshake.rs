@@ -3,33 +3,26 @@
 //! Two rounds: the first only asks, so that a copy that somebody refuses has taken the original's place nowhere; the second
 //! is remembered. Afterwards members that were away are told as they come back. No leader is needed.
 
-use super::EntryGate;
 use super::acked::Behind;
 use super::admission::{Admission, Heard, Holdings, judge};
-use super::incarnations::{BootRefusal, Known};
 use super::quorum::Electorate;
 use super::round::{Answer, Round, is_apart, unsure};
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
-use crate::consensus::raft_types::Vote;
 use crate::peer::error::CallError;
-use crate::peer::guard::Admitted;
-use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
+use crate::rejoin::guard::{AcceptRestartError, Claim};
+use crate::rejoin::round::{HEARD_MAX, HELLO_DEADLINE, Said, judge_behind, sum_up};
 use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// How long a member may take to answer: a look at the caller's address and a disk write. Distance comes on top,
-/// here and below.
-pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
 /// How long whoever serves at a member's address may take to say which start it is.
 pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
@@ -47,9 +40,6 @@ pub const TELL_EVERY: Duration = Duration::from_secs(1);
 /// the present leader calls, every heartbeat (see [`Refusal::Outgrown`]).
 const LISTEN: Duration = Duration::from_millis(500);
 
-/// How far apart the clocks of members that ran on may be.
-const CLOCKS_AGREE: Duration = Duration::from_secs(2);
-
 /// How long the only voter waits for learners that give no answer: one of them may know that it votes by now.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 
@@ -57,25 +47,19 @@ const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 /// is what a validator loses at most.
 const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
-/// How long what a member said of its disk counts after it has gone silent.
-const HEARD_MAX: Duration = Duration::from_secs(10);
-
-/// What each member said of its disk, and when.
-pub type Said = BTreeMap<u64, (clock::Instant, Holdings)>;
-
 /// Asks to be let in, then keeps telling those who were away. Runs until it is cancelled.
 pub async fn introduce(cluster: Cluster, electorate: Electorate) {
     cluster.compare_network_at_start().await;
-    if !cluster.inner.entry.is_open() {
+    if !cluster.rejoin.guard.is_open() {
         if electorate.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(LISTEN).await;
             if cluster.nobody_objects(&electorate).await && cluster.is_alone().await {
-                cluster.inner.entry.open(None);
+                cluster.rejoin.guard.open(None);
             }
         } else {
             cluster.seek_entry(&electorate).await;
         }
-        if cluster.inner.entry.is_open() {
+        if cluster.rejoin.guard.is_open() {
             cluster.entered();
         }
     }
@@ -88,11 +72,11 @@ impl Cluster {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
         let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut known = Said::new();
-        let was_floor_due = self.inner.floor.is_due();
+        let was_floor_due = self.floor.is_due();
         // The first and the latest round in which nobody could know.
         let mut unknown: Option<(Instant, Instant)> = None;
         let mut silent = BTreeSet::new();
-        while !self.inner.entry.is_open() && !self.inner.entry.is_expelled() {
+        while !self.rejoin.guard.is_open() && !self.rejoin.guard.is_expelled() {
             let (round, heard) = self.ask_to_enter(electorate, &mut known, false).await;
             let admission = judge(electorate.configs(), self.node_id(), &heard);
             // A few lost answers do not restart the countdown.
@@ -102,7 +86,7 @@ impl Cluster {
             };
             let waited = unknown.filter(|_| admission == Admission::Unknown).map(|(since, _)| since.elapsed());
             // A member that has demanded a floor meanwhile has done the waiting for all.
-            let is_floor_due = self.inner.floor.is_due() && !was_floor_due;
+            let is_floor_due = self.floor.is_due() && !was_floor_due;
             let is_tired = waited.is_some_and(|waited| waited >= UNKNOWN_MAX || is_floor_due);
             // Who is merely slow may be the one that objects: it is asked twice before this start is remembered anywhere.
             let is_heard = round.silent.keys().all(|node| silent.contains(node));
@@ -126,9 +110,9 @@ impl Cluster {
             if pause >= PAUSE_MAX {
                 tracing::warn!(reason, "not let in yet");
             }
-            self.inner.entry.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
+            self.rejoin.guard.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
             // News, the operator's word among them, cut the pause short.
-            drop(tokio::time::timeout(pause, self.inner.entry.news.notified()).await);
+            drop(tokio::time::timeout(pause, self.rejoin.guard.news.notified()).await);
         }
     }
 
@@ -146,24 +130,24 @@ impl Cluster {
             round.take(id, answer);
             known.extend(held.map(|held| (id, (clock::Instant::now(), held))));
         }
-        let heard = sum_up(&self.inner.entry, &round, known);
+        let heard = sum_up(&self.rejoin.guard, &round, known);
         (round, heard)
     }
 
     async fn enter(&self, electorate: &Electorate, reach: Option<LogPosition>, heard: &Heard) -> bool {
         // Whoever goes by a disk for which a floor is due needs it no less. What only this node has left undone lies in the
         // past, if others held every record all the time: it stays as it is.
-        let is_floor_due = heard.holdings.values().any(|held| held.is_floor_due)
-            || self.inner.floor.is_due() && !heard.is_nothing_lost();
+        let is_floor_due =
+            heard.holdings.values().any(|held| held.is_floor_due) || self.floor.is_due() && !heard.is_nothing_lost();
         if is_floor_due && !self.demand_floor_with(electorate, heard).await {
             return false;
         }
-        if self.inner.wal.last() >= reach {
+        if self.consensus.wal.last() >= reach {
             // Nobody holds more: whoever starts next may go by this node's disk.
-            self.inner.witness.complete(clock::Instant::now());
+            self.rejoin.witness.complete(clock::Instant::now());
         }
         tracing::info!(by = ?heard.welcomed, "the members vouch for this node's disk");
-        self.inner.entry.open(reach);
+        self.rejoin.guard.open(reach);
         true
     }
 
@@ -179,7 +163,7 @@ impl Cluster {
             "going on although records may be lost: validators sign from the next epoch on; if a disk was put back, keys that \
              were deleted since may be there again: see `consigner keys list`"
         );
-        self.inner.entry.open(None);
+        self.rejoin.guard.open(None);
         true
     }
 
@@ -201,8 +185,8 @@ impl Cluster {
     }
 
     /// What a member's disk holds; `None` if it does not say.
-    async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
-        let called = self.inner.links.call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE).await;
+    pub(super) async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
+        let called = self.peers.links.call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE).await;
         match called {
             Ok(wire::Holdings { last, is_complete, is_floor_due, clock_ms }) => {
                 let ahead_ms = i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
@@ -221,7 +205,7 @@ impl Cluster {
         let until = tokio::time::Instant::now() + LEARNERS_WAIT;
         loop {
             let round = self.round(electorate, true).await;
-            if round.is_expelled || self.inner.entry.is_expelled() {
+            if round.is_expelled || self.rejoin.guard.is_expelled() {
                 return false;
             }
             let is_late = tokio::time::Instant::now() >= until;
@@ -229,7 +213,7 @@ impl Cluster {
                 return true;
             }
             tracing::warn!(reason = round.describe(), "the only voter waits for its learners");
-            self.inner.entry.wait(round.describe(), round.silent.into_keys().collect(), !round.held_back.is_empty());
+            self.rejoin.guard.wait(round.describe(), round.silent.into_keys().collect(), !round.held_back.is_empty());
             tokio::time::sleep(PAUSE_MAX).await;
         }
     }
@@ -245,19 +229,19 @@ impl Cluster {
     }
 
     async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
-        let (last, term_asked) = self.disk_position();
+        let (last, term_asked) = self.consensus.disk_position();
         let question = Hello { last, term: term_asked, register };
-        let deadline = HELLO_DEADLINE + self.inner.links.probes.round_trip(node) * 2;
-        let called = self.inner.links.call((node, member), wire::HELLO, &question, deadline).await;
+        let deadline = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
+        let called = self.peers.links.call((node, member), wire::HELLO, &question, deadline).await;
         match called {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
             Ok(Greeting::Behind { floor, term, reason }) => {
                 // What was asked may have been overtaken on its way; this disk as it is now decides.
-                let last = self.disk_position().0;
-                let vote = log_store::read_vote(&self.inner.wal).ok().flatten().unwrap_or_default();
+                let last = self.consensus.disk_position().0;
+                let vote = log_store::read_vote(&self.consensus.wal).ok().flatten().unwrap_or_default();
                 let answer = judge_behind((node, Behind { floor, term }), term_asked, (last, vote), reason.clone());
                 if matches!(answer, Answer::Expelled) {
-                    self.inner.links.expelled(node, &reason);
+                    self.peers.links.expelled(node, &reason);
                 }
                 answer
             }
@@ -285,80 +269,71 @@ impl Cluster {
     /// Takes over the starts that a member knows.
     async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
         let me = self.node_id();
-        self.guard().learn_members(from, welcome.members);
-        let members: BTreeSet<u64> = self.known_members().into_keys().collect();
+        self.peers.guard.learn_members(from, welcome.members);
+        let members: BTreeSet<u64> = self.consensus.members().into_keys().collect();
         let boots: Vec<(u64, Boot)> = welcome
             .boots
             .iter()
             .filter(|(node, ..)| *node != me && members.contains(node))
             .filter_map(|(node, incarnation, tag)| Some((*node, Boot::parse(incarnation, tag)?)))
             .collect();
-        let book = std::sync::Arc::clone(&self.inner.boots);
+        let book = std::sync::Arc::clone(&self.rejoin.boots);
         match tokio::task::spawn_blocking(move || book.learn(boots)).await {
             Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
-                self.stop_for(&error);
+                self.tasks.stop_for(&error);
                 Answer::Expelled
             }
             Err(_) => Answer::HeldBack("this node could not take over what a member knows".to_owned()),
         }
     }
 
-    /// How far this disk has come, and in which term it voted last.
-    pub(super) fn disk_position(&self) -> (Option<LogPosition>, u64) {
-        let inner = &self.inner;
-        let applied = *inner.shared.watch_index().borrow();
-        let vote = log_store::read_vote(&inner.wal).ok().flatten();
-        (inner.wal.last().max(applied), vote.map_or(0, |vote| vote.leader_id().term))
-    }
-
     /// Tells members that were away, that came later, or that started anew. Runs until it is cancelled.
     async fn keep_told(&self) {
         let (mut told, mut lags_since) = (BTreeSet::new(), None);
         loop {
-            if self.inner.entry.is_expelled() {
+            if self.rejoin.guard.is_expelled() {
                 return;
             }
             lags_since = self.look_at_reach(lags_since).await;
-            for node in self.inner.entry.take_to_tell() {
+            for node in self.rejoin.guard.take_to_tell() {
                 told.remove(&node);
             }
-            if self.lease_is_alive() {
+            if self.liveness.lease.is_alive() {
                 // A leader has brought its log: nobody's word counts any more.
-                self.inner.entry.forget_claim();
-                self.guard().forget_told();
+                self.rejoin.guard.forget_claim();
+                self.peers.guard.forget_told();
             }
-            if self.inner.entry.take_tell_all() {
+            if self.rejoin.guard.take_tell_all() {
                 told.clear();
             }
-            let mut members = self.guard().told_members();
-            members.extend(self.known_members());
+            let mut members = self.peers.guard.told_members();
+            members.extend(self.consensus.members());
             let away = members.iter().filter(|(node, _)| **node != self.node_id() && !told.contains(*node));
             let asked = away.map(|(node, member)| async move {
                 let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
                 (is_welcome && self.tell_members(*node, member).await).then_some(*node)
             });
             told.extend(futures::future::join_all(asked).await.into_iter().flatten());
-            drop(tokio::time::timeout(TELL_EVERY, self.inner.entry.news.notified()).await);
+            drop(tokio::time::timeout(TELL_EVERY, self.rejoin.guard.news.notified()).await);
         }
     }
 
     /// Whoever held what this node must reach may be gone for good, and nobody left can lead: then it goes on as if nobody
     /// had known. Answers since when that is so.
     async fn look_at_reach(&self, since: Option<Instant>) -> Option<Instant> {
-        if self.inner.entry.reaches(self.inner.wal.last()) {
+        if self.rejoin.guard.reaches(self.consensus.wal.last()) {
             self.entered();
         }
         // Catching up may take long, and there is no lease before it ends.
-        if !self.inner.entry.lags(self.inner.wal.last()) || self.elections().hears_leader() {
+        if !self.rejoin.guard.lags(self.consensus.wal.last()) || self.liveness.elections.hears_leader() {
             return None;
         }
         let since = since.unwrap_or_else(Instant::now);
         if since.elapsed() < UNKNOWN_MAX {
             return Some(since);
         }
-        let electorate =
-            Electorate::from_membership(self.node_id(), self.raft().metrics().borrow().membership_config.membership());
+        let electorate = Electorate::from_membership(self.node_id(), &self.consensus.membership());
         let (_, heard) = self.ask_to_enter(&electorate, &mut Said::new(), false).await;
         if !electorate.is_enough(&heard.welcomed) {
             // This node may be the one that is cut off.
@@ -366,129 +341,45 @@ impl Cluster {
         }
         if self.demand_floor_with(&electorate, &heard).await {
             tracing::error!("the member with the newest log is gone: validators sign from the next epoch on");
-            self.inner.entry.open(None);
+            self.rejoin.guard.open(None);
             return None;
         }
         Some(since)
     }
 
-    /// The members as Raft goes by them now.
-    #[must_use]
-    pub fn known_members(&self) -> BTreeMap<u64, Member> {
-        let metrics = self.raft().metrics();
-        let now = metrics.borrow();
-        now.membership_config.membership().nodes().map(|(id, member)| (*id, member.clone())).collect()
-    }
-
     /// The gate is open.
     pub(super) fn entered(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
-        if self.timing().election == Election::Builtin && !self.inner.entry.lags(self.inner.wal.last()) {
-            self.raft().runtime_config().elect(true);
+        if self.liveness.timing.election == Election::Builtin && !self.rejoin.guard.lags(self.consensus.wal.last()) {
+            self.consensus.raft.runtime_config().elect(true);
         }
     }
 
-    /// Answers a node that asks to be let in.
-    pub(crate) async fn greet(&self, from: Admitted, hello: Hello) -> Result<Greeting, Refusal> {
-        let node = from.node;
-        // A node that knows no membership has nothing to hold against anybody, and nothing to remember.
-        let Some(member) = self.guard().member(node) else { return Ok(Greeting::Welcome(self.welcome())) };
-        self.inner.entry.hear(node, hello.last);
-        let known = self.inner.boots.judge(node, &from.boot, &member.incarnation)?;
-        // Also of a start that is known: another member may have told of it, who knew no better.
-        let noted = self.read(|state| state.position_of(node));
-        let behind = self.inner.floors.behind(node, noted, hello.term);
-        if behind.holds(hello.last, hello.term) {
-            let reason = Refusal::RolledBack { node, last: hello.last, term: hello.term, behind }.to_string();
-            if known == Known::Same && hello.term >= behind.term {
-                // In a task of its own: the refusal must not wait for it.
-                tokio::spawn(self.clone().report_unless_overtaken((node, member), behind.floor, reason.clone()));
-            } else {
-                report_rollback(&reason);
-            }
-            return Ok(Greeting::Behind { floor: behind.floor, term: behind.term, reason });
+    /// Lets this node take part although too few members answer to vouch for its disk: the operator vouches. To be
+    /// audited. Members that come back later still judge it, and stop it if its disk went back.
+    ///
+    /// Answers the members, by node id, that gave no answer, and whom this node follows to a newer membership.
+    ///
+    /// # Errors
+    /// [`AcceptRestartError`]; what a member that answers has refused is not overridden.
+    pub fn accept_restart(&self) -> Result<(BTreeSet<u64>, Option<Claim>), AcceptRestartError> {
+        let (silent, claim) = self.rejoin.guard.accept()?;
+        if let Some(Claim { by, members, .. }) = &claim {
+            // This disk lacks what was agreed while the node was away.
+            self.peers.guard.learn_members(*by, members.clone());
+        } else {
+            // Whoever starts next may go by this node's disk.
+            self.rejoin.witness.complete(clock::Instant::now());
         }
-        if known == Known::Same {
-            return Ok(Greeting::Welcome(self.welcome()));
-        }
-        if !hello.register {
-            let deadline = WHO_DEADLINE + self.inner.links.probes.round_trip(node);
-            let serving = self.inner.links.who((node, &member), deadline).await.ok();
-            return match serving.filter(|serving| *serving != from.boot) {
-                Some(_) => Err(Refusal::TwoStarts { node, address: member.peer_addr }),
-                None => Ok(Greeting::Welcome(self.welcome())),
-            };
-        }
-        let (book, boot) = (std::sync::Arc::clone(&self.inner.boots), from.boot);
-        let remembered = tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation)).await;
-        match remembered {
-            Ok(remembered) => remembered?,
-            Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),
-        }
-        tracing::info!(node, start = boot.counter, "a node was let in");
-        // It may have forgotten this node's start, or never heard of it.
-        self.inner.entry.tell_again(node);
-        Ok(Greeting::Welcome(self.welcome()))
+        let follows = claim.as_ref().map(|claim| claim.by);
+        tracing::warn!(?silent, ?follows, "this node takes part by the operator's word");
+        self.entered();
+        Ok((silent, claim))
     }
 
-    /// The hello of a running node may be overtaken by its next acknowledgement. That is no reason to call an operator.
-    async fn report_unless_overtaken(self, (node, member): (u64, Member), floor: Option<LogPosition>, reason: String) {
-        if self.ask_holdings(node, &member).await.is_none_or(|held| held.last < floor) {
-            report_rollback(&reason);
-        }
-    }
-
-    fn welcome(&self) -> Welcome {
-        Welcome { boots: self.inner.boots.all(), members: self.known_members() }
-    }
-}
-
-/// What a round found, with what was heard a moment before.
-pub fn sum_up(entry: &EntryGate, round: &Round, known: &mut Said) -> Heard {
-    // Who asked and was refused may be gone by now; what its disk held is known all the same.
-    for (id, (at, last)) in &entry.lock().heard {
-        known.entry(*id).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
-    }
-    // Later it may have taken part in what this node did not see.
-    known.retain(|_, (at, _)| at.elapsed() < HEARD_MAX);
-    let is_refused = round.is_expelled || !round.held_back.is_empty();
-    let mut holdings: BTreeMap<u64, Holdings> = known.iter().map(|(id, (_, held))| (*id, *held)).collect();
-    doubt_clocks(&mut holdings);
-    Heard { welcomed: round.welcomed.clone(), is_refused, holdings }
-}
-
-/// What follows when member `node` says that this disk is behind.
-pub fn judge_behind(
-    (node, behind): (u64, Behind),
-    term_asked: u64,
-    (last, vote): (Option<LogPosition>, Vote),
-    reason: String,
-) -> Answer {
-    let here = vote.leader_id();
-    if here.term > term_asked {
-        // Another leader may lawfully have taken back what was acknowledged in that term.
-        return Answer::HeldBack(reason);
-    }
-    // Two nodes can lead in one term, one after the other: what this node had acknowledged to the first, the second may
-    // lawfully have taken back.
-    if behind.floor.is_some_and(|floor| (floor.term, floor.node) == (here.term, node)) && here.node_id > node {
-        return Answer::Silent(reason);
-    }
-    if behind.holds(last, here.term) { Answer::Expelled } else { Answer::HeldBack(reason) }
-}
-
-fn report_rollback(reason: &str) {
-    metrics::counter!("consigner_peer_boot_refusals_total", "reason" => "rolled_back").increment(1);
-    tracing::error!(reason, "a node is not let in");
-}
-
-/// Who lives in another time may have been put back, and does not know what happened since: unless another member lives in
-/// the same, and it is this node's clock that is wrong.
-fn doubt_clocks(holdings: &mut BTreeMap<u64, Holdings>) {
-    let most = i64::try_from((CLOCKS_AGREE + HELLO_DEADLINE).as_millis()).unwrap_or(i64::MAX);
-    let clocks: Vec<(u64, i64)> = holdings.iter().map(|(node, held)| (*node, held.ahead_ms)).collect();
-    for (node, held) in holdings {
-        let agrees = |(other, ahead): &(u64, i64)| other != node && (ahead - held.ahead_ms).abs() <= most;
-        held.is_complete &= held.ahead_ms.abs() <= most || clocks.iter().any(agrees);
+    /// What this node waits for before it takes part as who it was; `None` when it does.
+    #[must_use]
+    pub fn entry_waits_for(&self) -> Option<String> {
+        self.rejoin.guard.waits_for()
     }
 }

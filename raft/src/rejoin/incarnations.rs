@@ -3,7 +3,6 @@
 //! In: the start that a caller, or an answer, names. Out: it is the one that was let in, or it may ask to be, or why not.
 //! Deliberately absent: positions ([`super::acked`]): this tells disks and processes apart, not how old they are.
 
-use super::way_out;
 use consigner_storage::{Boot, PeerBook};
 use std::collections::BTreeMap;
 use std::io;
@@ -208,4 +207,12 @@ pub fn is_news(node: u64, told: &Boot, known: Option<&Boot>) -> bool {
 /// Whether a start was seen to make a call that it has yet to make: its machine was put back with its memory.
 pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
     seen >= next && seen_start == start
+}
+
+/// What to do with a node that must not go on as who it was.
+pub fn way_out(node: u64) -> String {
+    format!(
+        "keep its data directory aside, give it a new one, a new id and a join token (`consigner cluster join-token --id \
+         NEW_ID`), start it, and `consigner cluster replace --id {node} --with NEW_ID`"
+    )
 }

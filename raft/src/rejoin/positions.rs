@@ -61,14 +61,11 @@ impl Cluster {
     /// Every member's newest committed position, as far as it was acknowledged to this leader; its own too.
     fn acknowledged_positions(&self) -> Positions {
         let me = self.node_id();
-        let members = self
-            .inner
-            .shared
-            .read_standing(|_, standing| standing.membership.nodes().map(|(id, _)| *id).collect::<Vec<_>>());
+        let members = self.consensus.applied_members();
         let of = |node: u64| {
-            if node == me { self.inner.wal.committed() } else { self.inner.floors.committed(node) }
+            if node == me { self.consensus.wal.committed() } else { self.rejoin.floors.committed(node) }
         };
-        members.into_iter().filter_map(|node| Some((node, acked::noted(of(node)?)))).collect()
+        members.into_keys().filter_map(|node| Some((node, acked::noted(of(node)?)))).collect()
     }
 }
 

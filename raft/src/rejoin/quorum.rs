@@ -42,7 +42,7 @@ impl Electorate {
 
     /// Out of one membership.
     pub fn from_membership(me: u64, membership: &openraft::Membership<u64, Member>) -> Self {
-        let members = membership.nodes().map(|(id, member)| (*id, member.clone())).collect();
+        let members = raft_types::nodes(membership);
         Self { me, configs: membership.get_joint_config().clone(), members, noted: BTreeMap::new() }
     }
 

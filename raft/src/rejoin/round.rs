@@ -1,9 +1,28 @@
 //! One round of asking to be let in, and how it is told to people.
 
 use super::admission::Holdings;
+use crate::clock;
+use crate::consensus::raft_types::Vote;
 use crate::due_floor::CLOCKS_APART_MAX;
+use crate::rejoin::acked::Behind;
+use crate::rejoin::admission::Heard;
+use crate::rejoin::guard::EntryGate;
+use consigner_storage::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// How long a member may take to answer: a look at the caller's address and a disk write. Distance comes on top,
+/// here and below.
+pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
+
+/// How far apart the clocks of members that ran on may be.
+const CLOCKS_AGREE: Duration = Duration::from_secs(2);
+
+/// How long what a member said of its disk counts after it has gone silent.
+pub const HEARD_MAX: Duration = Duration::from_secs(10);
+
+/// What each member said of its disk, and when.
+pub type Said = BTreeMap<u64, (clock::Instant, Holdings)>;
 
 /// What one member answered.
 pub enum Answer {
@@ -74,4 +93,49 @@ pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) 
         format!("its clock differs from that of node {}: set the clocks, or start the silent members", apart.join(", "))
     };
     format!("{reason}; nobody who answers can know whether records are lost: {next}")
+}
+
+/// What a round found, with what was heard a moment before.
+pub fn sum_up(entry: &EntryGate, round: &Round, known: &mut Said) -> Heard {
+    // Who asked and was refused may be gone by now; what its disk held is known all the same.
+    for (id, (at, last)) in &entry.heard() {
+        known.entry(*id).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
+    }
+    // Later it may have taken part in what this node did not see.
+    known.retain(|_, (at, _)| at.elapsed() < HEARD_MAX);
+    let is_refused = round.is_expelled || !round.held_back.is_empty();
+    let mut holdings: BTreeMap<u64, Holdings> = known.iter().map(|(id, (_, held))| (*id, *held)).collect();
+    doubt_clocks(&mut holdings);
+    Heard { welcomed: round.welcomed.clone(), is_refused, holdings }
+}
+
+/// What follows when member `node` says that this disk is behind.
+pub fn judge_behind(
+    (node, behind): (u64, Behind),
+    term_asked: u64,
+    (last, vote): (Option<LogPosition>, Vote),
+    reason: String,
+) -> Answer {
+    let here = vote.leader_id();
+    if here.term > term_asked {
+        // Another leader may lawfully have taken back what was acknowledged in that term.
+        return Answer::HeldBack(reason);
+    }
+    // Two nodes can lead in one term, one after the other: what this node had acknowledged to the first, the second may
+    // lawfully have taken back.
+    if behind.floor.is_some_and(|floor| (floor.term, floor.node) == (here.term, node)) && here.node_id > node {
+        return Answer::Silent(reason);
+    }
+    if behind.holds(last, here.term) { Answer::Expelled } else { Answer::HeldBack(reason) }
+}
+
+/// Who lives in another time may have been put back, and does not know what happened since: unless another member lives in
+/// the same, and it is this node's clock that is wrong.
+fn doubt_clocks(holdings: &mut BTreeMap<u64, Holdings>) {
+    let most = i64::try_from((CLOCKS_AGREE + HELLO_DEADLINE).as_millis()).unwrap_or(i64::MAX);
+    let clocks: Vec<(u64, i64)> = holdings.iter().map(|(node, held)| (*node, held.ahead_ms)).collect();
+    for (node, held) in holdings {
+        let agrees = |(other, ahead): &(u64, i64)| other != node && (ahead - held.ahead_ms).abs() <= most;
+        held.is_complete &= held.ahead_ms.abs() <= most || clocks.iter().any(agrees);
+    }
 }

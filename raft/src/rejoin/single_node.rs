@@ -30,13 +30,13 @@ impl Cluster {
     /// histories are raised first.
     pub(super) async fn is_alone(&self) -> bool {
         let node = self.node_id();
-        let own_address = &self.inner.member.peer_addr;
+        let own_address = &self.local.member.peer_addr;
         // On a machine with another address the disk may be a copy, whose original is just starting again.
-        let known = self.guard().member(node).filter(|known| known.peer_addr != *own_address);
+        let known = self.peers.guard.member(node).filter(|known| known.peer_addr != *own_address);
         let way_out = format!("when that one is gone for good, `consigner cluster accept-restart --id {node}`");
         let begun = Instant::now();
-        let mut is_copy = self.inner.floor.is_due();
-        while !self.inner.entry.is_expelled() && !self.inner.entry.is_open() {
+        let mut is_copy = self.floor.is_due();
+        while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_open() {
             let original = self.find_original(known.as_ref()).await;
             is_copy |= original != Original::Silent;
             if !is_copy && (known.is_none() || begun.elapsed() >= RESTART_MAX) {
@@ -54,26 +54,26 @@ impl Cluster {
                         format!("this disk is a copy, and another machine signed with it; {way_out}")
                     }
                 };
-                if self.inner.entry.waits_for().as_ref() != Some(&reason) {
+                if self.rejoin.guard.waits_for().as_ref() != Some(&reason) {
                     tracing::error!(reason, "this node takes no part");
                 }
-                self.inner.entry.wait(reason, BTreeSet::new(), is_held_back);
+                self.rejoin.guard.wait(reason, BTreeSet::new(), is_held_back);
             }
-            drop(tokio::time::timeout(TELL_EVERY, self.inner.entry.news.notified()).await);
+            drop(tokio::time::timeout(TELL_EVERY, self.rejoin.guard.news.notified()).await);
         }
-        self.inner.entry.is_open()
+        self.rejoin.guard.is_open()
     }
 
     /// Looks at this node's own address, and at the one that its disk knows.
     async fn find_original(&self, known: Option<&Member>) -> Original {
-        let me = self.inner.links.me();
-        let member = &self.inner.member;
-        let serving = self.inner.links.who((me.node_id, member), WHO_DEADLINE).await.ok();
+        let me = self.peers.links.me();
+        let member = &self.local.member;
+        let serving = self.peers.links.who((me.node_id, member), WHO_DEADLINE).await.ok();
         if serving.is_some_and(|serving| serving != me.boot) {
             return Original::Serves(member.peer_addr.clone());
         }
         let Some(known) = known else { return Original::Silent };
-        match self.inner.links.who((me.node_id, known), FAR_DEADLINE).await.ok() {
+        match self.peers.links.who((me.node_id, known), FAR_DEADLINE).await.ok() {
             Some(serving) if serving == me.boot => Original::Silent,
             Some(_) => Original::Serves(known.peer_addr.clone()),
             // It may be frozen, or not know this machine's certificate.

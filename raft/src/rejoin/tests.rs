@@ -1,14 +1,14 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::acked::{Behind, Floors, noted};
+use super::guard::{AcceptRestartError, EntryGate};
 use super::quorum::Electorate;
-use super::*;
 use crate::consensus::raft_types::{self, Entry, StoredMembership};
 use crate::types::Member;
 use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::{Disk as _, LogPosition, SimDisk};
 use openraft::{CommittedLeaderId, EntryPayload, LogId, Membership};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 

@@ -4,8 +4,6 @@
 //! the content of a backup (form: [`consigner_storage::backup`]), and back with every check that it allows. Deliberately
 //! absent: encryption and files, which are the operator's side of the call.
 
-use crate::cluster::{Cluster, Unavailable};
-use crate::consensus::raft_types;
 use consigner_rules::codec::{self, DecodeError};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::state::CorruptRecord;
@@ -14,7 +12,6 @@ use consigner_storage::LogPosition;
 use consigner_storage::backup::{self, ContentError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// What a backup says about itself; written into it, and compared with it when it is read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,20 +82,6 @@ impl Maxima {
     }
 }
 
-/// Why a node makes no backup.
-#[derive(Debug, thiserror::Error)]
-pub enum BackupError {
-    /// Nothing to back up.
-    #[error("the cluster is not initialised yet")]
-    NotInitialised,
-    /// No leader confirmed that this node has everything.
-    #[error(transparent)]
-    Unavailable(#[from] Unavailable),
-    /// A bug.
-    #[error("making the backup panicked")]
-    Panicked,
-}
-
 /// Why the content of a backup is not used.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadBackupError {
@@ -114,50 +97,6 @@ pub enum ReadBackupError {
     /// The parts do not belong together.
     #[error("the backup does not hold what it says about itself: {0}")]
     Mismatch(String),
-}
-
-impl Cluster {
-    /// The content of a backup that covers everything acknowledged before the call. `now_ms` is written into it.
-    ///
-    /// # Errors
-    /// [`BackupError`].
-    pub async fn backup(&self, now_ms: u64, deadline: Duration) -> Result<(BackupSummary, Vec<u8>), BackupError> {
-        self.barrier(deadline).await?;
-        let (state, standing) = self.inner.shared.read_standing(|state, standing| (state.clone(), standing.clone()));
-        let identity = state.identity().cloned().ok_or(BackupError::NotInitialised)?;
-        let membership = standing.membership.membership();
-        let voters: Vec<u64> = membership.voter_ids().collect();
-        let members = membership.nodes().map(|(id, member)| {
-            let member = BackupMember {
-                name: member.name.clone(),
-                peer_addr: member.peer_addr.clone(),
-                api_url: member.api_url.clone(),
-                voter: voters.contains(id),
-            };
-            (*id, member)
-        });
-        let mut summary = BackupSummary {
-            identity,
-            position: standing.applied.as_ref().map(raft_types::position),
-            digest: state.digest(),
-            rules_version: state.rules_version(),
-            members: members.collect(),
-            node: self.node_id(),
-            taken_at_ms: now_ms,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            records: 0,
-            keys: state.keys().count() as u64,
-            maxima: Maxima::default(),
-        };
-        let encoded = tokio::task::spawn_blocking(move || {
-            summary.records = state.records().count() as u64;
-            summary.maxima = Maxima::of(&state);
-            let records = state.records().map(|record| (record.key, record.value));
-            let content = backup::encode(&codec::encode(&summary), records);
-            (summary, content)
-        });
-        encoded.await.map_err(|_| BackupError::Panicked)
-    }
 }
 
 /// Reads the content of a backup and compares it with what it says about itself.

@@ -16,6 +16,7 @@ pub(crate) mod old_members;
 mod source;
 #[cfg(test)]
 mod survivor_tests;
+pub(crate) mod take_backup;
 #[cfg(test)]
 mod tests;
 mod write;

@@ -6,7 +6,6 @@ use crate::peer::error::CallError;
 use crate::peer::link::channel_to;
 use crate::peer::wire;
 use crate::restore::{ClockBehind, check_clock};
-use crate::types::Member;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;
@@ -138,7 +137,7 @@ impl Cluster {
         // A cluster that an older binary restored has no note.
         let Some(restored) = self.restored().await? else { return Ok(()) };
         check_clock(&restored, now_ms)?;
-        let links = &self.inner.links;
+        let links = &self.peers.links;
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
     }
 
@@ -155,7 +154,7 @@ impl Cluster {
 
     /// What this node's disk says of the restore.
     pub(crate) async fn restored_here(&self) -> io::Result<Option<Restored>> {
-        let recovered = self.inner.recovered.lock().ok();
+        let recovered = self.recovered.lock().ok();
         let dir = recovered.and_then(|recovered| Some(recovered.as_ref()?.dir.path().to_path_buf()));
         let Some(dir) = dir else { return Err(io::Error::other("the node is stopping")) };
         tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
@@ -166,12 +165,10 @@ impl Cluster {
         if let Some(restored) = self.restored_here().await? {
             return Ok(Some(restored));
         }
-        let members: Vec<(u64, Member)> = self.inner.shared.read_standing(|_, standing| {
-            let others = standing.membership.nodes().filter(|(id, _)| **id != self.node_id());
-            others.map(|(id, member)| (*id, member.clone())).collect()
-        });
+        let mut members = self.consensus.applied_members();
+        members.remove(&self.node_id());
         let asked = members.iter().map(|(id, member)| async move {
-            (*id, self.inner.links.call::<_, Option<Restored>>((*id, member), wire::RESTORED, &(), DEADLINE).await)
+            (*id, self.peers.links.call::<_, Option<Restored>>((*id, member), wire::RESTORED, &(), DEADLINE).await)
         });
         let mut silent = None;
         for (node, answer) in futures::future::join_all(asked).await {

@@ -3,6 +3,7 @@
 //! In: the applied state and openraft's metrics. Out: [`NodeStatus`]es. Deliberately absent: anything secret.
 
 pub mod description;
+mod readiness;
 pub mod telemetry;
 pub mod warnings;
 
@@ -26,10 +27,10 @@ impl Cluster {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         let ready = self.ready_to_sign();
-        let disk = self.inner.disk.status();
+        let disk = self.disk.status();
         let disk_used_percent = (disk.total_bytes > 0).then_some(disk.used_percent);
         let disk = Some(DiskUse { free_bytes: disk.free_bytes, total_bytes: disk.total_bytes });
-        let paces = &self.inner.links.paces;
+        let paces = &self.peers.links.paces;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let links = self.link_qualities();
         let sound = links.iter().filter(|(_, link)| !link.is_lossy());
@@ -39,26 +40,26 @@ impl Cluster {
             disk_used_percent,
             disk_write_us: paces.usual(self.node_id(), Work::Write).map(micros),
             round_trips_us: sound.filter_map(|(node, link)| Some((*node, micros(link.round_trip?)))).collect(),
-            lease_us: Some(micros(self.inner.lease.length())),
+            lease_us: Some(micros(self.liveness.lease.length())),
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
             warnings: self.warnings().into_values().collect(),
-            network: self.inner.network.own.clone(),
-            ..(self.inner.describe)()
+            network: self.network.own.clone(),
+            ..(self.local.describe)()
         };
-        let (digest, keys, rules, applied) = self.inner.shared.read_standing(|state, standing| {
+        let (digest, keys, rules, applied) = self.consensus.applied.read_standing(|state, standing| {
             let applied = standing.applied.map(|applied| applied.index);
             (state.digest(), state.keys().count(), state.rules_version(), applied)
         });
-        let metrics = self.raft().metrics();
+        let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         NodeStatus {
             id: self.node_id(),
-            member: self.inner.member.clone(),
+            member: self.local.member.clone(),
             role: role(&now),
             term: now.current_term,
             leader: now.current_leader,
             last_log_index: now.last_log_index,
-            commit_index: self.inner.wal.committed().map(|committed| committed.index),
+            commit_index: self.consensus.commit_index(),
             applied_index: applied,
             snapshot_index: now.snapshot.map(|snapshot| snapshot.index),
             digest: digest.to_string(),
@@ -68,23 +69,20 @@ impl Cluster {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             voters: now.membership_config.voter_ids().collect(),
             rules,
-            rules_max: self.inner.rules_max,
-            boot_counter: self.inner.links.me().boot.counter,
+            rules_max: self.local.rules_max,
+            boot_counter: self.peers.links.me().boot.counter,
             learners: now.membership_config.membership().learner_ids().collect(),
             outbox_rows: self.outbox_rows(),
             agrees_to_nothing: self
                 .entry_waits_for()
-                .or_else(|| self.inner.disk.is_starved().then(|| "its disk is full".to_owned())),
+                .or_else(|| self.disk.is_starved().then(|| "its disk is full".to_owned())),
             description,
         }
     }
 
     /// The status of every member, asked over the peer channel; `Err` holds why a member did not answer.
     pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        let members: Vec<(u64, Member)> = self.inner.shared.read_standing(|_, standing| {
-            standing.membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
-        });
-        self.status_of(members).await
+        self.status_of(self.consensus.applied_members()).await
     }
 
     /// The status of these members, and of this node.
@@ -96,7 +94,7 @@ impl Cluster {
             if id == self.node_id() {
                 return (id, Ok(self.status()));
             }
-            let called = self.inner.links.call((id, &member), wire::STATUS, &wire::STATUS_FORM, STATUS_DEADLINE).await;
+            let called = self.peers.links.call((id, &member), wire::STATUS, &wire::STATUS_FORM, STATUS_DEADLINE).await;
             (id, called.map_err(|error| one_line(&error)))
         });
         let mut answers: BTreeMap<_, _> = futures::future::join_all(asked).await.into_iter().collect();

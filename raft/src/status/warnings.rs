@@ -67,16 +67,14 @@ fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap
 impl Cluster {
     /// The link to each other member.
     pub(crate) fn link_qualities(&self) -> BTreeMap<u64, Quality> {
-        let others = self.known_members().into_keys().filter(|node| *node != self.node_id());
-        others.map(|node| (node, self.inner.links.probes.quality(node))).collect()
+        let others = self.consensus.members().into_keys().filter(|node| *node != self.node_id());
+        others.map(|node| (node, self.peers.links.probes.quality(node))).collect()
     }
 
     /// What is too far, lossy, slow or on another fork schedule right now, in words.
     pub(crate) fn warnings(&self) -> BTreeMap<Trouble, String> {
-        let mut all = warnings(&self.link_qualities(), self.inner.links.paces.usual(self.node_id(), Work::Write));
-        all.extend(
-            self.inner.network.differing().iter().map(|(node, how)| (Trouble::OtherNetwork(*node), how.clone())),
-        );
+        let mut all = warnings(&self.link_qualities(), self.peers.links.paces.usual(self.node_id(), Work::Write));
+        all.extend(self.network.differing().iter().map(|(node, how)| (Trouble::OtherNetwork(*node), how.clone())));
         all
     }
 
@@ -87,7 +85,7 @@ impl Cluster {
         let mut published = BTreeMap::new();
         let mut logged = BTreeMap::new();
         let mut presence = Presence::default();
-        while !self.inner.entry.is_expelled() {
+        while !self.rejoin.guard.is_expelled() {
             tokio::select! {
                 Some(probe) = probes.next() => {
                     self.note_probe(probe, &mut presence);
@@ -95,7 +93,7 @@ impl Cluster {
                 }
                 _ = tick.tick() => {}
             }
-            let others = self.known_members().into_iter().filter(|(node, _)| *node != self.node_id());
+            let others = self.consensus.members().into_iter().filter(|(node, _)| *node != self.node_id());
             probes.extend(others.map(|(node, member)| self.probe_link(node, member)));
             // A gauge cannot be removed: those of a member that has left go to zero, so that its alerts end.
             published.values_mut().for_each(|quality| *quality = Quality::default());
@@ -109,7 +107,7 @@ impl Cluster {
     }
 
     async fn probe_link(&self, node: u64, member: Member) -> Probe {
-        let links = &self.inner.links;
+        let links = &self.peers.links;
         let began = Instant::now();
         let probe = async {
             if !links.is_connected(node) {
@@ -126,7 +124,7 @@ impl Cluster {
 
     fn note_probe(&self, probe: Probe, presence: &mut Presence) {
         let Probe { node, member: Member { name, .. }, began, round_trip } = probe;
-        self.inner.links.probes.note(node, round_trip.as_ref().ok().copied());
+        self.peers.links.probes.note(node, round_trip.as_ref().ok().copied());
         match presence.note(node, began, round_trip.as_ref().err()) {
             Some(News::Gone(reason)) => tracing::warn!(reason, "node {node} ({name}) does not answer"),
             Some(News::Back(seconds)) => tracing::info!("node {node} ({name}) answers again after {seconds} s"),

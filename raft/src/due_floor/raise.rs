@@ -1,0 +1,168 @@
+//! Raises the histories to a floor that is due, and tells the other members of it.
+
+use crate::cluster::Cluster;
+use crate::due_floor::{FLOOR_IS_DUE, higher};
+use crate::peer::error::CallError;
+use crate::peer::wire;
+use crate::types::{Leadership, Member};
+use consigner_base::error::one_line;
+use consigner_rules::command::Floor;
+use consigner_rules::state::Validator;
+use consigner_rules::{Command, State};
+use http::StatusCode;
+use std::io;
+use std::time::Duration;
+
+/// How often a node looks whether it leads and has a floor to raise.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// For one chunk of histories, an election included.
+const RAISE_DEADLINE: Duration = Duration::from_secs(20);
+
+/// For a disk write of another member.
+const TELL_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Histories in one proposal.
+const CHUNK: usize = 1_000;
+
+/// Raises histories while this node leads and a floor is due. Runs until it is cancelled.
+pub async fn raise_due_floor(cluster: Cluster) {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let due = cluster.floor.get().filter(|_| cluster.rejoin.guard.is_open());
+        let Some(floor) = due else { continue };
+        if cluster.has_reached(floor) {
+            cluster.floor_is_reached(floor).await;
+            continue;
+        }
+        match cluster.leadership() {
+            Leadership::This => cluster.raise(cluster.read(|state| below(state, floor))).await,
+            // It may not know yet.
+            Leadership::Other { id, member } => drop(cluster.tell_of_floor(id, &member).await),
+            Leadership::Unknown => {}
+        }
+    }
+}
+
+fn is_below(validator: &Validator, floor: Floor) -> bool {
+    let (block, vote) = (validator.history.block, validator.history.attestation);
+    block.is_none_or(|mark| mark.max_slot < floor.slot)
+        || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
+}
+
+/// What raises the validators whose history does not reach the floor.
+fn below(state: &State, floor: Floor) -> Vec<Command> {
+    let names = state.validators().filter(|(_, validator)| is_below(validator, floor)).map(|(name, _)| *name);
+    names.map(|name| Command::ImportHistory(floor.as_import(name))).collect()
+}
+
+impl Cluster {
+    /// Why this node cannot say what was signed last, if it cannot.
+    #[must_use]
+    pub fn lacks_records(&self) -> Option<&'static str> {
+        if self.read(State::awaiting_floor) {
+            return Some(
+                "this cluster was restored, and does not know what was signed after its backup: first set the floor \
+                 (consigner cluster resume)",
+            );
+        }
+        self.floor.is_due().then_some(FLOOR_IS_DUE)
+    }
+
+    /// Whether all histories do. The state says nothing while entries are still to be applied.
+    fn has_reached(&self, floor: Floor) -> bool {
+        self.liveness.lease.is_alive()
+            && !self.read(|state| state.validators().any(|(_, validator)| is_below(validator, floor)))
+    }
+
+    async fn raise(&self, below: Vec<Command>) {
+        tracing::warn!(validators = below.len(), "records may be lost: histories are raised before anything is signed");
+        for chunk in below.chunks(CHUNK) {
+            if let Err(error) = self.propose(chunk.to_vec(), RAISE_DEADLINE).await {
+                tracing::warn!(error = one_line(&error), "histories are not raised yet");
+                return;
+            }
+        }
+    }
+
+    async fn floor_is_reached(&self, floor: Floor) {
+        let cluster = self.clone();
+        if self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.done(floor)).await) {
+            tracing::warn!(
+                slot = floor.slot,
+                epoch = floor.target,
+                "all histories are raised: nothing is signed up to this slot and epoch"
+            );
+        }
+    }
+
+    /// A node that cannot remember what is due must not take part.
+    fn wrote_floor(&self, written: Result<io::Result<()>, tokio::task::JoinError>) -> bool {
+        match written {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => self.tasks.stop_for(&error),
+            Err(panic) => self.tasks.stop_for(&panic),
+        }
+        false
+    }
+
+    /// From now on this node raises the histories to the present before it signs as a leader: durable before anybody relies
+    /// on it. Whether it could.
+    pub(crate) async fn demand_floor(&self) -> bool {
+        let Some(floor) = self.floor.by_clock(1) else {
+            tracing::error!(
+                "the genesis time of the network is not known: set genesis-time, or start the other members"
+            );
+            return false;
+        };
+        self.remember_floor(floor).await
+    }
+
+    async fn remember_floor(&self, floor: Floor) -> bool {
+        let cluster = self.clone();
+        self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await)
+    }
+
+    /// A member says what is due; an older version leaves it to each node's clock. Whether this node sees to it, too.
+    pub(crate) async fn take_floor(&self, floor: Option<Floor>) -> bool {
+        let Some(floor) = floor else { return self.demand_floor().await };
+        if self.has_reached(floor) {
+            return true;
+        }
+        if self.floor.by_clock(3).is_some_and(|most| floor.slot > most.slot) {
+            let slot = floor.slot;
+            tracing::error!(slot, "a member wants histories raised into the future: the clocks differ; set them");
+            return false;
+        }
+        self.remember_floor(floor).await
+    }
+
+    /// Tells a member what is due here. Whether it sees to it; one of an older version cannot, and lets in by its own rule.
+    pub(crate) async fn tell_of_floor(&self, node: u64, member: &Member) -> bool {
+        let Some(floor) = self.floor.get() else { return true };
+        let is_told = match self.peers.links.call((node, member), wire::FLOOR_DUE, &Some(floor), TELL_DEADLINE).await {
+            Ok(is_taken) => is_taken,
+            Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => true,
+            Err(_) => false,
+        };
+        if is_told {
+            self.floor.told().insert(node, floor);
+        }
+        is_told
+    }
+
+    /// Whether a candidate would see the histories raised before it signs. One that ran on may have heard nothing of it: it
+    /// is told, and has this node's vote when it asks again. A vote has no time for a call.
+    pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
+        let Some(floor) = self.floor.get() else { return true };
+        if self.floor.told().get(&candidate).is_some_and(|told| higher(*told, floor) == *told) {
+            return true;
+        }
+        let member = self.consensus.members().remove(&candidate);
+        if let Some(member) = member.or_else(|| self.peers.guard.told_members().remove(&candidate)) {
+            let cluster = self.clone();
+            tokio::spawn(async move { cluster.tell_of_floor(candidate, &member).await });
+        }
+        false
+    }
+}

@@ -1,0 +1,185 @@
+//! The election driver behind its lock, and what follows from its decisions.
+
+use crate::clock;
+use crate::consensus::raft_types::Vote;
+use crate::election::driver::Driver;
+use crate::election::messages::{Action, Answer, Input, Now, Settings};
+use crate::types::{Election, Timing};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// The driver and what it has decided.
+pub struct Elections {
+    driver: Mutex<Driver>,
+    origin: clock::Instant,
+    /// Something happened that the task should look at now.
+    pub(super) news: Notify,
+    /// The leader that this node is, or used to be, stands without a quorum.
+    pub(super) without_quorum: AtomicBool,
+    /// Leadership is on its way to another node: nothing new is proposed meanwhile.
+    pub handing_over: AtomicBool,
+    /// This node stops: it stands no more, whatever else it is told.
+    pub(super) is_leaving: AtomicBool,
+    has_resigned: AtomicBool,
+    pub(super) is_probing: AtomicBool,
+    /// An operator wants this node to lead: it is not moved to a better place.
+    pub is_wanted: AtomicBool,
+    /// When this node last stood for election.
+    stood: Mutex<Option<clock::Instant>>,
+    /// When a quorum last took an append of this leader; at first, when it began to lead.
+    obeyed: Mutex<Option<clock::Instant>>,
+    pub(super) led: watch::Sender<Option<u64>>,
+}
+
+impl Elections {
+    /// Knows nothing yet.
+    pub fn new(me: u64, timing: &Timing) -> Self {
+        let mut seed = [0; 8];
+        // Without randomness the ids alone keep nodes out of step.
+        let seed = if getrandom::fill(&mut seed).is_ok() { u64::from_le_bytes(seed) } else { me.wrapping_mul(7_919) };
+        let settings = Settings {
+            me,
+            silence: timing.lease,
+            lease: timing.voters_faith(),
+            campaigns: timing.election == Election::Driver,
+            seed,
+        };
+        Self {
+            driver: Mutex::new(Driver::new(settings, Duration::ZERO)),
+            origin: clock::Instant::now(),
+            news: Notify::new(),
+            without_quorum: AtomicBool::new(false),
+            handing_over: AtomicBool::new(false),
+            is_leaving: AtomicBool::new(false),
+            has_resigned: AtomicBool::new(false),
+            is_probing: AtomicBool::new(false),
+            is_wanted: AtomicBool::new(false),
+            stood: Mutex::default(),
+            obeyed: Mutex::default(),
+            led: watch::channel(None).0,
+        }
+    }
+
+    /// Now, by the driver's clock.
+    pub fn now(&self) -> Now {
+        self.origin.elapsed()
+    }
+
+    /// Whether a leader here must not propose or vouch: it is alone, or about to hand over.
+    pub fn is_suspended(&self) -> bool {
+        self.lacks_quorum() || self.is_handing_over()
+    }
+
+    /// Whether this node leads, by the word of Raft, without a quorum.
+    pub fn lacks_quorum(&self) -> bool {
+        self.without_quorum.load(Ordering::Relaxed)
+    }
+
+    /// See [`Driver::hears_leader`].
+    pub fn hears_leader(&self) -> bool {
+        self.lock().hears_leader(self.now())
+    }
+
+    /// Whether leadership is on its way to another node.
+    pub fn is_handing_over(&self) -> bool {
+        self.handing_over.load(Ordering::Relaxed)
+    }
+
+    /// While it has resigned, a leader falls silent as if it had no quorum, and does not stand again.
+    pub fn resign(&self, resigns: bool) {
+        self.has_resigned.store(resigns, Ordering::Relaxed);
+    }
+
+    /// See [`Elections::resign`].
+    pub fn has_resigned(&self) -> bool {
+        self.has_resigned.load(Ordering::Relaxed)
+    }
+
+    /// Changes whenever another node, or none, is known to lead and ready to.
+    pub fn watch_leader(&self) -> watch::Receiver<Option<u64>> {
+        self.led.subscribe()
+    }
+
+    /// A quorum took an append of this leader that was sent after `since`.
+    pub fn obeyed(&self, since: clock::Instant) {
+        let mut obeyed = self.obeyed.lock().unwrap_or_else(PoisonError::into_inner);
+        *obeyed = obeyed.map(|before| before.max(since));
+    }
+
+    /// How long no quorum has taken an append of this leader. The lease does not tell: openraft may hang on a disk while
+    /// voters still name this node as their leader.
+    pub(super) fn quorum_silence(&self) -> Duration {
+        if self.has_resigned() {
+            return Duration::MAX;
+        }
+        let mut obeyed = self.obeyed.lock().unwrap_or_else(PoisonError::into_inner);
+        obeyed.get_or_insert_with(clock::Instant::now).age()
+    }
+
+    /// This node does not lead: [`Elections::quorum_silence`] starts over when it does.
+    pub(super) fn forget_quorum(&self) {
+        *self.obeyed.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// When this node last stood for election.
+    pub(super) fn stood(&self) -> MutexGuard<'_, Option<clock::Instant>> {
+        self.stood.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An append or a part of a snapshot came in under this vote.
+    pub fn heard(&self, vote: &Vote, arrived: Now, accepted: bool) {
+        let leader = vote.leader_id();
+        self.note(Input::Heard { leader: leader.node_id, term: leader.term, arrived, accepted });
+    }
+
+    /// The answer to a peer's pre-vote, which may bring that peer's own answer.
+    pub fn pre_vote(&self, node: u64, theirs: Option<Answer>) -> Answer {
+        if let Some(answer) = theirs {
+            self.note(Input::Asked { node, answer });
+            self.news.notify_one();
+        }
+        self.answer()
+    }
+
+    /// Holds a request for a vote while openraft would refuse it for the sake of a leader that this node has given up.
+    pub async fn outwait_lease(&self) {
+        let Answer { agrees, lease_left_us, .. } = self.answer();
+        if agrees && lease_left_us > 0 {
+            tokio::time::sleep(Duration::from_micros(lease_left_us)).await;
+        }
+    }
+
+    pub(super) fn answer(&self) -> Answer {
+        self.lock().answer(self.now())
+    }
+
+    /// This node stops: it stands no more.
+    pub fn retire(&self) {
+        self.is_leaving.store(true, Ordering::Relaxed);
+        self.note(Input::Retire);
+    }
+
+    /// The peer has gone: its door is closed, or it said so.
+    pub fn gone(&self, node: u64) {
+        self.note(Input::Gone(node));
+        self.news.notify_one();
+    }
+
+    /// Takes what asks for no action before the next look.
+    pub(super) fn note(&self, input: Input) {
+        let actions = self.step(input);
+        debug_assert!(actions.is_empty(), "{actions:?} are lost");
+    }
+
+    pub(super) fn step(&self, input: Input) -> Vec<Action> {
+        let mut driver = self.lock();
+        let now = self.now();
+        driver.step(now, input)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Driver> {
+        self.driver.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

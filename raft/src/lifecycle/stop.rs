@@ -1,0 +1,76 @@
+//! Stops a node gracefully.
+
+use crate::cluster::Cluster;
+use crate::disk::recover::Recovered;
+use crate::election::transfer::HandOverError;
+use crate::types::Leadership;
+use consigner_base::error::one_line;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a node that stops waits for a successor before it stops all the same; the usual time is some 20 ms, and it
+/// has tried before.
+const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
+
+/// How long a node that stops waits for the end of what still reads or writes its store: one segment is written in less.
+const LAST_USE: Duration = Duration::from_secs(5);
+
+/// Pause between two looks whether it has ended.
+const LAST_USE_PAUSE: Duration = Duration::from_millis(5);
+
+impl Cluster {
+    /// Refuses new proposals, finishes those in flight, hands leadership over as well as possible, stops Raft and
+    /// closes the storage cleanly.
+    pub async fn shutdown(&self, deadline: Duration) {
+        let until = Instant::now() + deadline;
+        let led = self.leadership() == Leadership::This;
+        self.liveness.stop();
+        if led {
+            let left = until.saturating_duration_since(Instant::now()).min(HAND_OVER_DEADLINE);
+            match self.move_leadership(false, None, left).await {
+                Ok(_) | Err(HandOverError::NobodyElse | HandOverError::Refused) => {}
+                Err(error) => tracing::warn!(%error, "this leader stops without a successor"),
+            }
+        }
+        if tokio::time::timeout_at(until, self.proposals.batcher.drain()).await.is_err() {
+            tracing::warn!("entries were still on their way at the deadline");
+        }
+        if Instant::now() < until {
+            self.say_goodbye().await;
+        }
+        self.tasks.cancel();
+        if let Err(error) = self.consensus.raft.shutdown().await {
+            tracing::warn!(%error, "raft did not stop cleanly");
+        }
+        let recovered = self.recovered.lock().ok().and_then(|mut recovered| recovered.take());
+        if let Some(recovered) = recovered {
+            close(recovered).await;
+        }
+    }
+}
+
+/// Gives everything up in the right order: the marker of a clean stop is the last write.
+pub async fn close(recovered: Recovered) {
+    let Recovered { dir, store, outbox, wal, snapshots, .. } = recovered;
+    drop((outbox, wal, snapshots));
+    // The outbox may be in use on a thread of its own: by its keeper, by a reader.
+    let until = Instant::now() + LAST_USE;
+    while Arc::strong_count(&store) > 1 && Instant::now() < until {
+        tokio::time::sleep(LAST_USE_PAUSE).await;
+    }
+    let closed = tokio::task::spawn_blocking(move || {
+        let closed = match Arc::try_unwrap(store) {
+            Ok(store) => store.close().map_err(|error| one_line(&error)),
+            Err(_) => Err("the state machine is still in use".to_owned()),
+        };
+        drop(dir);
+        closed
+    })
+    .await;
+    match closed {
+        Ok(Ok(())) => tracing::info!("storage closed cleanly"),
+        Ok(Err(reason)) => tracing::warn!(reason, "state store not closed cleanly; the next start rebuilds it"),
+        Err(error) => tracing::warn!(%error, "state store not closed cleanly; the next start rebuilds it"),
+    }
+}

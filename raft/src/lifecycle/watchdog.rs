@@ -1,0 +1,80 @@
+//! Publishes metrics, and stops a node whose Raft has ended or no longer commits.
+
+use crate::cluster::Cluster;
+use crate::consensus::log_store::APPEND_BYTES_MAX;
+use crate::types::{NodeStatus, Role};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often metrics are published.
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a leader that hears its quorum may fail to commit what is in its log. openraft's replication tasks can end
+/// without a word; another leader starts with new ones.
+const STUCK_MAX: Duration = Duration::from_secs(10);
+
+pub async fn publish_metrics(cluster: Cluster) {
+    let mut stuck = Stuck::default();
+    loop {
+        let status = cluster.status();
+        crate::status::telemetry::publish(&status, &cluster.consensus.wal.stats());
+        let transfer = |node: &u64| cluster.peers.links.probes.transfer_time(*node, APPEND_BYTES_MAX);
+        let patience = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
+        let waited = stuck.look(&status, cluster.ready().is_ok(), Instant::now());
+        if waited > patience && !cluster.liveness.is_stopping() {
+            (cluster.tasks.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
+        }
+        // A term that is published late looks like an election at a time when there was none.
+        let mut metrics = cluster.consensus.raft.metrics();
+        let elected = metrics.wait_for(|now| (now.current_term, now.current_leader) != (status.term, status.leader));
+        tokio::select! {
+            Ok(_) = elected => {}
+            () = tokio::time::sleep(PUBLISH_EVERY) => {}
+        }
+    }
+}
+
+/// Watches whether a leader's commit index moves while there is something to commit.
+#[derive(Default)]
+struct Stuck {
+    at: Option<(Option<u64>, Instant)>,
+}
+
+impl Stuck {
+    /// For how long nothing has moved.
+    fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
+        let waits = status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
+        if !waits {
+            self.at = None;
+            return Duration::ZERO;
+        }
+        match self.at {
+            Some((commit, since)) if commit == status.commit_index => now.saturating_duration_since(since),
+            Some(_) | None => {
+                self.at = Some((status.commit_index, now));
+                Duration::ZERO
+            }
+        }
+    }
+}
+
+/// openraft stops itself on a storage error; the node must not live on without it.
+pub async fn watch_raft(cluster: Cluster) {
+    let mut metrics = cluster.consensus.raft.metrics();
+    loop {
+        let failed = metrics.borrow_and_update().running_state.clone();
+        if let Err(fatal) = failed {
+            if !cluster.liveness.is_stopping() {
+                cluster.tasks.stop_for(&fatal);
+            }
+            return;
+        }
+        if metrics.changed().await.is_err() {
+            // The core is gone without a word: it panicked.
+            if !cluster.liveness.is_stopping() {
+                (cluster.tasks.on_fatal)("raft's core ended unexpectedly");
+            }
+            return;
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Keeps the serving lease alive.
+
+use crate::clock;
+use crate::cluster::Cluster;
+use crate::consensus::leadership;
+use crate::peer::latency::Work;
+use crate::peer::wire::{self, Pong};
+use crate::types::Leadership;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+
+/// Pings per lease length.
+const PINGS_PER_LEASE: u32 = 5;
+
+/// As [`PINGS_PER_LEASE`] where the round trip alone uses up a quarter of the lease.
+const PINGS_PER_FAR_LEASE: u32 = 10;
+
+/// As [`PINGS_PER_LEASE`] while the lease is not alive: signatures wait for it, after an election above all.
+const PINGS_PER_DEAD_LEASE: u32 = 50;
+
+/// Questions for the lease on their way at once.
+const RENEWALS_MAX: usize = 8;
+
+/// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. Every renewal counts from
+/// before the question was sent.
+///
+/// The leader's confirmations are appends of their own, beside the replication streams: openraft sends no heartbeat to
+/// a follower while a snapshot is on its way to it, and only these keep such a follower from standing for election.
+pub async fn keep_lease(cluster: Cluster) {
+    let lease = cluster.liveness.lease.length();
+    let mut leader = cluster.liveness.elections.watch_leader();
+    let mut next = Instant::now();
+    // Over a distance the next question is asked before the last one is answered.
+    let mut renewals = FuturesUnordered::new();
+    loop {
+        // A new leader is asked at once: who vouches for it sends clients there.
+        tokio::select! {
+            Some(()) = renewals.next() => continue,
+            () = tokio::time::sleep_until(next) => {}
+            Ok(()) = leader.changed() => {}
+        }
+        if renewals.len() < RENEWALS_MAX {
+            renewals.push(renew_lease(&cluster));
+        }
+        // A leader that hears nobody need not ask as often as somebody who waits for a leader.
+        let is_urgent = !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
+        let is_far = cluster.link_qualities().values().any(|link| link.round_trip > Some(lease / 4));
+        let pings = if is_urgent {
+            PINGS_PER_DEAD_LEASE
+        } else if is_far {
+            PINGS_PER_FAR_LEASE
+        } else {
+            PINGS_PER_LEASE
+        };
+        next = Instant::now() + lease / pings;
+    }
+}
+
+async fn renew_lease(cluster: &Cluster) {
+    let lease = cluster.liveness.lease.length();
+    let until = Instant::now() + lease;
+    let sent = clock::Instant::now();
+    let renew = async |leader, index, since| {
+        if cluster.consensus.await_applied(index, until).await.is_ok() {
+            cluster.liveness.lease.renew(leader, since);
+            cluster.rejoin.witness.complete(since);
+        }
+    };
+    match cluster.leadership_in_raft() {
+        // Its voters would go on hearing it, and elect nobody.
+        Leadership::This if cluster.liveness.elections.has_resigned() => {}
+        Leadership::This if cluster.liveness.elections.lacks_quorum() && !cluster.rejoin.witness.sees_quorum() => {}
+        Leadership::This => {
+            let by_appends = async {
+                let confirmed = tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
+                if let Ok(Ok(index)) = confirmed {
+                    cluster.liveness.elections.obeyed(sent);
+                    renew(cluster.node_id(), index, sent).await;
+                }
+            };
+            let by_votes = async {
+                if !cluster.liveness.elections.lacks_quorum()
+                    && let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
+                {
+                    renew(cluster.node_id(), index, sent).await;
+                }
+            };
+            tokio::join!(by_appends, by_votes);
+        }
+        Leadership::Other { id, member } => {
+            let patience = cluster.peers.links.paces.patience(id, Work::None, lease / 2);
+            let call = cluster.peers.links.call((id, &member), wire::PING, &(), patience);
+            let pong: Option<Result<Pong, _>> = cluster.consensus.unless_deposed(id, call).await;
+            let term = cluster.consensus.raft.metrics().borrow().current_term;
+            let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);
+            if let Some(pong) = pong
+                && let Some(since) = pong.renews_from(sent)
+            {
+                renew(id, pong.commit_index, since).await;
+            }
+        }
+        Leadership::Unknown => {}
+    }
+}
+
+impl Cluster {
+    /// The answer to a follower's ping.
+    pub(crate) fn pong(&self) -> Pong {
+        let metrics = self.consensus.raft.metrics();
+        let now = metrics.borrow();
+        let leads = leadership(&now, self.liveness.elections.lacks_quorum()) == Leadership::This;
+        let overdue = self.liveness.lease.overdue(self.node_id()).filter(|_| leads);
+        let commit_index = self.consensus.commit_index();
+        Pong::new(now.current_term, commit_index, overdue)
+    }
+}

@@ -1,0 +1,12 @@
+//! What this node says about itself.
+
+use crate::status::description::{Describe, JoinTokenHash};
+use crate::types::Member;
+
+/// See the fields of [`crate::ClusterOptions`].
+pub struct LocalNode {
+    pub member: Member,
+    pub rules_max: u32,
+    pub describe: Describe,
+    pub join_token: JoinTokenHash,
+}

@@ -1,0 +1,109 @@
+//! Accepts and relays tunnels, and lends one to each member that cannot connect to this node.
+
+use crate::cluster::Cluster;
+use crate::peer::wire;
+use consigner_net::tunnel_behind;
+use http::{HeaderMap, Request, StatusCode};
+use hyper::body::Incoming;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long the handshake inside a tunnel may take.
+const HANDSHAKE: Duration = Duration::from_secs(5);
+
+/// Members call each other several times in this time; who is silent longer cannot.
+const SILENCE: Duration = Duration::from_millis(600);
+
+/// Pause between two looks for silent members.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// How long a tunnel waits for the first call of the member that it was lent to.
+const LENT: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    /// Who calls this node all the time: voters look at each other, and the leader at everybody.
+    fn callers(&self) -> BTreeSet<u64> {
+        let metrics = self.consensus.raft.metrics();
+        let now = metrics.borrow();
+        let voters: BTreeSet<u64> = now.membership_config.membership().voter_ids().collect();
+        if voters.contains(&now.id) { voters } else { now.current_leader.into_iter().collect() }
+    }
+
+    /// Answers a member's CONNECT call; the tunnel stands once the answer is written.
+    pub(crate) async fn take_tunnel(
+        &self,
+        (from, addr): (u64, SocketAddr),
+        headers: &HeaderMap,
+        request: Request<Incoming>,
+    ) -> StatusCode {
+        let links = Arc::clone(&self.peers.links);
+        let to = headers.get(wire::HEADER_TUNNEL).and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
+        // The member that passes it on was judged when it connected.
+        let first = headers.get(wire::HEADER_TUNNEL_FROM).and_then(|from| from.to_str().ok()?.parse().ok());
+        let addr = first.unwrap_or(addr);
+        let onward = match to {
+            None => return StatusCode::BAD_REQUEST,
+            Some(to) if to == from || to == self.node_id() => None,
+            Some(to) => {
+                // Only who is known to answer: the rest is the caller's to find out.
+                let Some(next) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
+                    return StatusCode::SERVICE_UNAVAILABLE;
+                };
+                let Ok(onward) = links.tunnel(next, to, Some(addr)).await else { return StatusCode::BAD_GATEWAY };
+                Some(onward)
+            }
+        };
+        tokio::spawn(async move {
+            let Ok(mut tunnel) = tunnel_behind(request).await else { return };
+            if let Some(mut onward) = onward {
+                // However it ends, both ends notice.
+                drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
+            } else if to == Some(from) {
+                links.tunnels.keep(from, tunnel);
+            } else if let Some(entrance) = links.tunnels.entrance.get() {
+                entrance.enter(tunnel, addr, HANDSHAKE);
+            }
+        });
+        StatusCode::OK
+    }
+}
+
+/// Lends a tunnel to each member that this node reaches and that does not call: something keeps it from connecting.
+pub async fn lend_tunnels(cluster: Cluster) {
+    let mut lent = BTreeMap::<u64, Instant>::new();
+    let mut began = Instant::now();
+    loop {
+        // Silence is no event: it can only be looked for.
+        tokio::time::sleep(LOOK).await;
+        let links = &cluster.peers.links;
+        let Some(entrance) = links.tunnels.entrance.get().filter(|_| cluster.rejoin.guard.is_open()) else {
+            began = Instant::now();
+            continue;
+        };
+        // A tunnel serves one connection: a member that has called since, or was gone, may need the next one.
+        let is_unused =
+            |id: u64, age: Duration| links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age);
+        lent.retain(|id, since| since.elapsed() < LENT && is_unused(*id, since.elapsed()));
+        let callers = cluster.callers();
+        for (id, member, channel) in links.connected() {
+            let silence = links.silence(id).unwrap_or_else(|| began.elapsed());
+            if !callers.contains(&id)
+                || lent.contains_key(&id)
+                || silence < SILENCE.max(cluster.liveness.timing.lease / 2)
+            {
+                continue;
+            }
+            lent.insert(id, Instant::now());
+            let Ok(Some(addr)) = tokio::net::lookup_host(&member.peer_addr).await.map(|mut found| found.next()) else {
+                continue;
+            };
+            if let Ok(tunnel) = links.tunnel((id, member, channel), cluster.node_id(), None).await {
+                tracing::info!(node = id, "this member does not call: it is lent a connection");
+                entrance.enter(tunnel, addr, LENT);
+            }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Tracks the numbers of the calls of a peer, to notice a process that was put back with its memory.
+
+use consigner_storage::Boot;
+use std::time::{Duration, Instant};
+
+/// After this no call is still on its way.
+const CALL_MAX: Duration = Duration::from_secs(3);
+
+/// The calls of one start of a node.
+#[derive(Debug, Clone, Copy)]
+pub struct Calls {
+    pub boot: Boot,
+    /// The greatest number so far.
+    pub newest: u64,
+    /// No call below this is still on its way.
+    settled: u64,
+    /// What will be settled [`CALL_MAX`] after this moment.
+    settles: (Instant, u64),
+    /// When the last one came.
+    pub last: Instant,
+    /// Its serving lease; zero if it did not say.
+    pub lease: Duration,
+}
+
+impl Calls {
+    pub const fn new(boot: Boot, number: u64, now: Instant) -> Self {
+        Self { boot, newest: number, settled: 0, settles: (now, number), last: now, lease: Duration::ZERO }
+    }
+
+    /// Whether a call can only come from an earlier moment of the same start.
+    pub fn take(&mut self, number: u64, now: Instant) -> bool {
+        self.newest = self.newest.max(number);
+        self.last = now;
+        let (since, settles) = self.settles;
+        if now.saturating_duration_since(since) >= CALL_MAX {
+            (self.settled, self.settles) = (settles, (now, self.newest));
+        }
+        number < self.settled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_from_an_earlier_moment_is_told_from_one_that_was_overtaken() {
+        let begin = Instant::now();
+        let at = |milliseconds| begin + Duration::from_millis(milliseconds);
+        let mut calls = Calls::new(Boot { incarnation: [1; 16], counter: 1, nonce: [2; 16] }, 1_000, begin);
+        assert!(!calls.take(1_100, at(10)) && !calls.take(1_050, at(20)), "overtaken");
+        assert!(!calls.take(2_000, at(3_000)) && !calls.take(1_001, at(3_010)));
+        assert!(calls.take(999, at(3_020)), "nothing from before the first moment is on its way any more");
+        assert!(!calls.take(2_001, at(6_000)) && calls.take(1_500, at(6_010)));
+        assert_eq!(calls.newest, 2_001);
+    }
+}

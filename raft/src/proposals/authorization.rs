@@ -1,0 +1,82 @@
+//! The possible answers to a sign request.
+
+use crate::types::Logged;
+use consigner_rules::{Root, State, Unslashable, Verdict, Violation};
+
+/// What a follower does with a request that only the leader can order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Routing {
+    /// Answer with the leader's URL, if it has one.
+    Redirect,
+    /// Send the intent to the leader over the peer channel and sign here.
+    Forward,
+}
+
+/// Whether the applied state admits a request, or why not. Asked under the lock of the state: it must be short and not
+/// read it again.
+pub type Admit<'a> = &'a (dyn Fn(&State) -> Result<(), String> + Send + Sync);
+
+/// Why there is no permit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AuthorizeError {
+    /// Slashable; refused for ever (412).
+    #[error("{violation}")]
+    Refused {
+        /// Why.
+        violation: Violation,
+        /// The log index of the entry in which it was refused.
+        log_index: u64,
+    },
+    /// The request is for another chain (412).
+    #[error("genesis validators root {got} of the request is not the cluster's {expected}")]
+    OtherChain {
+        /// The cluster's.
+        expected: Root,
+        /// The request's.
+        got: Root,
+    },
+    /// The policy does not let this client have it (403).
+    #[error("{reason}")]
+    Denied {
+        /// What is missing.
+        reason: String,
+    },
+    /// The cluster holds no such key (404).
+    #[error("no key {0} in this cluster")]
+    UnknownKey(consigner_rules::PublicKey),
+    /// Ask the leader (307).
+    #[error("the leader is at {api_url}")]
+    Redirect {
+        /// The leader's advertised API URL.
+        api_url: String,
+    },
+    /// Could not; the same request may be tried again (503).
+    #[error("{reason}")]
+    Unavailable {
+        /// What is missing.
+        reason: String,
+    },
+}
+
+/// What [`crate::Cluster::authorize`] mints a permit from.
+pub enum Leave {
+    /// A committed verdict with a ruling that allows signing.
+    Agreed(Logged<Verdict>),
+    /// A message that cannot be slashed, under a live lease.
+    Local(Unslashable),
+}
+
+/// Why a restored cluster signs nothing yet, and the way out.
+pub const AWAITING_FLOOR: &str = "the cluster was restored and signs nothing until `consigner cluster resume \
+                                  --at-epoch N` has raised all histories";
+
+/// Whether a signature may leave.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Release {
+    /// It may.
+    Yes,
+    /// Its key was deleted.
+    KeyGone,
+    /// Who asked for it is not admitted (any more).
+    Denied(String),
+}

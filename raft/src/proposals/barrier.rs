@@ -1,0 +1,112 @@
+//! Read barriers: waiting until this node has applied everything that the leader had committed.
+
+use crate::cluster::Cluster;
+use crate::peer::latency::Work;
+use crate::peer::wire::{self, Failure, Voted};
+use crate::quorum::is_quorum;
+use crate::types::{Leadership, Unavailable};
+use consigner_base::error::one_line;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long one try may take: a frozen leader keeps its sockets open.
+const BARRIER_TRY: Duration = Duration::from_secs(1);
+
+/// Pause between two tries.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+impl Cluster {
+    /// Returns once this node has applied everything that was committed when it was called.
+    ///
+    /// # Errors
+    /// [`Unavailable`] when no leader confirms, or this node does not catch up, within the deadline.
+    pub async fn barrier(&self, deadline: Duration) -> Result<(), Unavailable> {
+        self.barrier_index(Instant::now() + deadline).await.map(drop)
+    }
+
+    /// As [`Cluster::barrier`]; answers the index that was waited for.
+    ///
+    /// Callers that come while another's question is on its way share the next one: requests for unknown keys each
+    /// come here, and must not cost a quorum round each.
+    pub(crate) async fn barrier_index(&self, deadline: Instant) -> Result<Option<u64>, Unavailable> {
+        loop {
+            let asked = self.proposals.barriers.ask(self.ask_commit_index());
+            let asked = tokio::time::timeout_at(deadline, asked).await;
+            match asked.unwrap_or_else(|_| Err("no quorum confirmed in time".to_owned())) {
+                Ok(index) => return self.consensus.await_applied(index, deadline).await.map(|()| index),
+                Err(reason) if Instant::now() >= deadline => return Err(Unavailable::because(reason)),
+                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// One try to learn the commit index from whoever leads, bounded by [`BARRIER_TRY`].
+    async fn ask_commit_index(&self) -> Result<Option<u64>, String> {
+        match self.leadership() {
+            Leadership::This => self.confirm_together().await.map_err(|failure| failure.to_string()),
+            Leadership::Other { id, member } => {
+                let call = self.peers.links.call((id, &member), wire::BARRIER, &(), BARRIER_TRY);
+                let called: Option<Result<Result<Option<u64>, Failure>, _>> =
+                    self.consensus.unless_deposed(id, call).await;
+                match called {
+                    Some(Ok(confirmed)) => confirmed.map_err(|failure| failure.to_string()),
+                    Some(Err(error)) => Err(one_line(&error)),
+                    None => Err("the leader changed".to_owned()),
+                }
+            }
+            Leadership::Unknown => Err("no leader is known".to_owned()),
+        }
+    }
+
+    /// As [`Cluster::confirm_commit_index`], shared among callers, this node's and others', that wait for it.
+    pub(crate) async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
+        let confirm = async {
+            // openraft waits for a quorum for ever.
+            let confirmed = tokio::time::timeout(BARRIER_TRY, self.confirm_commit_index()).await;
+            confirmed.unwrap_or(Err(Failure::Unknown))
+        };
+        self.proposals.confirmations.ask(confirm).await
+    }
+
+    /// The leader's commit index, confirmed by a quorum after the call.
+    pub(crate) async fn confirm_commit_index(&self) -> Result<Option<u64>, Failure> {
+        if self.liveness.elections.is_handing_over() {
+            // The confirmations are appends, and would renew the voters' faith in this leader.
+            return Err(Failure::NotLeader { node: self.node_id() });
+        }
+        match self.consensus.raft.get_read_log_id().await {
+            Ok((read, _)) => Ok(read.map(|read| read.index)),
+            Err(_) => Err(Failure::NotLeader { node: self.node_id() }),
+        }
+    }
+
+    /// As [`Cluster::confirm_commit_index`], but asks the voters for nothing but their votes, which waits for no disk. As
+    /// long as a quorum has voted for nobody newer, nobody newer has agreed to anything.
+    pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
+        let now = self.consensus.raft.metrics().borrow().clone();
+        let (me, vote, membership) = (now.id, now.vote, now.membership_config.membership());
+        let mut answers: FuturesUnordered<_> = membership
+            .voter_ids()
+            .filter(|node| *node != me)
+            .map(async |node| {
+                let patience = self.peers.links.paces.patience(node, Work::None, self.liveness.lease.length());
+                let to = (node, membership.get_node(&node)?);
+                let voted: Result<Option<Voted>, _> = self.peers.links.call(to, wire::VOTED, &(), patience).await;
+                Some((node, voted.ok().flatten()?))
+            })
+            .collect();
+        let mut followers = BTreeSet::from([me]);
+        while !is_quorum(membership.get_joint_config(), &followers) {
+            if let Some((node, voted)) = answers.next().await?
+                && voted.backs(&Voted { vote, last: self.consensus.wal.last() })
+            {
+                followers.insert(node);
+            }
+        }
+        let is_mine = vote.leader_id().node_id == me && self.consensus.voted()?.vote.leader_id() == vote.leader_id();
+        is_mine.then(|| self.consensus.commit_index())
+    }
+}

@@ -1,0 +1,79 @@
+//! The answering side of the join handshake: judges a peer that has started.
+
+use crate::cluster::Cluster;
+use crate::peer::guard::Admitted;
+use crate::peer::refusal::Refusal;
+use crate::peer::wire::{Greeting, Hello, Holdings, Welcome};
+use crate::rejoin::handshake::WHO_DEADLINE;
+use crate::rejoin::incarnations::{BootRefusal, Known};
+use crate::types::Member;
+use consigner_base::time::now_ms;
+use consigner_storage::LogPosition;
+
+impl Cluster {
+    /// Answers a node that asks to be let in.
+    pub(crate) async fn greet(&self, from: Admitted, hello: Hello) -> Result<Greeting, Refusal> {
+        let node = from.node;
+        // A node that knows no membership has nothing to hold against anybody, and nothing to remember.
+        let Some(member) = self.peers.guard.member(node) else { return Ok(Greeting::Welcome(self.welcome())) };
+        self.rejoin.guard.hear(node, hello.last);
+        let known = self.rejoin.boots.judge(node, &from.boot, &member.incarnation)?;
+        // Also of a start that is known: another member may have told of it, who knew no better.
+        let noted = self.read(|state| state.position_of(node));
+        let behind = self.rejoin.floors.behind(node, noted, hello.term);
+        if behind.holds(hello.last, hello.term) {
+            let reason = Refusal::RolledBack { node, last: hello.last, term: hello.term, behind }.to_string();
+            if known == Known::Same && hello.term >= behind.term {
+                // In a task of its own: the refusal must not wait for it.
+                tokio::spawn(self.clone().report_unless_overtaken((node, member), behind.floor, reason.clone()));
+            } else {
+                report_rollback(&reason);
+            }
+            return Ok(Greeting::Behind { floor: behind.floor, term: behind.term, reason });
+        }
+        if known == Known::Same {
+            return Ok(Greeting::Welcome(self.welcome()));
+        }
+        if !hello.register {
+            let deadline = WHO_DEADLINE + self.peers.links.probes.round_trip(node);
+            let serving = self.peers.links.who((node, &member), deadline).await.ok();
+            return match serving.filter(|serving| *serving != from.boot) {
+                Some(_) => Err(Refusal::TwoStarts { node, address: member.peer_addr }),
+                None => Ok(Greeting::Welcome(self.welcome())),
+            };
+        }
+        let (book, boot) = (std::sync::Arc::clone(&self.rejoin.boots), from.boot);
+        let remembered = tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation)).await;
+        match remembered {
+            Ok(remembered) => remembered?,
+            Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),
+        }
+        tracing::info!(node, start = boot.counter, "a node was let in");
+        // It may have forgotten this node's start, or never heard of it.
+        self.rejoin.guard.tell_again(node);
+        Ok(Greeting::Welcome(self.welcome()))
+    }
+
+    /// The hello of a running node may be overtaken by its next acknowledgement. That is no reason to call an operator.
+    async fn report_unless_overtaken(self, (node, member): (u64, Member), floor: Option<LogPosition>, reason: String) {
+        if self.ask_holdings(node, &member).await.is_none_or(|held| held.last < floor) {
+            report_rollback(&reason);
+        }
+    }
+
+    fn welcome(&self) -> Welcome {
+        Welcome { boots: self.rejoin.boots.all(), members: self.consensus.members() }
+    }
+
+    /// What this node tells one that has started.
+    pub(crate) fn holdings(&self) -> Holdings {
+        let is_floor_due = self.floor.is_due();
+        let is_complete = self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.witness.is_complete();
+        Holdings { last: self.consensus.disk_position().0, is_complete, is_floor_due, clock_ms: now_ms() }
+    }
+}
+
+fn report_rollback(reason: &str) {
+    metrics::counter!("consigner_peer_boot_refusals_total", "reason" => "rolled_back").increment(1);
+    tracing::error!(reason, "a node is not let in");
+}

@@ -1,0 +1,57 @@
+//! Polls the other voters, to know whether they could agree on anything without this node.
+
+use crate::clock::Instant;
+use crate::cluster::Cluster;
+use crate::election::messages::Answer;
+use crate::peer::error::CallError;
+use crate::peer::latency::Work;
+use crate::peer::wire;
+use crate::rejoin::completeness::{LOOKS_PER_LEASE, Sight};
+use crate::rejoin::incarnations::BootRefusal;
+use crate::types::Member;
+use http::StatusCode;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Looks at the other voters until it is cancelled.
+pub async fn watch_voters(cluster: Cluster) {
+    let pause = cluster.liveness.lease.length() / LOOKS_PER_LEASE;
+    loop {
+        if !cluster.rejoin.guard.is_open() {
+            // A start that was not let in says hello and nothing else: a member would take it for one that was.
+            tokio::time::sleep(pause).await;
+            continue;
+        }
+        let membership = cluster.consensus.membership();
+        let (me, asked) = (cluster.node_id(), Instant::now());
+        let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
+        let looks = others.into_iter().filter_map(|node| {
+            let (member, cluster) = (membership.get_node(&node)?.clone(), &cluster);
+            Some(async move { (node, cluster.look_at_voter(node, &member, pause).await) })
+        });
+        let sights = futures::future::join_all(looks).await.into_iter().collect();
+        cluster.rejoin.witness.look(membership.get_joint_config(), me, asked, &sights);
+        tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
+    }
+}
+
+impl Cluster {
+    async fn look_at_voter(&self, node: u64, member: &Member, least: Duration) -> Sight {
+        // Two looks must fit into what this node may miss.
+        let deadline = self.peers.links.paces.patience(node, Work::None, least).min(least * 2);
+        let answered: Result<Answer, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
+        match answered {
+            Ok(answer) => Sight::of(node, &answer, &self.rejoin.floors),
+            Err(error) if error.is_refused() => Sight::Closed,
+            Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
+            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
+            Err(CallError::Channel { .. }) => Sight::Silent,
+            Err(
+                CallError::Refused { .. }
+                | CallError::Expelled { .. }
+                | CallError::Stranger { .. }
+                | CallError::Decode { .. },
+            ) => Sight::Refused,
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Takes a consistent backup on any node, while the cluster signs.
+
+use crate::cluster::Cluster;
+use crate::consensus::raft_types;
+use crate::restore::backup::{BackupMember, BackupSummary, Maxima};
+use crate::types::Unavailable;
+use consigner_rules::codec;
+use consigner_storage::backup;
+use std::time::Duration;
+
+/// Why a node makes no backup.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// Nothing to back up.
+    #[error("the cluster is not initialised yet")]
+    NotInitialised,
+    /// No leader confirmed that this node has everything.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    /// A bug.
+    #[error("making the backup panicked")]
+    Panicked,
+}
+
+impl Cluster {
+    /// The content of a backup that covers everything acknowledged before the call. `now_ms` is written into it.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn backup(&self, now_ms: u64, deadline: Duration) -> Result<(BackupSummary, Vec<u8>), BackupError> {
+        self.barrier(deadline).await?;
+        let (state, standing) =
+            self.consensus.applied.read_standing(|state, standing| (state.clone(), standing.clone()));
+        let identity = state.identity().cloned().ok_or(BackupError::NotInitialised)?;
+        let membership = standing.membership.membership();
+        let voters: Vec<u64> = membership.voter_ids().collect();
+        let members = membership.nodes().map(|(id, member)| {
+            let member = BackupMember {
+                name: member.name.clone(),
+                peer_addr: member.peer_addr.clone(),
+                api_url: member.api_url.clone(),
+                voter: voters.contains(id),
+            };
+            (*id, member)
+        });
+        let mut summary = BackupSummary {
+            identity,
+            position: standing.applied.as_ref().map(raft_types::position),
+            digest: state.digest(),
+            rules_version: state.rules_version(),
+            members: members.collect(),
+            node: self.node_id(),
+            taken_at_ms: now_ms,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            records: 0,
+            keys: state.keys().count() as u64,
+            maxima: Maxima::default(),
+        };
+        let encoded = tokio::task::spawn_blocking(move || {
+            summary.records = state.records().count() as u64;
+            summary.maxima = Maxima::of(&state);
+            let records = state.records().map(|record| (record.key, record.value));
+            let content = backup::encode(&codec::encode(&summary), records);
+            (summary, content)
+        });
+        encoded.await.map_err(|_| BackupError::Panicked)
+    }
+}

@@ -1,0 +1,110 @@
+//! Compares this node's network with that of the other members.
+
+use crate::cluster::Cluster;
+use crate::same_network::WrongNetwork;
+use crate::types::Unavailable;
+use consigner_base::time::now_ms;
+use consigner_storage::network as note;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How often the members are asked: one may have been started with another fork schedule.
+const ASK_EVERY: Duration = Duration::from_secs(10);
+
+/// As [`ASK_EVERY`], until enough have answered for the network to be noted.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Covers the moment between applying the identity of another network and the stop that follows.
+    pub(crate) fn signs_for_its_network(&self) -> Result<(), Unavailable> {
+        let network = &self.network;
+        if network.is_noted() {
+            return Ok(());
+        }
+        self.read(|state| network.check_state(state)).map_err(|wrong| Unavailable::because(wrong.to_string()))
+    }
+
+    /// Before a node asks to be let in with a network that its disk has not noted, the other members are heard.
+    pub(crate) async fn compare_network_at_start(&self) {
+        if !self.network.is_noted() && !self.rejoin.guard.is_open() {
+            self.compare_networks().await;
+        }
+    }
+
+    /// Runs until it is cancelled.
+    pub(crate) async fn watch_network(self) {
+        let mut applied = self.consensus.applied.watch_index();
+        // A node that joins, or replays its log, learns only now whose it is.
+        while self.read(|state| state.identity().is_none()) {
+            if applied.changed().await.is_err() {
+                return;
+            }
+        }
+        if let Err(wrong) = self.read(|state| self.network.check_state(state)) {
+            return self.leave_for(&wrong);
+        }
+        while !self.rejoin.guard.is_expelled() {
+            if self.compare_networks().await && !self.network.is_noted() {
+                self.note_network().await;
+            }
+            tokio::time::sleep(if self.network.is_noted() { ASK_EVERY } else { ASK_AGAIN }).await;
+        }
+    }
+
+    /// Asks the members, and answers whether most voters share this node's network. If most contradict one that is not noted
+    /// yet, this node stops. One that is noted was the cluster's: whoever differs has changed, or missed a fork.
+    async fn compare_networks(&self) -> bool {
+        let network = &self.network;
+        let Some(own) = &network.own else { return false };
+        let voters: Vec<u64> = self.consensus.membership().voter_ids().collect();
+        let mut agreeing = 0;
+        let mut against = Vec::new();
+        let mut differing = BTreeMap::new();
+        for (node, status) in self.status_of(self.consensus.members()).await {
+            let Ok(status) = status else { continue };
+            // An older version does not say, and has no objection.
+            let theirs = status.description.network.as_ref().unwrap_or(own);
+            let differences = own.differences(theirs).join(", ");
+            let fits = own.check(theirs, now_ms());
+            if let Err(other) = &fits {
+                differing.insert(node, format!("node {node} has another network than this node: {other}"));
+            } else if !differences.is_empty() {
+                let cure = "give all nodes the same version and network settings";
+                differing.insert(node, format!("the network of node {node} differs: {differences}; {cure}"));
+            }
+            match fits {
+                _ if !voters.contains(&node) => {}
+                // A member that lacks a past fork has no objection, but does not share it: while most lack it, the note
+                // stays one that their version can start with.
+                Ok(()) => agreeing += usize::from(theirs.check(own, now_ms()).is_ok()),
+                Err(other) => against.push(other),
+            }
+        }
+        *network.differing() = differing;
+        if against.len() * 2 > voters.len()
+            && !network.is_noted()
+            && let Some(other) = against.pop()
+        {
+            self.leave_for(&WrongNetwork::Cluster(Box::new(other)));
+        }
+        agreeing * 2 > voters.len()
+    }
+
+    async fn note_network(&self) {
+        let cluster = self.clone();
+        let write = move || {
+            let network = &cluster.network;
+            match network.own.iter().try_for_each(|own| note::write(&network.dir, own)) {
+                Ok(()) => network.is_noted.store(true, Ordering::Relaxed),
+                Err(error) => tracing::warn!(%error, "the network cannot be noted in the data directory yet"),
+            }
+        };
+        let _tried_again = tokio::task::spawn_blocking(write).await;
+    }
+
+    fn leave_for(&self, wrong: &WrongNetwork) {
+        self.rejoin.guard.expel(&wrong.to_string());
+        self.tasks.stop_for(wrong);
+    }
+}

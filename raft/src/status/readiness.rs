@@ -1,0 +1,56 @@
+//! Whether this node can serve, and why not.
+
+use crate::cluster::Cluster;
+use crate::due_floor::FLOOR_IS_DUE;
+use crate::proposals::authorization::AWAITING_FLOOR;
+use crate::types::Unavailable;
+use consigner_rules::State;
+
+impl Cluster {
+    /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not stopping.
+    ///
+    /// # Errors
+    /// [`Unavailable`] with the reason.
+    pub fn ready(&self) -> Result<(), Unavailable> {
+        if self.liveness.is_stopping() {
+            return Err(Unavailable::because("the node is stopping"));
+        }
+        if self.read(|state| state.identity().is_none()) {
+            return Err(Unavailable::because("the cluster is not initialised"));
+        }
+        self.signs_for_its_network()?;
+        if let Some(reason) = self.rejoin.guard.waits_for() {
+            return Err(Unavailable::because(reason));
+        }
+        if self.floor.is_due() {
+            return Err(Unavailable::because(FLOOR_IS_DUE));
+        }
+        if self.liveness.elections.lacks_quorum() {
+            return Err(Unavailable::because("this node leads, but no quorum has answered it lately"));
+        }
+        if !self.liveness.lease.is_alive() {
+            let claim = self.rejoin.guard.claim().map(|claim| format!("; {claim}")).unwrap_or_default();
+            return Err(Unavailable::because(format!(
+                "this node has not heard of a leader with a quorum lately{claim}"
+            )));
+        }
+        self.takes_proposals()
+    }
+
+    /// What monitors and load balancers are told: a restored cluster is ready for its operator, and signs nothing yet.
+    ///
+    /// # Errors
+    /// Why this node does not sign.
+    pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
+        self.ready()?;
+        if self.read(State::awaiting_floor) { Err(Unavailable::because(AWAITING_FLOOR)) } else { Ok(()) }
+    }
+
+    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that was removed may never
+    /// be told so; it only loses contact.
+    #[must_use]
+    pub fn is_in_contact(&self) -> bool {
+        let is_member = self.consensus.members().contains_key(&self.node_id());
+        is_member && self.entry_waits_for().is_none() && self.liveness.lease.is_alive()
+    }
+}
