@@ -4,7 +4,7 @@
 
 mod support;
 
-use consigner_raft::{AuthorizeError, Release, Timing};
+use consigner_raft::{AuthorizeError, Change, Release, Timing};
 use consigner_rules::command::{DataKey, HistoryImport, ImportedBlock, KeyDeletion, ResealedKey};
 use consigner_rules::message::SignPath;
 use consigner_rules::permit::UnslashableType;
@@ -147,7 +147,7 @@ async fn a_member_with_a_longer_lease_is_waited_for_as_long() {
     let mut lab = Lab::up(2, 1_000).await;
     lab.timing.lease = Duration::from_secs(2);
     let new = lab.newcomer(3, false).await;
-    lab.cluster(1).add_member(new).await.unwrap();
+    lab.cluster(1).change(Change::Add(new)).await.unwrap();
     lab.all_settled(2, &[1, 2, 3]).await;
     lab.stop(3).await;
     for id in [1, 2] {

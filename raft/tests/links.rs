@@ -4,7 +4,7 @@
 
 mod support;
 
-use consigner_raft::Timing;
+use consigner_raft::{Change, Timing};
 use consigner_rules::{PublicKey, Root};
 use std::time::Duration;
 use support::{DEADLINE, Lab, attestation, import, sign, until};
@@ -88,7 +88,7 @@ async fn a_node_on_another_continent_joins() {
     let mut lab = lab_with_roads().await;
     let new = lab.newcomer(4, true).await;
     lab.road(4).delay(Duration::from_millis(145));
-    lab.cluster(lab.leader().await).add_member(new).await.unwrap();
+    lab.cluster(lab.leader().await).change(Change::Add(new)).await.unwrap();
     all_sign(&lab, 2).await;
 }
 

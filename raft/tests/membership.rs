@@ -42,13 +42,13 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
     let mut lab = Lab::steady(1, 20).await;
     let made = {
         let new = lab.newcomer(2, true).await;
-        lab.cluster(1).add_member(new).await.unwrap()
+        lab.cluster(1).change(Change::Add(new)).await.unwrap()
     };
     assert_eq!((made.voters, made.leader), (vec![1, 2], 1));
     assert!(made.warnings.iter().any(|warning| warning.starts_with("2 voters")), "{:?}", made.warnings);
     let new = lab.newcomer(3, true).await;
     // A follower passes it on.
-    let made = lab.cluster(2).add_member(new).await.unwrap();
+    let made = lab.cluster(2).change(Change::Add(new)).await.unwrap();
     assert_eq!(made.voters, [1, 2, 3]);
     assert!(!made.warnings.iter().any(|warning| warning.contains("voters")), "{:?}", made.warnings);
 
@@ -64,16 +64,16 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
     });
     for id in [4, 5] {
         let new = lab.newcomer(id, true).await;
-        lab.cluster(1).add_member(new).await.unwrap();
+        lab.cluster(1).change(Change::Add(new)).await.unwrap();
     }
     let first = lab.leader().await;
     // The leader goes, whoever it is, by its own word if it is not the one that signs.
     let asked = if first == 3 { 4 } else { first };
     let gone = if first == 3 { 1 } else { first };
-    assert!(!lab.cluster(asked).remove_member(gone).await.unwrap().voters.contains(&gone));
+    assert!(!lab.cluster(asked).change(Change::Remove { node: gone }).await.unwrap().voters.contains(&gone));
     lab.stop(gone).await;
     let next = *lab.nodes.keys().find(|id| **id != 3).unwrap();
-    assert_eq!(lab.cluster(3).remove_member(next).await.unwrap().voters.len(), 3);
+    assert_eq!(lab.cluster(3).change(Change::Remove { node: next }).await.unwrap().voters.len(), 3);
     lab.stop(next).await;
     stop.store(true, Ordering::Relaxed);
     let target = signing.await.unwrap();
@@ -94,36 +94,39 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
     let mut lab = Lab::steady(1, 10_000).await;
     let one = lab.cluster(1).clone();
     let duplicate = AddMember { node: 1, ..lab.stranger(2, None).await };
-    assert!(matches!(refusal(one.add_member(duplicate.clone()).await), MembershipRefusal::IsMember { node: 1, .. }));
+    assert!(matches!(
+        refusal(one.change(Change::Add(duplicate.clone())).await),
+        MembershipRefusal::IsMember { node: 1, .. }
+    ));
     let zero = AddMember { node: 0, ..duplicate.clone() };
-    assert_eq!(refusal(one.add_member(zero).await), MembershipRefusal::IdZero);
+    assert_eq!(refusal(one.change(Change::Add(zero)).await), MembershipRefusal::IdZero);
     let other = AddMember { node: 7, ..duplicate.clone() };
-    let refused = refusal(one.add_member(other).await);
+    let refused = refusal(one.change(Change::Add(other)).await);
     assert!(matches!(refused, MembershipRefusal::OtherIdentity { node: 7, .. }), "{refused}");
     assert!(refused.to_string().contains("node 2"), "who it is, is told: {refused}");
     let nobody = AddMember { node: 7, peer_addr: "127.0.0.1:9".to_owned(), ..duplicate.clone() };
-    assert!(matches!(one.add_member(nobody).await, Err(MembershipError::Silent { node: 7, .. })));
+    assert!(matches!(one.change(Change::Add(nobody)).await, Err(MembershipError::Silent { node: 7, .. })));
     let elsewhere = AddMember { node: 2, api_url: "https://127.0.0.1:99".to_owned(), ..duplicate };
-    assert!(matches!(refusal(one.add_member(elsewhere).await), MembershipRefusal::Configured { node: 2, .. }));
+    assert!(matches!(refusal(one.change(Change::Add(elsewhere)).await), MembershipRefusal::Configured { node: 2, .. }));
 
     let plain = |id: u64| AddMember { node: id, ..lab_member(id) };
     let new = lab.stranger(2, None).await;
-    assert_eq!(refusal(one.add_member(new).await), MembershipRefusal::NoToken { node: 2 });
+    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::NoToken { node: 2 });
     let new = lab.stranger(2, Some(join_token_hash("cjt_made_up"))).await;
-    assert_eq!(refusal(one.add_member(new).await), MembershipRefusal::TokenUnknown { node: 2 });
+    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenUnknown { node: 2 });
     let of_three = one.join_token_create(3, Duration::from_secs(600)).await.unwrap();
     let new = lab.stranger(2, Some(join_token_hash(&of_three.text))).await;
-    assert_eq!(refusal(one.add_member(new).await), MembershipRefusal::TokenOfOther { node: 2, owner: 3 });
+    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenOfOther { node: 2, owner: 3 });
     let hash = join_token_hash("cjt_old");
     let old = JoinToken { id: [9; 8], node: 2, hash, created_ms: 1, expires_ms: 2 };
     one.propose(vec![Command::AddJoinToken(old)], DEADLINE).await.unwrap();
     let new = lab.stranger(2, Some(hash)).await;
-    assert_eq!(refusal(one.add_member(new).await), MembershipRefusal::TokenExpired { node: 2 });
+    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenExpired { node: 2 });
     let taken_back = one.join_token_create(2, Duration::from_secs(600)).await.unwrap();
     assert!(one.join_token_revoke(taken_back.id).await.unwrap());
     assert!(!one.join_token_revoke(taken_back.id).await.unwrap(), "only once");
     let new = lab.stranger(2, Some(join_token_hash(&taken_back.text))).await;
-    assert_eq!(refusal(one.add_member(new).await), MembershipRefusal::TokenUnknown { node: 2 });
+    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenUnknown { node: 2 });
     for lifetime in [1, 8 * 24 * 3600] {
         let made = one.join_token_create(2, Duration::from_secs(lifetime)).await.map(|_| ());
         assert!(matches!(refusal(made), MembershipRefusal::TokenLifetime { .. }));
@@ -134,13 +137,13 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
     let made = one.join_token_create(2, Duration::from_secs(600)).await.unwrap();
     let used = join_token_hash(&made.text);
     let new = lab.stranger(2, Some(used)).await;
-    assert_eq!(one.add_member(new).await.unwrap().voters, [1, 2]);
+    assert_eq!(one.change(Change::Add(new)).await.unwrap().voters, [1, 2]);
     let new = lab.stranger(4, Some(used)).await;
-    assert_eq!(refusal(one.add_member(new).await), MembershipRefusal::TokenUnknown { node: 4 }, "used");
-    one.remove_member(2).await.unwrap();
+    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenUnknown { node: 4 }, "used");
+    one.change(Change::Remove { node: 2 }).await.unwrap();
     let again = one.join_token_create(2, Duration::from_secs(600)).await.map(|_| ());
     assert_eq!(refusal(again), MembershipRefusal::IdUsed { node: 2 });
-    assert_eq!(refusal(one.add_member(plain(2)).await), MembershipRefusal::IdUsed { node: 2 });
+    assert_eq!(refusal(one.change(Change::Add(plain(2))).await), MembershipRefusal::IdUsed { node: 2 });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,7 +154,7 @@ async fn a_node_whose_certificate_bears_another_name_is_not_taken_in() {
     let token = join_token_hash(&one.join_token_create(2, Duration::from_secs(600)).await.unwrap().text);
     lab.issue_as(2, "somebody");
     let new = lab.stranger(2, Some(token)).await;
-    let refused = refusal(one.add_member(new).await);
+    let refused = refusal(one.change(Change::Add(new)).await);
     assert!(matches!(refused, MembershipRefusal::OtherIdentity { node: 2, .. }), "{refused}");
     assert!(refused.to_string().contains("names somebody, but its node.name is node2"), "{refused}");
     assert_eq!(members(&lab, 1), (vec![1], vec![]), "nothing changed");
@@ -159,7 +162,7 @@ async fn a_node_whose_certificate_bears_another_name_is_not_taken_in() {
 
     lab.issue_as(2, "node2");
     let new = lab.stranger(2, Some(token)).await;
-    assert_eq!(one.add_member(new).await.unwrap().voters, [1, 2]);
+    assert_eq!(one.change(Change::Add(new)).await.unwrap().voters, [1, 2]);
 }
 
 fn lab_member(node: u64) -> AddMember {
@@ -174,13 +177,13 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
     let one = lab.cluster(1).clone();
     let adding = tokio::spawn({
         let one = one.clone();
-        async move { one.add_member(new).await }
+        async move { one.change(Change::Add(new)).await }
     });
     // As soon as it has said who it is: before two looks, a second apart, can find it level.
     until("its admission", || one.read(|state| state.node_record(2).is_some())).await;
     lab.deafen(2).await;
     until("the learner", || members(&lab, 1).1 == [2]).await;
-    assert_eq!(one.remove_member(2).await, Err(MembershipError::Busy));
+    assert_eq!(one.change(Change::Remove { node: 2 }).await, Err(MembershipError::Busy));
     let ended = adding.await.unwrap();
     let Err(MembershipError::NotLevel { node: 2, committed, ref then, .. }) = ended else { panic!("{ended:?}") };
     assert!(committed > 0 && then.contains("removed again"), "{then}");
@@ -195,19 +198,19 @@ async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
     let learner = lab.newcomer(4, false).await;
     let new = AddMember { promote: true, ..learner.clone() };
     let one = lab.cluster(1).clone();
-    assert_eq!(one.add_member(learner).await.unwrap().learners, [4]);
-    let elsewhere = refusal(one.replace_member(3, lab_member(4)).await);
+    assert_eq!(one.change(Change::Add(learner)).await.unwrap().learners, [4]);
+    let elsewhere = refusal(one.change(Change::Replace { old: 3, new: lab_member(4) }).await);
     assert!(matches!(elsewhere, MembershipRefusal::IsMember { node: 4, .. }), "{elsewhere}");
 
     lab.stop(4).await;
-    let late = one.add_member(AddMember { catch_up: Duration::from_secs(1), ..new.clone() }).await;
+    let late = one.change(Change::Add(AddMember { catch_up: Duration::from_secs(1), ..new.clone() })).await;
     assert!(
         matches!(&late, Err(MembershipError::NotLevel { then, .. }) if then.contains("stays a learner")),
         "{late:?}"
     );
 
     lab.start(4).await;
-    let made = one.replace_member(3, new).await.unwrap();
+    let made = one.change(Change::Replace { old: 3, new }).await.unwrap();
     assert_eq!((made.voters, made.learners), (vec![1, 2, 4], vec![]));
 }
 
@@ -219,19 +222,25 @@ async fn what_would_lose_the_quorum_is_refused() {
         lab.nodes.keys().copied().filter(|id| *id != leader).collect::<Vec<_>>().try_into().unwrap();
     lab.stop(dead).await;
     let at_leader = lab.cluster(leader).clone();
-    let refused = refusal(lab.cluster(alive).remove_member(alive).await);
+    let refused = refusal(lab.cluster(alive).change(Change::Remove { node: alive }).await);
     assert!(matches!(refused, MembershipRefusal::QuorumLost { needed: 2, .. }), "{refused}");
     assert!(refused.to_string().contains(&format!("node {dead} is down")), "{refused}");
-    let refused = refusal(at_leader.remove_member(leader).await);
+    let refused = refusal(at_leader.change(Change::Remove { node: leader }).await);
     assert!(matches!(refused, MembershipRefusal::QuorumLost { .. }), "the leader asks before it hands over: {refused}");
     assert_eq!(lab.leader().await, leader);
-    assert_eq!(refusal(at_leader.remove_member(9).await).to_string(), "node 9 is not a member; members are 1, 2, 3");
+    assert_eq!(
+        refusal(at_leader.change(Change::Remove { node: 9 }).await).to_string(),
+        "node 9 is not a member; members are 1, 2, 3"
+    );
 
-    let made: MembershipChange = at_leader.remove_member(dead).await.unwrap();
+    let made: MembershipChange = at_leader.change(Change::Remove { node: dead }).await.unwrap();
     assert_eq!(made.voters.len(), 2);
     assert!(made.warnings.iter().any(|warning| warning.starts_with("2 voters")), "{:?}", made.warnings);
-    assert_eq!(at_leader.remove_member(alive).await.unwrap().voters, [leader]);
-    assert_eq!(refusal(at_leader.remove_member(leader).await), MembershipRefusal::LastVoter { node: leader });
+    assert_eq!(at_leader.change(Change::Remove { node: alive }).await.unwrap().voters, [leader]);
+    assert_eq!(
+        refusal(at_leader.change(Change::Remove { node: leader }).await),
+        MembershipRefusal::LastVoter { node: leader }
+    );
     assert!(sign(&at_leader, &attestation(0, 1, 1)).await.is_ok());
 }
 
@@ -239,7 +248,7 @@ async fn what_would_lose_the_quorum_is_refused() {
 async fn transferred(asked: &Cluster, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
     let mut answers = Vec::new();
     while answers.len() < 10 {
-        match asked.transfer_leadership(to).await {
+        match asked.change(Change::Transfer { to }).await {
             Ok(made) if is_right(made.leader) => return,
             answer @ (Ok(_) | Err(MembershipError::HandOver(_))) => answers.push(answer),
             Err(error) => panic!("{error:?}"),
@@ -254,7 +263,7 @@ async fn the_only_node_is_replaced_to_the_end() {
     let mut lab = Lab::up(1, 1_000).await;
     assert!(sign(lab.cluster(1), &attestation(0, 1, 1)).await.is_ok());
     let new = lab.newcomer(2, true).await;
-    let made = lab.cluster(1).replace_member(1, new).await.unwrap();
+    let made = lab.cluster(1).change(Change::Replace { old: 1, new }).await.unwrap();
     assert_eq!((made.voters, made.leader), (vec![2], 2));
     lab.stop(1).await;
     assert!(sign(lab.cluster(2), &attestation(1, 2, 1)).await.is_ok());
@@ -268,10 +277,10 @@ async fn a_node_joins_when_no_founder_is_left() {
         assert!(sign(lab.cluster(1), &attestation(epoch, epoch + 1, 1)).await.is_ok());
     }
     let heir = lab.newcomer(2, true).await;
-    lab.cluster(1).replace_member(1, heir).await.unwrap();
+    lab.cluster(1).change(Change::Replace { old: 1, new: heir }).await.unwrap();
     lab.stop(1).await;
     let new = lab.newcomer(3, true).await;
-    assert_eq!(lab.cluster(2).add_member(new).await.unwrap().voters, [2, 3]);
+    assert_eq!(lab.cluster(2).change(Change::Add(new)).await.unwrap().voters, [2, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -283,27 +292,33 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     lab.stop(dead).await;
     let new = lab.newcomer(4, true).await;
     let follower = lab.nodes.keys().copied().find(|id| *id != 4).unwrap();
-    let unknown = refusal(lab.cluster(follower).replace_member(9, new.clone()).await);
+    let unknown = refusal(lab.cluster(follower).change(Change::Replace { old: 9, new: new.clone() }).await);
     assert!(matches!(unknown, MembershipRefusal::NotMember { node: 9, .. }));
-    let made = lab.cluster(follower).replace_member(dead, new).await.unwrap();
+    let made = lab.cluster(follower).change(Change::Replace { old: dead, new }).await.unwrap();
     assert!(made.voters.contains(&4) && !made.voters.contains(&dead), "{made:?}");
     assert_eq!(made.voters.len(), 3, "never an even number: {made:?}");
     let retired = || lab.cluster(4).read(|state| state.node_record(dead).is_some_and(|record| record.retired));
     until("the id is used up on every node", retired).await;
 
     let learner = lab.newcomer(5, false).await;
-    let made = lab.cluster(4).add_member(learner).await.unwrap();
+    let made = lab.cluster(4).change(Change::Add(learner)).await.unwrap();
     assert_eq!(made.learners, [5]);
-    assert_eq!(refusal(lab.cluster(4).transfer_leadership(Some(5)).await), MembershipRefusal::NotVoter { node: 5 });
+    assert_eq!(
+        refusal(lab.cluster(4).change(Change::Transfer { to: Some(5) }).await),
+        MembershipRefusal::NotVoter { node: 5 }
+    );
     let from = lab.leader().await;
     let to = *lab.nodes.keys().find(|id| **id != from && **id != 5).unwrap();
     transferred(lab.cluster(4), Some(to), |leader| leader == to).await;
     until("the new leader", || lab.cluster(4).status().leader == Some(to)).await;
-    assert_eq!(lab.cluster(to).transfer_leadership(Some(to)).await.unwrap().leader, to, "it leads already");
+    assert_eq!(lab.cluster(to).change(Change::Transfer { to: Some(to) }).await.unwrap().leader, to, "it leads already");
     transferred(lab.cluster(to), None, |leader| leader != to).await;
-    let made = lab.cluster(4).promote(5, DEADLINE).await.unwrap();
+    let made = lab.cluster(4).change(Change::Promote { node: 5, catch_up: DEADLINE }).await.unwrap();
     assert_eq!((made.voters.len(), made.learners.len()), (4, 0));
-    assert!(matches!(refusal(lab.cluster(4).promote(5, DEADLINE).await), MembershipRefusal::IsMember { node: 5, .. }));
+    assert!(matches!(
+        refusal(lab.cluster(4).change(Change::Promote { node: 5, catch_up: DEADLINE }).await),
+        MembershipRefusal::IsMember { node: 5, .. }
+    ));
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
 }
 
@@ -318,10 +333,11 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     assert!(sign(&asked, &attestation(0, 1, 1)).await.is_ok());
     lab.hand_down(lost, 4);
     let new = lab.newcomer(4, true).await;
-    let refused = refusal(asked.add_member(new.clone()).await).to_string();
+    let refused = refusal(asked.change(Change::Add(new.clone())).await).to_string();
     assert!(refused.contains(&format!("consigner cluster replace --id {lost}")), "{refused}");
 
-    let made = asked.replace_member(lost, AddMember { peer_addr: String::new(), ..new }).await.unwrap();
+    let made =
+        asked.change(Change::Replace { old: lost, new: AddMember { peer_addr: String::new(), ..new } }).await.unwrap();
     assert!(made.voters.len() == 3 && made.voters.contains(&4) && !made.voters.contains(&lost), "{made:?}");
     let double = sign(lab.cluster(4), &attestation(0, 1, 2)).await;
     assert!(matches!(double, Err(AuthorizeError::Refused { .. })), "{double:?}");
@@ -331,7 +347,7 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     lab.hand_down(other, 5);
     lab.move_to(5, &format!("node{other}"));
     let twin = lab.newcomer(5, true).await;
-    let refused = refusal(asked.replace_member(other, twin).await);
+    let refused = refusal(asked.change(Change::Replace { old: other, new: twin }).await);
     assert!(matches!(refused, MembershipRefusal::Taken { member, .. } if member == other), "{refused}");
 }
 
@@ -343,7 +359,7 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     lab.stop(away).await;
     let new = lab.newcomer(4, true).await;
     let leader = lab.leader().await;
-    assert_eq!(lab.cluster(leader).add_member(new).await.unwrap().voters, [1, 2, 3, 4]);
+    assert_eq!(lab.cluster(leader).change(Change::Add(new)).await.unwrap().voters, [1, 2, 3, 4]);
     transferred(lab.cluster(leader), Some(4), |leader| leader == 4).await;
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
     // It knows of node 4 only what the others tell.
@@ -362,7 +378,7 @@ async fn a_node_of_a_lost_cluster_does_not_stop_the_leader_that_would_add_it() {
     lab.start(1).await;
     lab.initialise(&[1]).await;
     let old = lab.stranger(2, None).await;
-    let answer = lab.cluster(1).add_member(old).await;
+    let answer = lab.cluster(1).change(Change::Add(old)).await;
     assert!(answer.is_err(), "{answer:?}");
     assert_eq!(lab.nodes[&1].fatal(), "");
     assert!(sign(lab.cluster(1), &attestation(0, 1, 1)).await.is_ok());
@@ -374,7 +390,7 @@ async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
     let mut lab = Lab::up(3, 1_000).await;
     lab.stop(2).await;
     let new = lab.newcomer(4, true).await;
-    lab.cluster(1).replace_member(3, new).await.unwrap();
+    lab.cluster(1).change(Change::Replace { old: 3, new }).await.unwrap();
     lab.stop(3).await;
     until("an answer of node 4", || lab.cluster(4).ready().is_ok()).await;
     lab.stop(1).await;
@@ -450,7 +466,7 @@ async fn from_one_voter_to_three_in_one_step() {
     let mut lab = Lab::up(1, 1_000).await;
     for id in [2, 3] {
         let new = lab.newcomer(id, false).await;
-        assert_eq!(lab.cluster(1).add_member(new).await.unwrap().voters, [1]);
+        assert_eq!(lab.cluster(1).change(Change::Add(new)).await.unwrap().voters, [1]);
     }
     let both = Change::PromoteTogether { nodes: [2, 3].into(), catch_up: DEADLINE };
     let made = lab.cluster(1).change(both).await.unwrap();

@@ -4,7 +4,7 @@
 
 mod support;
 
-use consigner_raft::{AcceptRestartError, AuthorizeError, Leadership, OpenError, Role};
+use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, OpenError, Role};
 use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -400,7 +400,7 @@ async fn a_disk_from_before_the_cluster_grew_takes_no_part() {
     let alone = image(&lab, 1, "alone");
     for id in [2, 3] {
         let new = lab.newcomer(id, true).await;
-        lab.cluster(1).add_member(new).await.unwrap();
+        lab.cluster(1).change(Change::Add(new)).await.unwrap();
     }
     sign_targets(&lab, 2, 4..=6).await;
     lab.stop(1).await;
@@ -419,7 +419,7 @@ async fn a_disk_from_before_the_cluster_grew_takes_no_part() {
 async fn a_learners_disk_that_went_back_is_noticed_and_the_leader_lives() {
     let mut lab = Lab::steady(1, 1_000).await;
     let new = lab.newcomer(2, false).await;
-    lab.cluster(1).add_member(new).await.unwrap();
+    lab.cluster(1).change(Change::Add(new)).await.unwrap();
     sign_targets(&lab, 1, 1..=3).await;
     // A disk without a membership is a fresh one, and has nobody to ask.
     let index = lab.cluster(1).status().commit_index;
@@ -442,7 +442,7 @@ async fn a_member_that_was_replaced_comes_back_to_closed_doors() {
     sign_targets(&lab, leader, 1..=3).await;
     let new = lab.newcomer(4, true).await;
     lab.stop(replaced).await;
-    lab.cluster(leader).replace_member(replaced, new).await.unwrap();
+    lab.cluster(leader).change(Change::Replace { old: replaced, new }).await.unwrap();
     lab.start(replaced).await;
     until("it to be told", || says(&lab.nodes[&replaced], "is not a member of this cluster")).await;
     assert!(lab.cluster(replaced).ready().is_err());

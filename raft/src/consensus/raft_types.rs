@@ -72,3 +72,6 @@ pub fn decode_entry(position: &LogPosition, bytes: &[u8]) -> Result<Entry, Decod
 pub fn nodes(membership: &Membership<u64, Member>) -> BTreeMap<u64, Member> {
     membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
 }
+
+/// No node has this id.
+pub const NOBODY: u64 = 0;

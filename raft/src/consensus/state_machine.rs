@@ -11,14 +11,14 @@ use crate::consensus::raft_types::{
 use crate::consensus::snapshot_body;
 use crate::keyring::updates::{self, KeyFeed, OnKeys};
 use crate::types::{OnFatal, OnPolicy};
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
 use consigner_rules::{Change, CommandBatch, Root, State, codec};
 use consigner_storage::state::{StateStore, StateWrite};
 use consigner_storage::{LogPosition, SnapshotStore};
 use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::io::Cursor;
@@ -29,6 +29,9 @@ use tokio::sync::watch;
 
 /// How many digests of past indexes are kept to compare with a proposer's: far more than entries are in flight.
 const DIGESTS_KEPT: usize = 4_096;
+
+const UNWRITABLE: &str = "the snapshot cannot be written";
+const STORE_FAILED: &str = "the state store cannot take the snapshot";
 
 /// What is stored beside the records: where in the log the state stands. Format version in [`codec`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,12 +170,26 @@ impl Machine {
         (self.parts.on_fatal)(&format!("{what}: {}", one_line(error)));
     }
 
+    /// Runs snapshot work on a blocking thread. A failure stops the node: openraft's core may be waiting in `purge` for
+    /// this very snapshot, and nothing else ends that wait.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        what: &str,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, AnyError> {
+        let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
+        done.map_err(|error| {
+            (self.parts.on_fatal)(&format!("{what}: {error}"));
+            AnyError::error(error)
+        })
+    }
+
     /// A panic in `apply` is a bug that the next entry must not be built upon.
     fn apply_or_stop(&self, entry: &Entry) -> Result<Answer, StorageError> {
         let applied = std::panic::catch_unwind(AssertUnwindSafe(|| self.apply_entry(entry)));
         applied.unwrap_or_else(|_| {
             (self.parts.on_fatal)(&format!("applying entry {} panicked", entry.log_id));
-            Err(StorageIOError::apply(entry.log_id, &Panicked).into())
+            Err(StorageIOError::apply(entry.log_id, AnyError::error("apply panicked")).into())
         })
     }
 
@@ -204,18 +221,19 @@ impl Machine {
     }
 
     /// Replaces everything by a snapshot's content: durable first, then visible, keys first, index last.
-    fn install(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), InstallError> {
-        let records = snapshot_body::decode(body)?;
-        let state = State::from_records(records.iter().map(|(key, value)| (key, value)))?;
+    fn install(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), Error> {
+        let records = snapshot_body::decode(body).context("the snapshot cannot be decoded")?;
+        let state = State::from_records(records.iter().map(|(key, value)| (key, value)))
+            .context("the snapshot holds a record that cannot be read")?;
         let standing = Standing { applied: meta.last_log_id, membership: meta.last_membership.clone() };
         let position = meta.last_log_id.as_ref().map(raft_types::position);
         // The entries that the snapshot stands for leave no rows here.
         let applied = self.shared.read_standing(|_, standing| standing.applied.map_or(0, |applied| applied.index));
-        self.parts.store.outbox_misses(applied, position.map_or(0, |position| position.index))?;
+        self.parts.store.outbox_misses(applied, position.map_or(0, |position| position.index)).context(STORE_FAILED)?;
         let writing = self.parts.lock_writing();
-        self.parts.snapshots.write(position, &codec::encode(meta), body)?;
+        self.parts.snapshots.write(position, &codec::encode(meta), body).context(UNWRITABLE)?;
         drop(writing);
-        self.parts.store.replace_all(records, codec::encode(&standing), state.digest().0, [])?;
+        self.parts.store.replace_all(records, codec::encode(&standing), state.digest().0, []).context(STORE_FAILED)?;
         (self.parts.on_keys)(KeyFeed::Replaced(&state));
         (self.parts.on_policy)(&state);
         {
@@ -224,32 +242,12 @@ impl Machine {
             *applied = AppliedState { state, standing, digests: VecDeque::new(), left, accepted };
         }
         // Outbox rows of entries that the log may now purge live in the store alone.
-        self.parts.store.flush_durable()?;
+        self.parts.store.flush_durable().context(STORE_FAILED)?;
         self.parts.covered(position);
         self.shared.index.send_replace(position);
         Ok(())
     }
 }
-
-/// Why a snapshot could not be installed.
-#[derive(Debug, thiserror::Error)]
-enum InstallError {
-    #[error("the snapshot cannot be decoded")]
-    Body(#[from] snapshot_body::Truncated),
-    #[error("the snapshot's description cannot be decoded")]
-    Meta(#[from] codec::DecodeError),
-    #[error("the snapshot holds a record that cannot be read")]
-    Record(#[from] consigner_rules::state::CorruptRecord),
-    #[error("the snapshot cannot be written")]
-    Write(#[from] consigner_storage::SnapshotError),
-    #[error("the state store cannot take the snapshot")]
-    Store(#[from] consigner_storage::state::StateError),
-}
-
-/// `apply` panicked.
-#[derive(Debug, thiserror::Error)]
-#[error("apply panicked")]
-struct Panicked;
 
 /// Why this node must stop before it applies an entry. Nothing of the entry was applied.
 #[derive(Debug, thiserror::Error)]
@@ -361,20 +359,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
         meta: &SnapshotMeta,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
-        let (machine, owned) = (self.clone(), meta.clone());
-        let installed = tokio::task::spawn_blocking(move || machine.install(&owned, snapshot.get_ref())).await;
-        match installed {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => {
-                // openraft's core may be waiting in `purge` for this very snapshot: only stopping ends that wait.
-                self.fatal("installing a snapshot failed", &error);
-                Err(StorageIOError::write_snapshot(Some(meta.signature()), &error).into())
-            }
-            Err(error) => {
-                self.fatal("installing a snapshot failed", &error);
-                Err(StorageIOError::write_snapshot(Some(meta.signature()), &error).into())
-            }
-        }
+        let machine = self.clone();
+        let owned = meta.clone();
+        let installed =
+            self.blocking("installing a snapshot failed", move || machine.install(&owned, snapshot.get_ref()));
+        installed.await.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), error).into())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
@@ -393,7 +382,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    fn build(&self) -> Result<Snapshot, InstallError> {
+    fn build(&self) -> Result<Snapshot, Error> {
         let Standing { applied, membership } = &self.standing;
         let position = applied.as_ref().map(raft_types::position);
         let snapshot_id = position.map_or_else(
@@ -404,17 +393,17 @@ impl Builder {
         let body = snapshot_body::encode(self.state.records());
         // The outbox rows of entries that may be purged after this live in the store alone: make it durable first.
         let parts = &self.machine.parts;
-        parts.store.flush_durable()?;
+        parts.store.flush_durable().context(STORE_FAILED)?;
         let _writing = parts.lock_writing();
         let newest = parts.snapshots.latest_info().and_then(|info| info.position);
         if newest > position
-            && let Some(snapshot) = parts.snapshots.latest()?
+            && let Some(snapshot) = parts.snapshots.latest().context(UNWRITABLE)?
         {
             // One was installed while this one was built.
-            let meta = codec::decode(&snapshot.meta)?;
+            let meta = codec::decode(&snapshot.meta).context("the snapshot's description cannot be decoded")?;
             return Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(snapshot.body)) });
         }
-        parts.snapshots.write(position, &codec::encode(&meta), &body)?;
+        parts.snapshots.write(position, &codec::encode(&meta), &body).context(UNWRITABLE)?;
         parts.covered(position);
         Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(body)) })
     }
@@ -422,22 +411,12 @@ impl Builder {
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let machine = self.machine.clone();
         let builder = Self {
             state: std::mem::take(&mut self.state),
             standing: self.standing.clone(),
             machine: self.machine.clone(),
         };
-        match tokio::task::spawn_blocking(move || builder.build()).await {
-            Ok(Ok(snapshot)) => Ok(snapshot),
-            Ok(Err(error)) => {
-                machine.fatal("building a snapshot failed", &error);
-                Err(StorageIOError::write_snapshot(None, &error).into())
-            }
-            Err(error) => {
-                machine.fatal("building a snapshot failed", &error);
-                Err(StorageIOError::write_snapshot(None, &error).into())
-            }
-        }
+        let built = self.machine.blocking("building a snapshot failed", move || builder.build());
+        built.await.map_err(|error| StorageIOError::write_snapshot(None, error).into())
     }
 }

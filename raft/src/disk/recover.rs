@@ -4,7 +4,7 @@
 //! Deliberately absent: repair. What cannot be trusted is rebuilt from what can, or refused.
 
 use crate::consensus::log_store;
-use crate::consensus::raft_types::{self, Vote};
+use crate::consensus::raft_types::{self, NOBODY, Vote};
 use crate::consensus::snapshot_body::{self, Truncated};
 use crate::consensus::state_machine::Standing;
 use crate::rejoin::incarnations::{Boots, way_out};
@@ -84,9 +84,6 @@ pub enum OpenError {
 
 /// Where segments lie in the data directory.
 const OUTBOX_DIR: &str = "archive";
-
-/// No node has this id.
-const NOBODY: u64 = 0;
 
 /// A node's past, opened and checked.
 pub struct Recovered {

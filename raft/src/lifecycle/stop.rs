@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
 use crate::election::transfer::HandOverError;
 use crate::types::Leadership;
-use consigner_base::error::one_line;
+use consigner_base::error::Context as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -59,18 +59,14 @@ pub async fn close(recovered: Recovered) {
     while Arc::strong_count(&store) > 1 && Instant::now() < until {
         tokio::time::sleep(LAST_USE_PAUSE).await;
     }
-    let closed = tokio::task::spawn_blocking(move || {
-        let closed = match Arc::try_unwrap(store) {
-            Ok(store) => store.close().map_err(|error| one_line(&error)),
-            Err(_) => Err("the state machine is still in use".to_owned()),
-        };
+    let closing = tokio::task::spawn_blocking(move || {
+        let store = Arc::into_inner(store).context("the state machine is still in use");
+        let closed = store.and_then(|store| Ok(store.close()?));
         drop(dir);
         closed
-    })
-    .await;
-    match closed {
-        Ok(Ok(())) => tracing::info!("storage closed cleanly"),
-        Ok(Err(reason)) => tracing::warn!(reason, "state store not closed cleanly; the next start rebuilds it"),
-        Err(error) => tracing::warn!(%error, "state store not closed cleanly; the next start rebuilds it"),
+    });
+    match closing.await.unwrap_or_else(|panic| Err(panic.into())) {
+        Ok(()) => tracing::info!("storage closed cleanly"),
+        Err(reason) => tracing::warn!(%reason, "state store not closed cleanly; the next start rebuilds it"),
     }
 }

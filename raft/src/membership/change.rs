@@ -3,8 +3,7 @@
 use super::quorum::warning;
 use super::{MembershipError, VOTERS_MAX};
 use crate::cluster::Cluster;
-use crate::consensus::raft_types::TypeConfig;
-use crate::membership::request::{AddMember, Change, MembershipChange};
+use crate::membership::request::{Change, MembershipChange};
 use crate::membership::view::View;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
@@ -34,8 +33,7 @@ impl Change {
     fn deadline(&self) -> Duration {
         let catch_up = match self {
             Self::Add(new) | Self::Replace { new, .. } => new.catch_up,
-            Self::Promote { catch_up, .. } => *catch_up,
-            Self::PromoteTogether { catch_up, .. } => *catch_up,
+            Self::Promote { catch_up, .. } | Self::PromoteTogether { catch_up, .. } => *catch_up,
             Self::Move { .. } | Self::Remove { .. } | Self::Transfer { .. } => Duration::ZERO,
         };
         CHANGE_DEADLINE + catch_up
@@ -43,46 +41,6 @@ impl Change {
 }
 
 impl Cluster {
-    /// Takes a node in: as a learner, and once it is level as a voter.
-    ///
-    /// # Errors
-    /// [`MembershipError`]; after a refusal nothing was changed.
-    pub async fn add_member(&self, new: AddMember) -> Result<MembershipChange, MembershipError> {
-        self.change(Change::Add(new)).await
-    }
-
-    /// Gives a learner a vote.
-    ///
-    /// # Errors
-    /// As [`Cluster::add_member`].
-    pub async fn promote(&self, node: u64, catch_up: Duration) -> Result<MembershipChange, MembershipError> {
-        self.change(Change::Promote { node, catch_up }).await
-    }
-
-    /// Lets a node go; its id is used up.
-    ///
-    /// # Errors
-    /// As [`Cluster::add_member`].
-    pub async fn remove_member(&self, node: u64) -> Result<MembershipChange, MembershipError> {
-        self.change(Change::Remove { node }).await
-    }
-
-    /// Takes a node in, in place of another.
-    ///
-    /// # Errors
-    /// As [`Cluster::add_member`].
-    pub async fn replace_member(&self, old: u64, new: AddMember) -> Result<MembershipChange, MembershipError> {
-        self.change(Change::Replace { old, new }).await
-    }
-
-    /// Lets another node lead.
-    ///
-    /// # Errors
-    /// As [`Cluster::add_member`].
-    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<MembershipChange, MembershipError> {
-        self.change(Change::Transfer { to }).await
-    }
-
     /// Makes a change at whoever leads.
     ///
     /// # Errors
@@ -166,40 +124,22 @@ impl Cluster {
 
     async fn change_in_turn(&self, change: Change) -> Result<MembershipChange, MembershipError> {
         let mut warnings = Vec::new();
-        let leader = match change {
-            Change::Transfer { to } => self.transfer_here(to).await?,
-            Change::Add(new) => {
-                self.finish_joint().await?;
-                self.add_here(&new, &mut warnings).await?;
-                self.node_id()
-            }
-            Change::Promote { node, catch_up } => {
-                self.finish_joint().await?;
-                self.promote_here(BTreeSet::from([node]), catch_up).await?;
-                self.node_id()
-            }
-            Change::PromoteTogether { nodes, catch_up } => {
-                self.finish_joint().await?;
-                self.promote_here(nodes, catch_up).await?;
-                self.node_id()
-            }
+        let mut leader = self.node_id();
+        if !matches!(change, Change::Transfer { .. }) {
+            self.finish_joint().await?;
+        }
+        match change {
+            Change::Transfer { to } => leader = self.transfer_here(to).await?,
+            Change::Add(new) => self.add_here(&new, &mut warnings).await?,
+            Change::Promote { node, catch_up } => self.promote_here(BTreeSet::from([node]), catch_up).await?,
+            Change::PromoteTogether { nodes, catch_up } => self.promote_here(nodes, catch_up).await?,
             Change::Move { node, peer_addr } => {
-                self.finish_joint().await?;
                 self.go_by(node, &peer_addr, false).await?;
                 self.write_moves().await?;
-                self.node_id()
             }
-            Change::Remove { node } => {
-                self.finish_joint().await?;
-                warnings.extend(self.remove_here(node).await?);
-                self.node_id()
-            }
-            Change::Replace { old, new } => {
-                self.finish_joint().await?;
-                self.replace_here(old, &new, &mut warnings).await?;
-                self.node_id()
-            }
-        };
+            Change::Remove { node } => warnings.extend(self.remove_here(node).await?),
+            Change::Replace { old, new } => self.replace_here(old, &new, &mut warnings).await?,
+        }
         warnings.extend(warning(View::of(&self.consensus).voters.len()));
         Ok(self.membership(leader, warnings))
     }
@@ -225,10 +165,7 @@ impl Cluster {
         agreed.map_err(late)?.map(drop).map_err(|error| self.refused_by_raft(error))
     }
 
-    fn refused_by_raft(
-        &self,
-        error: RaftError<u64, ClientWriteError<u64, <TypeConfig as openraft::RaftTypeConfig>::Node>>,
-    ) -> MembershipError {
+    fn refused_by_raft(&self, error: RaftError<u64, ClientWriteError<u64, Member>>) -> MembershipError {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
                 MembershipError::NotLeader { node: self.node_id() }

@@ -20,9 +20,7 @@ impl Cluster {
         tracing::info!(voters = ?view.voters, "finishing a change of the membership that was left half made");
         self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters)).await
     }
-}
 
-impl Cluster {
     /// Uses up the ids of nodes that took part and are no members any more: whoever removed them may have died before
     /// it could, or have been refused.
     async fn retire_the_gone(&self) {

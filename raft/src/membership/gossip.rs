@@ -57,12 +57,8 @@ impl Cluster {
     pub(crate) async fn tell_members(&self, node: u64, member: &Member) -> bool {
         let told = self.membership_as_reached();
         let called = self.peers.links.call((node, member), wire::MEMBERS, &told, TELL_DEADLINE).await;
-        match called {
-            Ok(()) => true,
-            // An older version.
-            Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => true,
-            Err(_) => false,
-        }
+        // An older version does not know the call.
+        matches!(called, Ok(()) | Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }))
     }
 
     /// Takes another node's word for who the members are and where.

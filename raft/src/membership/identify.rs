@@ -91,7 +91,10 @@ impl Cluster {
             return Ok((self.identify_myself(question), question));
         }
         let target = Member { peer_addr: address.to_owned(), ..Member::default() };
-        let called = self.peers.links.call_seen((node, &target), wire::IDENTIFY, &question, IDENTIFY_DEADLINE).await;
+        let links = &self.peers.links;
+        let called = links
+            .call_numbered(links.next_number(), (node, &target), wire::IDENTIFY, &question, IDENTIFY_DEADLINE)
+            .await;
         let other = |why: String| MembershipRefusal::OtherIdentity { node, address: address.to_owned(), why };
         let (identified, server): (Identified, _) = called.map_err(|error| match error {
             // It answers, and says why it is not the one.

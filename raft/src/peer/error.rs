@@ -64,10 +64,7 @@ impl CallError {
 
     /// Whether the request certainly did not reach the peer's program.
     pub fn is_unreachable(&self) -> bool {
-        match self {
-            Self::Channel { source, .. } => source.is_unreachable(),
-            Self::Refused { .. } | Self::Expelled { .. } | Self::Stranger { .. } | Self::Decode { .. } => false,
-        }
+        matches!(self, Self::Channel { source, .. } if source.is_unreachable())
     }
 
     /// Whether nobody listens at the peer's address.

@@ -49,8 +49,8 @@ pub struct Admitted {
 impl Guard {
     /// Knows nobody yet.
     pub fn new(me: Me, wal: Arc<Wal>, shared: Arc<Shared>, boots: Arc<Boots>, moved: Arc<Moved>) -> Self {
-        let (appends, told, is_joining) = Default::default();
-        Self { me, wal, shared, boots, moved, appends, told, is_joining }
+        let is_joining = AtomicBool::new(false);
+        Self { me, wal, shared, boots, moved, appends: Appends::default(), told: Mutex::default(), is_joining }
     }
 
     /// Takes the word of a member for who the members are. It counts only for those whom this node does not know, and

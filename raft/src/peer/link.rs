@@ -153,7 +153,8 @@ impl Links {
         question: &Q,
         deadline: Duration,
     ) -> Result<A, CallError> {
-        self.call_seen((node, member), path, question, deadline).await.map(|(answer, _server)| answer)
+        let called = self.call_numbered(self.next_number(), (node, member), path, question, deadline).await;
+        called.map(|(answer, _server)| answer)
     }
 
     /// The number of a call that is still to be made, for [`Links::call_numbered`].
@@ -161,21 +162,9 @@ impl Links {
         self.sequence.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// As [`Links::call`]; also the certificate of who answered, `None` if it names nobody.
+    /// As [`Links::call`], and also returns the certificate of whoever answered.
     ///
-    /// # Errors
-    /// As [`Links::call`].
-    pub async fn call_seen<Q: Serialize, A: DeserializeOwned>(
-        self: &Arc<Self>,
-        to: (u64, &Member),
-        path: &str,
-        question: &Q,
-        deadline: Duration,
-    ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
-        self.call_numbered(self.next_number(), to, path, question, deadline).await
-    }
-
-    /// As [`Links::call_seen`], under a number that was taken before the question was made: of two questions the one with
+    /// It goes under a number that was taken before the question was made: of two questions the one with
     /// the greater number does not say what is older.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 const LINE: u32 = 2;
 
 /// Entries on their way at once.
-const SLOTS: usize = 8;
+const SLOTS: u32 = 8;
 
 /// Commands waiting at once; beyond, requests are shed. Half a minute of a large operator's attestations.
 const WAITING_MAX: usize = 16_384;
@@ -75,7 +75,7 @@ impl Batcher {
     pub fn new() -> (Self, Queue) {
         // Unbounded in form only: every job holds one of `waiting`.
         let (jobs, arrivals) = mpsc::unbounded_channel();
-        let slots = Arc::new(Semaphore::new(SLOTS));
+        let slots = Arc::new(Semaphore::new(SLOTS as usize));
         let line = Arc::new(Semaphore::new(LINE as usize));
         let queue = Queue { line, slots: Arc::clone(&slots), arrivals, lanes: Lanes::default() };
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
@@ -113,8 +113,7 @@ impl Batcher {
 
     /// Waits until nothing is on its way; nothing sets out until what is returned is dropped. `None`: it has stopped.
     pub async fn pause(&self) -> Option<OwnedSemaphorePermit> {
-        let all = u32::try_from(SLOTS).unwrap_or(u32::MAX);
-        Arc::clone(&self.slots).acquire_many_owned(all).await.ok()
+        Arc::clone(&self.slots).acquire_many_owned(SLOTS).await.ok()
     }
 
     /// Takes nothing more and waits until nothing is on its way.
@@ -122,7 +121,7 @@ impl Batcher {
         self.waiting.close();
         self.others.close();
         // All slots are free only when no entry is on its way; closing them stops the worker.
-        if let Ok(slots) = self.slots.acquire_many(u32::try_from(SLOTS).unwrap_or(u32::MAX)).await {
+        if let Ok(slots) = self.slots.acquire_many(SLOTS).await {
             slots.forget();
         }
         self.slots.close();

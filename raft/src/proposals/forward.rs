@@ -75,12 +75,10 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
     let calls = Arc::new(Semaphore::new(CALLS));
     let mut next = None;
     loop {
-        let Some(first) = (match next.take() {
-            Some(job) => Some(job),
-            None => queue.recv().await,
-        }) else {
-            return;
-        };
+        if next.is_none() {
+            next = queue.recv().await;
+        }
+        let Some(first) = next.take() else { return };
         let Ok(call) = Arc::clone(&calls).acquire_owned().await else { return };
         let Ok(place) = Arc::clone(&line).acquire_owned().await else { return };
         let mut jobs = vec![first];
@@ -112,13 +110,12 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
     }
 }
 
-async fn send(links: &Arc<Links>, jobs: Vec<Job>) {
+async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let Some(first) = jobs.first() else { return };
     let (leader, member) = (first.leader, first.member.clone());
     let deadline = jobs.iter().map(|job| job.deadline).max().unwrap_or_default();
     let intents: wire::Authorize = jobs.iter().map(|job| job.intent.clone()).collect();
     metrics::histogram!("consigner_forward_intents").record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));
-    let mut jobs = jobs;
     let called: Result<wire::Authorized, _> = {
         let call = links.call((leader, &member), wire::AUTHORIZE, &intents, deadline);
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));

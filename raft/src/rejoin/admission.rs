@@ -50,13 +50,14 @@ pub enum Admission {
     Unknown,
 }
 
+/// Whether `others` and `me` are a majority of every set of voters.
+pub fn is_quorum_with(configs: &[BTreeSet<u64>], me: u64, others: &BTreeSet<u64>) -> bool {
+    configs.iter().all(|voters| voters.iter().filter(|id| **id == me || others.contains(id)).count() > voters.len() / 2)
+}
+
 /// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while they change.
 pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Heard) -> Admission {
-    let is_quorum = |voters: &BTreeSet<u64>| {
-        let with_me = voters.iter().filter(|id| **id == me || heard.welcomed.contains(id)).count();
-        with_me > voters.len() / 2
-    };
-    if heard.is_refused || !configs.iter().all(is_quorum) {
+    if heard.is_refused || !is_quorum_with(configs, me, &heard.welcomed) {
         return Admission::Wait;
     }
     let voters = || configs.iter().flatten().filter(|id| **id != me);

@@ -257,12 +257,7 @@ impl Cluster {
             Err(CallError::Refused {
                 reason, status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY, ..
             }) => Answer::HeldBack(reason),
-            Err(
-                error @ (CallError::Refused { .. }
-                | CallError::Decode { .. }
-                | CallError::Channel { .. }
-                | CallError::Stranger { .. }),
-            ) => Answer::Silent(one_line(&error)),
+            Err(error) => Answer::Silent(one_line(&error)),
         }
     }
 

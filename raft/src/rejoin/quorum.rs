@@ -3,6 +3,7 @@
 //! In: a membership, and the log behind it. Out: whom to ask, and whether those who agreed are enough. Pure.
 
 use crate::consensus::raft_types::{self, StoredMembership};
+use crate::rejoin::admission::is_quorum_with;
 use crate::types::Member;
 use consigner_rules::command::NodePosition;
 use consigner_rules::{Command, CommandBatch};
@@ -69,10 +70,7 @@ impl Electorate {
 
     /// Whether these form a quorum with this node. Learners among them do not count.
     pub fn is_enough(&self, welcomed: &BTreeSet<u64>) -> bool {
-        self.configs.iter().all(|voters| {
-            let with_me = voters.iter().filter(|id| **id == self.me || welcomed.contains(id)).count();
-            with_me > voters.len() / 2
-        })
+        is_quorum_with(&self.configs, self.me, welcomed)
     }
 
     /// Whether no membership is known: a node that was never in a cluster.

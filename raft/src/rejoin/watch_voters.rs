@@ -46,12 +46,7 @@ impl Cluster {
             Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
             | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
             Err(CallError::Channel { .. }) => Sight::Silent,
-            Err(
-                CallError::Refused { .. }
-                | CallError::Expelled { .. }
-                | CallError::Stranger { .. }
-                | CallError::Decode { .. },
-            ) => Sight::Refused,
+            Err(_) => Sight::Refused,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! log that was purged up to it, a vote for nobody. It is made in `DIR/restoring` and moved up, the `initialized` marker
 //! last: what is interrupted starts nowhere. Deliberately absent: anything of the old disks but the state.
 
-use crate::consensus::raft_types::{self, SnapshotMeta, StoredMembership, Vote};
+use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
 use crate::consensus::snapshot_body;
 use crate::types::Member;
 use consigner_rules::primitives::ClusterId;
@@ -72,8 +72,6 @@ const fn beginning(node: u64) -> LogPosition {
     LogPosition { term: 1, node, index: 0 }
 }
 
-/// No node has this id.
-const NOBODY: u64 = 0;
 const INITIALIZED: &str = "initialized";
 const LOCK: &str = "lock";
 /// In the root of a fresh file system.
