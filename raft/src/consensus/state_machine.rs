@@ -238,7 +238,8 @@ impl Machine {
         (self.parts.on_policy)(&state);
         {
             let mut applied = self.shared.lock_write();
-            let (left, accepted) = (clock::Instant::now(), applied.accepted);
+            let left = clock::Instant::now();
+            let accepted = applied.accepted;
             *applied = AppliedState { state, standing, digests: VecDeque::new(), left, accepted };
         }
         // Outbox rows of entries that the log may now purge live in the store alone.

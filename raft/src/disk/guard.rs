@@ -132,7 +132,8 @@ pub(crate) struct DiskGuard {
 impl DiskGuard {
     /// Has not looked yet.
     pub(crate) fn new(options: DiskOptions, dir: PathBuf) -> Self {
-        let (is_stopped, is_starved) = (AtomicBool::new(false), AtomicBool::new(false));
+        let is_stopped = AtomicBool::new(false);
+        let is_starved = AtomicBool::new(false);
         Self { options, dir, seen: Mutex::default(), is_stopped, is_starved }
     }
 
@@ -141,11 +142,16 @@ impl DiskGuard {
         let mut seen = self.lock();
         let before = seen.level;
         seen.level = self.options.next(before, space);
-        (seen.used_percent, seen.free_bytes, seen.total_bytes) = (space.used_percent(), space.free, space.total);
+        seen.used_percent = space.used_percent();
+        seen.free_bytes = space.free;
+        seen.total_bytes = space.total;
         seen.outbox_rows = outbox_rows;
         if let Some(data) = data {
-            (seen.log_bytes, seen.state_bytes) = (data.log, data.state);
-            (seen.snapshot_bytes, seen.archive_bytes, seen.other_bytes) = (data.snapshots, data.archive, data.other);
+            seen.log_bytes = data.log;
+            seen.state_bytes = data.state;
+            seen.snapshot_bytes = data.snapshots;
+            seen.archive_bytes = data.archive;
+            seen.other_bytes = data.other;
         }
         self.is_stopped.store(seen.level == DiskLevel::Stopped, Ordering::Relaxed);
         self.is_starved.store(space.free < STARVED_FREE, Ordering::Relaxed);
@@ -179,8 +185,10 @@ impl DiskGuard {
     /// Why this node takes no proposals, if so.
     pub(crate) fn refusal(&self) -> Option<String> {
         self.is_stopped().then(|| {
-            let (seen, stop) = (self.status(), self.options.stop_percent);
-            let (used, free) = (seen.used_percent, seen.free_bytes >> 20);
+            let seen = self.status();
+            let stop = self.options.stop_percent;
+            let used = seen.used_percent;
+            let free = seen.free_bytes >> 20;
             format!(
                 "the disk of this node is {used} % full, {free} MiB are free: from {stop} % on it takes no proposals \
                  and does not lead"

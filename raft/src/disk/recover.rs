@@ -118,7 +118,8 @@ pub struct Recovered {
 pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOptions) -> Result<Recovered, OpenError> {
     let identity = NodeIdentity { node_id, cluster_id: cluster_id.0 };
     let dir = DataDir::open(Arc::new(RealDisk), path, identity)?;
-    let (wal, past) = (dir.open_wal(options)?, dir.past()?);
+    let wal = dir.open_wal(options)?;
+    let past = dir.past()?;
     let empty = wal.vote().is_none() && wal.last().is_none();
     if past.is_written() && empty {
         return Err(OpenError::VoteMissing);
@@ -164,7 +165,9 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     if rebuilt {
         metrics::counter!("consigner_state_rebuilds_total").increment(1);
     }
-    let (wal, snapshots, store) = (Arc::new(wal), Arc::new(snapshots), Arc::new(store));
+    let wal = Arc::new(wal);
+    let snapshots = Arc::new(snapshots);
+    let store = Arc::new(store);
     let outbox = Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(OUTBOX_DIR), cluster_id)?);
     let electorate = electorate(node_id, &standing, &wal, dir.incarnation())?;
     // Counted only once everything is found good: a start that is refused uses up no number.
@@ -177,7 +180,8 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
 /// The newest membership of this disk's past, if it names this disk.
 fn electorate(node: u64, standing: &Standing, wal: &Wal, incarnation: [u8; 16]) -> Result<Electorate, OpenError> {
     let electorate = Electorate::of(node, &standing.membership, wal)?;
-    let (admitted, found) = (electorate.incarnation(node).unwrap_or_default(), hex::encode(incarnation));
+    let admitted = electorate.incarnation(node).unwrap_or_default();
+    let found = hex::encode(incarnation);
     if !admitted.is_empty() && admitted != found {
         return Err(OpenError::OtherDisk { node, admitted: admitted.to_owned(), found });
     }

@@ -48,7 +48,8 @@ impl Cluster {
     /// Looks and acts for ever.
     pub(crate) async fn watch_disk(self) {
         let mut tick = clock::ticker(LOOK_EVERY);
-        let (mut looks, mut bound) = (0_u32, LogBound::default());
+        let mut looks = 0_u32;
+        let mut bound = LogBound::default();
         loop {
             tick.tick().await;
             self.look_at_disk(looks.is_multiple_of(LOOKS_PER_SUM)).await;
@@ -65,7 +66,8 @@ impl Cluster {
     }
 
     async fn look_at_disk(&self, sums_up: bool) {
-        let (probe, dir) = (self.disk.options.probe.clone(), self.disk.dir.clone());
+        let probe = self.disk.options.probe.clone();
+        let dir = self.disk.dir.clone();
         let look = tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
             Ok((probe(&dir)?, sums_up.then(|| data_use(&dir)).transpose()?))
         });
@@ -96,7 +98,8 @@ impl Cluster {
         match level {
             DiskLevel::Fine => tracing::info!(used_percent, free_bytes, "the disk has room again"),
             DiskLevel::Warned => {
-                let (stop_percent, data) = (options.stop_percent, self.disk());
+                let stop_percent = options.stop_percent;
+                let data = self.disk();
                 tracing::warn!(used_percent, free_bytes, stop_percent, ?data, "the disk fills up");
                 // What a snapshot lets go of is free before the disk is full.
                 self.consensus.make_snapshot().await;
@@ -136,7 +139,8 @@ impl Cluster {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
         let snapshot = self.consensus.raft.metrics().borrow().snapshot.map(|snapshot| snapshot.index);
-        let (gathered, live) = (wal.bytes_after(snapshot), wal.bytes_after(None));
+        let gathered = wal.bytes_after(snapshot);
+        let live = wal.bytes_after(None);
         gauge("consigner_log_since_snapshot_bytes", gathered);
         gauge("consigner_log_live_bytes", live);
         gauge("consigner_log_segments", wal.segments() as u64);

@@ -45,7 +45,8 @@ pub async fn raise_due_floor(cluster: Cluster) {
 }
 
 fn is_below(validator: &Validator, floor: Floor) -> bool {
-    let (block, vote) = (validator.history.block, validator.history.attestation);
+    let block = validator.history.block;
+    let vote = validator.history.attestation;
     block.is_none_or(|mark| mark.max_slot < floor.slot)
         || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
 }

@@ -210,7 +210,8 @@ impl Driver {
         self.looked = Some(now);
         if is_late && self.excuses < EXCUSES_MAX {
             self.excuses += 1;
-            (self.heard, self.changed) = (now, now);
+            self.heard = now;
+            self.changed = now;
         }
         // Missed deadlines raise the pace: a leader that has fallen silent waits for an answer, not for more patience.
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
@@ -228,16 +229,21 @@ impl Driver {
 
     fn follow(&mut self, now: Now, view: View) {
         let before = std::mem::replace(&mut self.view, view);
-        let (term, leader, voted_for) = (self.view.term, self.view.leader, self.view.voted_for);
+        let term = self.view.term;
+        let leader = self.view.leader;
+        let voted_for = self.view.voted_for;
         if (before.term, before.leader, before.voted_for) == (term, leader, voted_for) {
             return;
         }
-        (self.changed, self.heard, self.accepted) = (now, now, now);
+        self.changed = now;
+        self.heard = now;
+        self.accepted = now;
         self.patience = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
         match leader {
             Some(leader) => {
                 self.gone.remove(&leader);
-                (self.failures, self.phase) = (0, Phase::Calm);
+                self.failures = 0;
+                self.phase = Phase::Calm;
             }
             // The vote that this node gave itself.
             None if voted_for == self.settings.me => {}
@@ -307,7 +313,8 @@ impl Driver {
             }
             Phase::Standing { .. } => {
                 let until = now + self.rest();
-                (self.phase, self.wake) = (Phase::Resting { until }, Some(until));
+                self.phase = Phase::Resting { until };
+                self.wake = Some(until);
                 return Vec::new();
             }
             Phase::Resting { .. } => self.calm(),
@@ -393,7 +400,8 @@ impl Driver {
 
     fn stand(&mut self, now: Now) -> Vec<Action> {
         let until = now + STAND + self.view.pace * 3;
-        (self.phase, self.wake) = (Phase::Standing { until }, Some(until));
+        self.phase = Phase::Standing { until };
+        self.wake = Some(until);
         self.answers.clear();
         vec![Action::Elect]
     }
@@ -407,7 +415,9 @@ impl Driver {
 
     fn calm(&mut self) {
         self.phase = Phase::Calm;
-        (self.suspected, self.rounds, self.asked) = (None, 0, None);
+        self.suspected = None;
+        self.rounds = 0;
+        self.asked = None;
         self.answers.clear();
     }
 

@@ -154,7 +154,8 @@ impl Cluster {
         // Nothing is on its way and nothing new sets out: the log's end stands still.
         let _pause = self.proposals.batcher.pause().await;
         self.consensus.raft.runtime_config().elect(false);
-        let (mut tried, mut refused) = (BTreeSet::new(), BTreeSet::new());
+        let mut tried = BTreeSet::new();
+        let mut refused = BTreeSet::new();
         // A peer without a connection cannot become level either.
         let may_yet = |refused: &BTreeSet<u64>| {
             successors.iter().any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))

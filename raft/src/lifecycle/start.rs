@@ -163,7 +163,9 @@ async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNet
 }
 
 async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, OpenError> {
-    let (path, node_id, cluster_id) = (options.data_dir.clone(), options.node_id, options.cluster_id);
+    let path = options.data_dir.clone();
+    let node_id = options.node_id;
+    let cluster_id = options.cluster_id;
     let wal = WalOptions { on_fatal: Arc::clone(&options.on_fatal), ..WalOptions::default() };
     let recovered = tokio::task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal)).await;
     recovered.unwrap_or_else(|error| Err(OpenError::Raft(format!("recovery panicked: {error}"))))

@@ -236,7 +236,8 @@ pub(super) fn check_not_taken(
 
 /// What the node says about itself against what the operator says about it.
 fn check_identity(new: &AddMember, identified: &Identified) -> Result<Member, MembershipRefusal> {
-    let (node, member) = (new.node, &identified.member);
+    let node = new.node;
+    let member = &identified.member;
     let differs = |what: &str, configured: &str, asked: &str| MembershipRefusal::Configured {
         node,
         what: what.to_owned(),

@@ -52,7 +52,8 @@ impl Cluster {
     /// [`MembershipError`]; the id is used, or the lifetime is out of bounds.
     pub async fn join_token_create(&self, node: u64, lifetime: Duration) -> Result<NewJoinToken, MembershipError> {
         if lifetime < LIFETIME_MIN || lifetime > LIFETIME_MAX {
-            let (min, max) = (LIFETIME_MIN.as_secs(), LIFETIME_MAX.as_secs());
+            let min = LIFETIME_MIN.as_secs();
+            let max = LIFETIME_MAX.as_secs();
             return Err(MembershipRefusal::TokenLifetime { min, max, asked: lifetime.as_secs() }.into());
         }
         self.check_id_is_free(node)?;
@@ -105,7 +106,8 @@ impl Cluster {
 }
 
 fn random_text() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {
-    let (mut id, mut secret) = ([0; 8], Zeroizing::new([0; SECRET_BYTES]));
+    let mut id = [0; 8];
+    let mut secret = Zeroizing::new([0; SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
     random.map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
     let digits = Zeroizing::new(hex::encode(*secret));

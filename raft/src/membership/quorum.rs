@@ -37,7 +37,8 @@ pub(super) fn check_quorum(voters: &BTreeSet<u64>, down: &BTreeMap<u64, String>)
 /// What an even number of voters is worth.
 pub(super) fn warning(voters: usize) -> Option<String> {
     voters.is_multiple_of(2).then(|| {
-        let (tolerated, fewer) = (voters - majority(voters), voters - 1);
+        let tolerated = voters - majority(voters);
+        let fewer = voters - 1;
         format!(
             "{voters} voters bear the loss of {tolerated}, as {fewer} do, and every signature waits for one more disk: \
              an odd number is better"

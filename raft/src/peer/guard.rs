@@ -206,7 +206,8 @@ impl Guard {
     pub fn check_append(&self, from: Admitted, append: &wire::Append) -> Result<Result<(), Refusal>, WalError> {
         // Read before the append is placed in order: a later append that is written in between is not held against
         // this one.
-        let (last, committed) = (self.wal.last(), self.wal.committed());
+        let last = self.wal.last();
+        let committed = self.wal.committed();
         self.appends.check(self.me.node_id, from, append, (last, committed), |indexes| self.held(indexes))
     }
 
@@ -256,7 +257,8 @@ impl Appends {
         let mut appends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (boot, last) = appends.entry(from.node).or_insert((from.boot, 0));
         if *boot != from.boot {
-            (*boot, *last) = (from.boot, 0);
+            *boot = from.boot;
+            *last = 0;
         }
         let newest = from.sequence >= *last;
         *last = (*last).max(from.sequence);

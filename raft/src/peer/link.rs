@@ -186,7 +186,8 @@ impl Links {
         self.check_answer((node, member), path, &answer)?;
         self.check_time((node, member), known, answer.headers())?;
         if answer.status() != StatusCode::OK {
-            let (status, reason) = (answer.status(), String::from_utf8_lossy(answer.body()).into_owned());
+            let status = answer.status();
+            let reason = String::from_utf8_lossy(answer.body()).into_owned();
             // Who is only asked who he is may be no member, and belong to a cluster of earlier days.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
             if expels(self.me.node_id, status, &reason) && is_member && named(answer.headers()).is_some() {

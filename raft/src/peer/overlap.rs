@@ -20,7 +20,8 @@ pub fn extend(
 ) {
     // Beyond that end the append must conflict: an earlier beginning may match an entry that nobody has compared.
     let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else { return };
-    let (author, leader) = (previous.leader_id, request.vote.leader_id);
+    let author = previous.leader_id;
+    let leader = request.vote.leader_id;
     if author == leader || ![leader.node_id, follower].contains(&author.node_id) {
         return;
     }
@@ -35,7 +36,8 @@ pub fn extend(
 
 /// The last of these entries that fit into one append, and the one before them.
 pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
-    let (mut entries, mut size) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut size = 0;
     // What cannot be read is openraft's to find out.
     for (at, bytes) in wal.read(indexes, usize::MAX).unwrap_or_default().iter().rev() {
         let Ok(entry) = raft_types::decode_entry(at, bytes) else { break };

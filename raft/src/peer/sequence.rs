@@ -33,7 +33,8 @@ impl Calls {
         self.last = now;
         let (since, settles) = self.settles;
         if now.saturating_duration_since(since) >= CALL_MAX {
-            (self.settled, self.settles) = (settles, (now, self.newest));
+            self.settled = settles;
+            self.settles = (now, self.newest);
         }
         number < self.settled
     }

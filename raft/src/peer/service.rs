@@ -86,7 +86,8 @@ impl PeerService {
             return response;
         }
         let (parts, body) = request.into_parts();
-        let (me, path) = (self.cluster.peers.links.me(), parts.uri.path());
+        let me = self.cluster.peers.links.me();
+        let path = parts.uri.path();
         let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
             // Who may not call is told so before a byte of the body is read.
             Err(refusal) => {
@@ -222,7 +223,8 @@ impl PeerService {
 
     /// Off the async threads: the join token is read from its file.
     async fn identify(&self, body: &Bytes) -> Result<Bytes, Refused> {
-        let (cluster, question) = (self.cluster.clone(), read(body)?);
+        let cluster = self.cluster.clone();
+        let question = read(body)?;
         let identified = tokio::task::spawn_blocking(move || cluster.identify_myself(question)).await;
         let failed = |_| Refused(StatusCode::INTERNAL_SERVER_ERROR, "this node cannot say who it is".to_owned());
         Ok(codec::encode_named(&identified.map_err(failed)?).into())
@@ -282,7 +284,8 @@ impl PeerService {
         }
         let busy = || Refused(StatusCode::TOO_MANY_REQUESTS, "earlier appends are still being written".to_owned());
         let place = Arc::clone(&self.appends).try_acquire_owned().map_err(|_| busy())?;
-        let (cluster, arrived) = (self.cluster.clone(), self.cluster.liveness.elections.now());
+        let cluster = self.cluster.clone();
+        let arrived = self.cluster.liveness.elections.now();
         let vote = append.request.vote;
         // A leader that sends lives, even if this node's disk keeps it waiting.
         cluster.liveness.elections.heard(&vote, arrived, false);

@@ -87,7 +87,9 @@ impl Cluster {
     /// long as a quorum has voted for nobody newer, nobody newer has agreed to anything.
     pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
         let now = self.consensus.raft.metrics().borrow().clone();
-        let (me, vote, membership) = (now.id, now.vote, now.membership_config.membership());
+        let me = now.id;
+        let vote = now.vote;
+        let membership = now.membership_config.membership();
         let mut answers: FuturesUnordered<_> = membership
             .voter_ids()
             .filter(|node| *node != me)

@@ -112,7 +112,8 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
 
 async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let Some(first) = jobs.first() else { return };
-    let (leader, member) = (first.leader, first.member.clone());
+    let leader = first.leader;
+    let member = first.member.clone();
     let deadline = jobs.iter().map(|job| job.deadline).max().unwrap_or_default();
     let intents: wire::Authorize = jobs.iter().map(|job| job.intent.clone()).collect();
     metrics::histogram!("consigner_forward_intents").record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));

@@ -55,7 +55,8 @@ impl Floors {
         let mut seen = self.lock();
         let seen = seen.entry(node).or_default();
         if term > seen.term {
-            (seen.term, seen.in_term) = (term, None);
+            seen.term = term;
+            seen.in_term = None;
         }
         if term == seen.term {
             seen.in_term = seen.in_term.max(matched);
@@ -72,7 +73,8 @@ impl Floors {
         let mut seen = self.lock();
         let seen = seen.entry(node).or_default();
         if term > seen.term {
-            (seen.term, seen.in_term) = (term, None);
+            seen.term = term;
+            seen.in_term = None;
         }
     }
 

@@ -42,7 +42,8 @@ impl Cluster {
                 None => Ok(Greeting::Welcome(self.welcome())),
             };
         }
-        let (book, boot) = (std::sync::Arc::clone(&self.rejoin.boots), from.boot);
+        let book = std::sync::Arc::clone(&self.rejoin.boots);
+        let boot = from.boot;
         let remembered = tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation)).await;
         match remembered {
             Ok(remembered) => remembered?,

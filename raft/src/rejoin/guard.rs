@@ -126,7 +126,9 @@ impl EntryGate {
 
     pub(super) fn wait(&self, reason: String, silent: BTreeSet<u64>, is_held_back: bool) {
         let mut waiting = self.lock();
-        (waiting.reason, waiting.silent, waiting.is_held_back) = (reason, silent, is_held_back);
+        waiting.reason = reason;
+        waiting.silent = silent;
+        waiting.is_held_back = is_held_back;
     }
 
     /// Opens the gate although too few answer. Answers who was silent, and what else the operator vouches for.

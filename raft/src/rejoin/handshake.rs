@@ -285,7 +285,8 @@ impl Cluster {
 
     /// Tells members that were away, that came later, or that started anew. Runs until it is cancelled.
     async fn keep_told(&self) {
-        let (mut told, mut lags_since) = (BTreeSet::new(), None);
+        let mut told = BTreeSet::new();
+        let mut lags_since = None;
         loop {
             if self.rejoin.guard.is_expelled() {
                 return;

@@ -23,10 +23,12 @@ pub async fn watch_voters(cluster: Cluster) {
             continue;
         }
         let membership = cluster.consensus.membership();
-        let (me, asked) = (cluster.node_id(), Instant::now());
+        let me = cluster.node_id();
+        let asked = Instant::now();
         let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
         let looks = others.into_iter().filter_map(|node| {
-            let (member, cluster) = (membership.get_node(&node)?.clone(), &cluster);
+            let member = membership.get_node(&node)?.clone();
+            let cluster = &cluster;
             Some(async move { (node, cluster.look_at_voter(node, &member, pause).await) })
         });
         let sights = futures::future::join_all(looks).await.into_iter().collect();

@@ -215,14 +215,18 @@ fn without_keys(identity: Option<ClusterIdentity>) -> State {
 fn check_alike(sources: &[Source]) -> Result<(), MergeError> {
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
     for other in others {
-        let (expected, found) = (&first.identity, &other.identity);
-        let (first, other) = (first.name.clone(), other.name.clone());
+        let expected = &first.identity;
+        let found = &other.identity;
+        let first = first.name.clone();
+        let other = other.name.clone();
         if found.cluster_id != expected.cluster_id {
-            let (expected, found) = (expected.cluster_id, found.cluster_id);
+            let expected = expected.cluster_id;
+            let found = found.cluster_id;
             return Err(MergeError::OtherCluster { first, expected, other, found });
         }
         if found.genesis_validators_root != expected.genesis_validators_root {
-            let (expected, found) = (expected.genesis_validators_root, found.genesis_validators_root);
+            let expected = expected.genesis_validators_root;
+            let found = found.genesis_validators_root;
             return Err(MergeError::OtherChain { first, expected, other, found });
         }
     }
@@ -284,7 +288,9 @@ fn report(source: &Source, base: bool, raised: u64) -> SourceReport {
         SourceKind::Survivor => "survivor",
     };
     let Source { name, position, uncommitted, .. } = source;
-    let (name, position, uncommitted) = (name.clone(), *position, *uncommitted);
+    let name = name.clone();
+    let position = *position;
+    let uncommitted = *uncommitted;
     SourceReport {
         name,
         kind,

@@ -79,7 +79,8 @@ pub async fn ask_old_members(
     tls: &Arc<ClientConfig>,
 ) -> Result<(), NotYet> {
     let asked = members.iter().map(|member| ask(member, new, tls));
-    let (mut old, mut unclear) = (Vec::new(), Vec::new());
+    let mut old = Vec::new();
+    let mut unclear = Vec::new();
     for found in futures::future::join_all(asked).await {
         match found {
             Found::Nobody => {}

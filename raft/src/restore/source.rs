@@ -128,7 +128,8 @@ impl Source {
     pub fn from_backup(name: &str, content: &[u8]) -> Result<(Self, BackupSummary), SourceError> {
         let (summary, state) = read_backup(content)?;
         let identity = summary.identity.clone();
-        let (name, position) = (name.to_owned(), summary.position);
+        let name = name.to_owned();
+        let position = summary.position;
         let members = summary.members.iter().map(|(node, member)| (*node, member.peer_addr.clone()));
         let restored = note(&name, identity.cluster_id, summary.taken_at_ms, members);
         let kind = SourceKind::Backup;
