@@ -14,7 +14,7 @@ use crate::liveness::Liveness;
 use crate::local::LocalNode;
 use crate::peer::Peers;
 use crate::proposals::Proposals;
-use crate::proposals::authorization::{Admit, AuthorizeError, Leave, Routing};
+use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
 use crate::tasks::Tasks;
@@ -72,11 +72,11 @@ impl Cluster {
         routing: Routing,
         admit: Admit<'_>,
     ) -> Result<SignPermit, AuthorizeError> {
-        match self.obtain_leave(request, peer, routing, admit).await? {
-            Leave::Agreed(verdict) => SignPermit::from_verdict(&verdict.answer)
+        match self.obtain_authorization(request, peer, routing, admit).await? {
+            Authorization::Agreed(verdict) => SignPermit::from_verdict(&verdict.answer)
                 .map(|permit| permit.recorded_at(verdict.index))
                 .ok_or_else(|| AuthorizeError::Unavailable { reason: "the verdict does not allow signing".to_owned() }),
-            Leave::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
+            Authorization::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
         }
     }
 

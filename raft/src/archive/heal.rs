@@ -188,7 +188,7 @@ fn best(members: &BTreeMap<u64, MemberRows>, upto: u64) -> Option<(u64, u64)> {
 impl Cluster {
     pub(super) fn other_members(&self) -> Vec<(u64, Member)> {
         let me = self.node_id();
-        self.consensus.applied.read_standing(|_, standing| {
+        self.consensus.applied.read_with_meta(|_, standing| {
             let nodes = standing.membership.nodes().filter(|(id, _)| **id != me);
             nodes.map(|(id, member)| (*id, member.clone())).collect()
         })

@@ -4,7 +4,7 @@
 
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{StorageError, TypeConfig};
-use crate::consensus::state_machine::{Machine, MachineParts, Shared, Standing};
+use crate::consensus::state_machine::{AppliedMeta, MachineParts, SharedState, StateMachine};
 use consigner_rules::State;
 use consigner_storage::log::{IndexRule, Wal, WalOptions};
 use consigner_storage::{RealDisk, SnapshotStore, StateStore};
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-struct Builder;
+struct SnapshotBuilder;
 
-impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuilder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError> {
         let dir = tempfile::tempdir().unwrap();
         for name in ["log", "snapshots", "state"] {
             std::fs::create_dir(dir.path().join(name)).unwrap();
@@ -36,13 +36,13 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
             on_policy: Arc::new(|_| {}),
             on_fatal: Arc::new(|reason| tracing::error!(reason, "fatal")),
         };
-        let shared = Arc::new(Shared::new(State::default(), Standing::default()));
+        let shared = Arc::new(SharedState::new(State::default(), AppliedMeta::default()));
         // The suite purges without snapshots.
-        Ok((dir, LogStore::new(Arc::new(wal), None), Machine::new(shared, parts)))
+        Ok((dir, LogStore::new(Arc::new(wal), None), StateMachine::new(shared, parts)))
     }
 }
 
 #[test]
 fn openraft_storage_suite() {
-    Suite::test_all(Builder).unwrap();
+    Suite::test_all(SnapshotBuilder).unwrap();
 }

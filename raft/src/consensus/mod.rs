@@ -11,7 +11,7 @@ pub mod state_machine;
 mod state_machine_tests;
 
 use crate::consensus::raft_types::{Metrics, Raft, nodes};
-use crate::consensus::state_machine::Shared;
+use crate::consensus::state_machine::SharedState;
 use crate::peer::wire::Voted;
 use crate::types::{Leadership, Member, Unavailable};
 use consigner_storage::LogPosition;
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 pub struct Consensus {
     pub raft: Raft,
     pub wal: Arc<Wal>,
-    pub applied: Arc<Shared>,
+    pub applied: Arc<SharedState>,
 }
 
 impl Consensus {
@@ -41,7 +41,7 @@ impl Consensus {
 
     /// Voters and learners of the applied membership.
     pub fn applied_members(&self) -> BTreeMap<u64, Member> {
-        self.applied.read_standing(|_, standing| nodes(standing.membership.membership()))
+        self.applied.read_with_meta(|_, applied_meta| nodes(applied_meta.membership.membership()))
     }
 
     pub fn commit_index(&self) -> Option<u64> {
@@ -81,8 +81,10 @@ impl Consensus {
 
     /// Whether nothing was ever voted, logged or applied here.
     pub fn is_fresh(&self) -> bool {
-        let applied = self.applied.read_standing(|state, standing| {
-            standing.applied.is_some() || state.identity().is_some() || standing.membership.nodes().next().is_some()
+        let applied = self.applied.read_with_meta(|state, applied_meta| {
+            applied_meta.applied.is_some()
+                || state.identity().is_some()
+                || applied_meta.membership.nodes().next().is_some()
         });
         !applied && self.wal.vote().is_none() && self.wal.last().is_none()
     }

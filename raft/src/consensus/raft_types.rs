@@ -17,18 +17,18 @@ pub struct Proposal(pub Arc<CommandBatch>);
 
 /// What applying an entry answers: one outcome per command, none for blank and membership entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer(pub Vec<Outcome>);
+pub struct Outcomes(pub Vec<Outcome>);
 
 openraft::declare_raft_types!(
     /// The types of this cluster.
     pub TypeConfig:
         D = Proposal,
-        R = Answer,
+        R = Outcomes,
         NodeId = u64,
         Node = Member,
         Entry = openraft::Entry<TypeConfig>,
         SnapshotData = Cursor<Vec<u8>>,
-        AsyncRuntime = crate::consensus::runtime::Patient,
+        AsyncRuntime = crate::consensus::runtime::LenientRuntime,
 );
 
 pub type Entry = openraft::Entry<TypeConfig>;

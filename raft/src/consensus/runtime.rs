@@ -10,11 +10,11 @@ use std::time::Duration;
 
 /// See the module.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Patient;
+pub struct LenientRuntime;
 
 type Tokio = TokioRuntime;
 
-impl AsyncRuntime for Patient {
+impl AsyncRuntime for LenientRuntime {
     type JoinError = <Tokio as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
@@ -43,7 +43,7 @@ impl AsyncRuntime for Patient {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        Tokio::timeout(duration.max(PATIENCE_MAX), future)
+        Tokio::timeout(duration.max(CALL_TIMEOUT_MAX), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
@@ -64,4 +64,4 @@ impl AsyncRuntime for Patient {
 }
 
 /// No answer is waited for longer, but where a caller has reason to: twice 300 ms of distance and as much of disk.
-pub const PATIENCE_MAX: Duration = Duration::from_millis(1_500);
+pub const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(1_500);

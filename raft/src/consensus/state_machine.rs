@@ -6,7 +6,7 @@
 
 use crate::clock;
 use crate::consensus::raft_types::{
-    self, Answer, Entry, LogId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
+    self, Entry, LogId, Outcomes, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
 use crate::consensus::snapshot_body;
 use crate::keyring::updates::{self, KeyFeed, OnKeys};
@@ -35,7 +35,7 @@ const STORE_FAILED: &str = "the state store cannot take the snapshot";
 
 /// What is stored beside the records: where in the log the state stands. Format version in [`codec`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct AppliedMeta {
     /// Last applied entry.
     pub applied: Option<LogId>,
     /// Last applied membership.
@@ -43,7 +43,7 @@ pub struct Standing {
 }
 
 /// The applied state, shared with readers.
-pub struct Shared {
+pub struct SharedState {
     applied: RwLock<AppliedState>,
     /// Index of the last applied entry, published after its effects are visible.
     index: watch::Sender<Option<LogPosition>>,
@@ -51,7 +51,7 @@ pub struct Shared {
 
 struct AppliedState {
     state: State,
-    standing: Standing,
+    applied_meta: AppliedMeta,
     digests: VecDeque<(u64, Root)>,
     /// When a node was last seen to leave the membership, or may have left it unseen.
     left: clock::Instant,
@@ -59,12 +59,12 @@ struct AppliedState {
     accepted: Option<u64>,
 }
 
-impl Shared {
+impl SharedState {
     /// Starts from a loaded state.
-    pub fn new(state: State, standing: Standing) -> Self {
-        let (index, _) = watch::channel(standing.applied.as_ref().map(raft_types::position));
+    pub fn new(state: State, applied_meta: AppliedMeta) -> Self {
+        let (index, _) = watch::channel(applied_meta.applied.as_ref().map(raft_types::position));
         let applied =
-            AppliedState { state, standing, digests: VecDeque::new(), left: clock::Instant::now(), accepted: None };
+            AppliedState { state, applied_meta, digests: VecDeque::new(), left: clock::Instant::now(), accepted: None };
         Self { applied: RwLock::new(applied), index }
     }
 
@@ -79,9 +79,9 @@ impl Shared {
     }
 
     /// Reads state and standing together.
-    pub fn read_standing<T>(&self, read: impl FnOnce(&State, &Standing) -> T) -> T {
+    pub fn read_with_meta<T>(&self, read: impl FnOnce(&State, &AppliedMeta) -> T) -> T {
         let applied = self.lock_read();
-        read(&applied.state, &applied.standing)
+        read(&applied.state, &applied.applied_meta)
     }
 
     /// The newest index at which the digest is known, for a proposal to carry.
@@ -147,15 +147,15 @@ impl MachineParts {
 
 /// The state machine as openraft drives it.
 #[derive(Clone)]
-pub struct Machine {
-    shared: Arc<Shared>,
+pub struct StateMachine {
+    shared: Arc<SharedState>,
     parts: Arc<MachineParts>,
 }
 
-impl Machine {
+impl StateMachine {
     /// Puts the machine together; feeds the keys and the policy of the loaded state.
-    pub fn new(shared: Arc<Shared>, parts: MachineParts) -> Self {
-        let applied = shared.read_standing(|_, standing| standing.applied.map_or(0, |applied| applied.index));
+    pub fn new(shared: Arc<SharedState>, parts: MachineParts) -> Self {
+        let applied = shared.read_with_meta(|_, applied_meta| applied_meta.applied.map_or(0, |applied| applied.index));
         if let Err(error) = parts.store.outbox_begins(applied) {
             (parts.on_fatal)(&format!("the state store failed: {}", one_line(&error)));
         }
@@ -185,7 +185,7 @@ impl Machine {
     }
 
     /// A panic in `apply` is a bug that the next entry must not be built upon.
-    fn apply_or_stop(&self, entry: &Entry) -> Result<Answer, StorageError> {
+    fn apply_or_stop(&self, entry: &Entry) -> Result<Outcomes, StorageError> {
         let applied = std::panic::catch_unwind(AssertUnwindSafe(|| self.apply_entry(entry)));
         applied.unwrap_or_else(|_| {
             (self.parts.on_fatal)(&format!("applying entry {} panicked", entry.log_id));
@@ -194,7 +194,7 @@ impl Machine {
     }
 
     /// Applies one entry and answers its outcomes.
-    fn apply_entry(&self, entry: &Entry) -> Result<Answer, StorageError> {
+    fn apply_entry(&self, entry: &Entry) -> Result<Outcomes, StorageError> {
         let applied = {
             let mut applied = self.shared.lock_write();
             let step = applied.apply(entry);
@@ -225,22 +225,26 @@ impl Machine {
         let records = snapshot_body::decode(body).context("the snapshot cannot be decoded")?;
         let state = State::from_records(records.iter().map(|(key, value)| (key, value)))
             .context("the snapshot holds a record that cannot be read")?;
-        let standing = Standing { applied: meta.last_log_id, membership: meta.last_membership.clone() };
+        let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership.clone() };
         let position = meta.last_log_id.as_ref().map(raft_types::position);
         // The entries that the snapshot stands for leave no rows here.
-        let applied = self.shared.read_standing(|_, standing| standing.applied.map_or(0, |applied| applied.index));
+        let applied =
+            self.shared.read_with_meta(|_, applied_meta| applied_meta.applied.map_or(0, |applied| applied.index));
         self.parts.store.outbox_misses(applied, position.map_or(0, |position| position.index)).context(STORE_FAILED)?;
         let writing = self.parts.lock_writing();
         self.parts.snapshots.write(position, &codec::encode(meta), body).context(UNWRITABLE)?;
         drop(writing);
-        self.parts.store.replace_all(records, codec::encode(&standing), state.digest().0, []).context(STORE_FAILED)?;
+        self.parts
+            .store
+            .replace_all(records, codec::encode(&applied_meta), state.digest().0, [])
+            .context(STORE_FAILED)?;
         (self.parts.on_keys)(KeyFeed::Replaced(&state));
         (self.parts.on_policy)(&state);
         {
             let mut applied = self.shared.lock_write();
             let left = clock::Instant::now();
             let accepted = applied.accepted;
-            *applied = AppliedState { state, standing, digests: VecDeque::new(), left, accepted };
+            *applied = AppliedState { state, applied_meta, digests: VecDeque::new(), left, accepted };
         }
         // Outbox rows of entries that the log may now purge live in the store alone.
         self.parts.store.flush_durable().context(STORE_FAILED)?;
@@ -252,7 +256,7 @@ impl Machine {
 
 /// Why this node must stop before it applies an entry. Nothing of the entry was applied.
 #[derive(Debug, thiserror::Error)]
-pub enum Unfit {
+pub enum ApplyError {
     /// A node whose state differs from the proposer's at the same index (invariant S8) must stop.
     #[error(
         "state differs from the proposer's: after index {index} the digest here is {here}, there {there}; what a majority \
@@ -275,7 +279,7 @@ pub enum Unfit {
 /// What applying one entry brought.
 #[derive(Default)]
 struct Step {
-    answer: Answer,
+    answer: Outcomes,
     write: StateWrite,
     changes: Vec<Change>,
     touched: TouchedKeys,
@@ -283,16 +287,16 @@ struct Step {
 }
 
 impl AppliedState {
-    fn apply(&mut self, entry: &Entry) -> Result<Step, Unfit> {
+    fn apply(&mut self, entry: &Entry) -> Result<Step, ApplyError> {
         let mut step = Step::default();
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
                 let stays = |node: &u64| membership.get_node(node).is_some();
-                if !self.standing.membership.nodes().all(|(node, _)| stays(node)) {
+                if !self.applied_meta.membership.nodes().all(|(node, _)| stays(node)) {
                     self.left = clock::Instant::now();
                 }
-                self.standing.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                self.applied_meta.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
             }
             EntryPayload::Normal(proposal) => {
                 self.compare(&proposal.0)?;
@@ -306,11 +310,11 @@ impl AppliedState {
                 step.changes = applied.changes;
                 step.touched = applied.touched;
                 step.admission_changed = applied.admission_changed;
-                step.answer = Answer(applied.outcomes);
+                step.answer = Outcomes(applied.outcomes);
             }
         }
-        self.standing.applied = Some(entry.log_id);
-        step.write.meta = codec::encode(&self.standing);
+        self.applied_meta.applied = Some(entry.log_id);
+        step.write.meta = codec::encode(&self.applied_meta);
         step.write.digest = self.state.digest().0;
         if self.digests.len() == DIGESTS_KEPT {
             self.digests.pop_front();
@@ -319,26 +323,28 @@ impl AppliedState {
         Ok(step)
     }
 
-    fn compare(&self, batch: &CommandBatch) -> Result<(), Unfit> {
+    fn compare(&self, batch: &CommandBatch) -> Result<(), ApplyError> {
         let Some(Checkpoint { index, digest: there }) = batch.checkpoint else { return Ok(()) };
         // Indexes are consecutive from the first applied after the start or the last snapshot.
         let known = self.digests.binary_search_by_key(&index, |(known, _)| *known);
         let here = known.ok().and_then(|at| self.digests.get(at)).map(|(_, digest)| *digest);
         match here {
-            Some(here) if here != there && Some(index) > self.accepted => Err(Unfit::Divergence { index, here, there }),
+            Some(here) if here != there && Some(index) > self.accepted => {
+                Err(ApplyError::Divergence { index, here, there })
+            }
             Some(_) | None => Ok(()),
         }
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
-    type SnapshotBuilder = Builder;
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        Ok(self.shared.read_standing(|_, standing| (standing.applied, standing.membership.clone())))
+        Ok(self.shared.read_with_meta(|_, applied_meta| (applied_meta.applied, applied_meta.membership.clone())))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Answer>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcomes>, StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -346,9 +352,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
         entries.into_iter().map(|entry| self.apply_or_stop(&entry)).collect()
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        let (state, standing) = self.shared.read_standing(|state, standing| (state.clone(), standing.clone()));
-        Builder { state, standing, machine: self.clone() }
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        let (state, applied_meta) =
+            self.shared.read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));
+        SnapshotBuilder { state, applied_meta, machine: self.clone() }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
@@ -376,15 +383,15 @@ impl RaftStateMachine<TypeConfig> for Machine {
 }
 
 /// Builds a snapshot from a copy of the state.
-pub struct Builder {
+pub struct SnapshotBuilder {
     state: State,
-    standing: Standing,
-    machine: Machine,
+    applied_meta: AppliedMeta,
+    machine: StateMachine,
 }
 
-impl Builder {
+impl SnapshotBuilder {
     fn build(&self) -> Result<Snapshot, Error> {
-        let Standing { applied, membership } = &self.standing;
+        let AppliedMeta { applied, membership } = &self.applied_meta;
         let position = applied.as_ref().map(raft_types::position);
         let snapshot_id = position.map_or_else(
             || "empty".to_owned(),
@@ -410,11 +417,11 @@ impl Builder {
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         let builder = Self {
             state: std::mem::take(&mut self.state),
-            standing: self.standing.clone(),
+            applied_meta: self.applied_meta.clone(),
             machine: self.machine.clone(),
         };
         let built = self.machine.blocking("building a snapshot failed", move || builder.build());

@@ -4,7 +4,7 @@
 
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{self, Entry, LogId, Proposal, TypeConfig};
-use crate::consensus::state_machine::{Machine, MachineParts, Shared, Standing};
+use crate::consensus::state_machine::{AppliedMeta, MachineParts, SharedState, StateMachine};
 use crate::disk::recover::{OpenError, recover};
 use crate::types::{Member, OnFatal};
 use consigner_base::error::one_line;
@@ -27,9 +27,9 @@ const CLUSTER: ClusterId = ClusterId([7; 16]);
 /// A state machine on a disk of its own, and what it said when it stopped.
 struct Bench {
     dir: TempDir,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     store: Arc<StateStore>,
-    machine: Machine,
+    machine: StateMachine,
     fatal: Arc<Mutex<Vec<String>>>,
 }
 
@@ -55,8 +55,8 @@ impl Bench {
             on_policy: Arc::new(|_| {}),
             on_fatal,
         };
-        let shared = Arc::new(Shared::new(State::default(), Standing::default()));
-        let machine = Machine::new(Arc::clone(&shared), parts);
+        let shared = Arc::new(SharedState::new(State::default(), AppliedMeta::default()));
+        let machine = StateMachine::new(Arc::clone(&shared), parts);
         let mut bench = Self { dir, shared, store, machine, fatal };
         let identity =
             ClusterIdentity { cluster_id: CLUSTER, network: "test".to_owned(), genesis_validators_root: Root([1; 32]) };
@@ -72,8 +72,8 @@ impl Bench {
     }
 
     fn applied(&self) -> (Option<u64>, u32, u64, Root) {
-        self.shared.read_standing(|state, standing| {
-            let index = standing.applied.map(|applied| applied.index);
+        self.shared.read_with_meta(|state, applied_meta| {
+            let index = applied_meta.applied.map(|applied| applied.index);
             (index, state.rules_version(), state.cluster().policy_version, state.digest())
         })
     }
@@ -172,7 +172,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
     let applied = state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands });
     let write = StateWrite {
         puts: applied.records.into_iter().map(|record| (record.key, record.value)).collect(),
-        meta: codec::encode(&Standing::default()),
+        meta: codec::encode(&AppliedMeta::default()),
         digest: state.digest().0,
         ..StateWrite::default()
     };
@@ -225,8 +225,8 @@ fn entries_of_format_1_are_pinned() {
         let read = raft_types::decode_entry(&raft_types::position(&at(7)), &hex::decode(expected).unwrap()).unwrap();
         assert_eq!(read, entry);
     }
-    let standing = Standing { applied: Some(at(7)), ..Standing::default() };
+    let applied_meta = AppliedMeta { applied: Some(at(7)), ..AppliedMeta::default() };
     let expected = "019292920101079".to_owned() + "2c0929080";
-    assert_eq!(hex::encode(codec::encode(&standing)), expected);
-    assert_eq!(codec::decode::<Standing>(&hex::decode(expected).unwrap()).unwrap(), standing);
+    assert_eq!(hex::encode(codec::encode(&applied_meta)), expected);
+    assert_eq!(codec::decode::<AppliedMeta>(&hex::decode(expected).unwrap()).unwrap(), applied_meta);
 }

@@ -6,9 +6,9 @@
 use crate::consensus::log_store;
 use crate::consensus::raft_types::{self, NOBODY, Vote};
 use crate::consensus::snapshot_body::{self, Truncated};
-use crate::consensus::state_machine::Standing;
-use crate::rejoin::incarnations::{Boots, way_out};
-use crate::rejoin::quorum::Electorate;
+use crate::consensus::state_machine::AppliedMeta;
+use crate::rejoin::incarnations::{PeerIncarnations, replacement_advice};
+use crate::rejoin::quorum::RejoinQuorum;
 use consigner_base::error::one_line;
 use consigner_rules::State;
 use consigner_rules::codec::{self, DecodeError};
@@ -68,7 +68,7 @@ pub enum OpenError {
     #[error("raft timers: {0}")]
     Timing(String),
     /// The membership names another disk for this node.
-    #[error("node {node} was admitted with disk {admitted}, this is disk {found}: it is not the disk it was; {}", way_out(*node))]
+    #[error("node {node} was admitted with disk {admitted}, this is disk {found}: it is not the disk it was; {}", replacement_advice(*node))]
     OtherDisk {
         /// This node.
         node: u64,
@@ -99,16 +99,16 @@ pub struct Recovered {
     pub store: Arc<StateStore>,
     /// What the store's outbox rows and the segments hold together.
     pub outbox: Arc<Outbox>,
-    /// The state at `standing`.
+    /// The state at `applied_meta`.
     pub state: State,
     /// Where in the log it stands.
-    pub standing: Standing,
+    pub applied_meta: AppliedMeta,
     /// This start, counted on the disk.
     pub boot: Boot,
     /// The newest starts of the others.
-    pub boots: Arc<Boots>,
+    pub incarnations: Arc<PeerIncarnations>,
     /// Who must vouch for this node's disk.
-    pub electorate: Electorate,
+    pub rejoin_quorum: RejoinQuorum,
 }
 
 /// Opens everything below `path` and checks it. Blocking: called before the node serves anything.
@@ -135,7 +135,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let (store, base) = match opened {
         Opened::Clean(loaded) => match verified(&loaded) {
             // An empty store beside a log with a past is not clean but lost, between two steps of an earlier rebuild.
-            Ok((_, standing)) if standing.applied.is_none() && has_past(&wal, &snapshots) => {
+            Ok((_, applied_meta)) if applied_meta.applied.is_none() && has_past(&wal, &snapshots) => {
                 tracing::warn!("the state store is empty; rebuilding from snapshot and log");
                 (store, None)
             }
@@ -152,13 +152,13 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
             (store, None)
         }
     };
-    let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, standing)| standing.applied.as_ref()));
+    let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));
     check_start(&facts)?;
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
         return Err(OpenError::VoteMissing);
     }
     let rebuilt = base.is_none();
-    let (state, standing) = match base {
+    let (state, applied_meta) = match base {
         Some(base) => base,
         None => rebuild(&store, &snapshots)?,
     };
@@ -169,26 +169,31 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let snapshots = Arc::new(snapshots);
     let store = Arc::new(store);
     let outbox = Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(OUTBOX_DIR), cluster_id)?);
-    let electorate = electorate(node_id, &standing, &wal, dir.incarnation())?;
+    let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
     // Counted only once everything is found good: a start that is refused uses up no number.
-    let boots = Arc::new(Boots::new(dir.peers()?));
+    let incarnations = Arc::new(PeerIncarnations::new(dir.peers()?));
     let boot = dir.next_boot()?;
     let past = Arc::new(past);
-    Ok(Recovered { dir, wal, past, snapshots, store, outbox, state, standing, boot, boots, electorate })
+    Ok(Recovered { dir, wal, past, snapshots, store, outbox, state, applied_meta, boot, incarnations, rejoin_quorum })
 }
 
 /// The newest membership of this disk's past, if it names this disk.
-fn electorate(node: u64, standing: &Standing, wal: &Wal, incarnation: [u8; 16]) -> Result<Electorate, OpenError> {
-    let electorate = Electorate::of(node, &standing.membership, wal)?;
-    let admitted = electorate.incarnation(node).unwrap_or_default();
+fn rejoin_quorum(
+    node: u64,
+    applied_meta: &AppliedMeta,
+    wal: &Wal,
+    incarnation: [u8; 16],
+) -> Result<RejoinQuorum, OpenError> {
+    let rejoin_quorum = RejoinQuorum::of(node, &applied_meta.membership, wal)?;
+    let admitted = rejoin_quorum.incarnation(node).unwrap_or_default();
     let found = hex::encode(incarnation);
     if !admitted.is_empty() && admitted != found {
         return Err(OpenError::OtherDisk { node, admitted: admitted.to_owned(), found });
     }
-    Ok(electorate)
+    Ok(rejoin_quorum)
 }
 
-type Base = (State, Standing);
+type Base = (State, AppliedMeta);
 
 /// Why a stored state is not used.
 enum Unverified {
@@ -208,7 +213,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
         }
     })?;
     if loaded.meta.is_empty() && loaded.records.is_empty() {
-        return Ok((state, Standing::default()));
+        return Ok((state, AppliedMeta::default()));
     }
     let digest = state.digest().0;
     if digest != loaded.digest {
@@ -218,8 +223,8 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
             hex::encode(digest)
         )));
     }
-    let standing = codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(one_line(&error)))?;
-    Ok((state, standing))
+    let applied_meta = codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(one_line(&error)))?;
+    Ok((state, applied_meta))
 }
 
 fn has_past(wal: &Wal, snapshots: &SnapshotStore) -> bool {
@@ -249,9 +254,9 @@ fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, OpenEr
     let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta)?;
     let records = snapshot_body::decode(&snapshot.body)?;
     let state = State::from_records(records.iter().map(|(key, value)| (key, value)))?;
-    let standing = Standing { applied: meta.last_log_id, membership: meta.last_membership };
-    store.replace_all(records, codec::encode(&standing), state.digest().0, [])?;
-    Ok((state, standing))
+    let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership };
+    store.replace_all(records, codec::encode(&applied_meta), state.digest().0, [])?;
+    Ok((state, applied_meta))
 }
 
 /// Replaces, durably, the vote under which this node led by one for nobody in the next term.

@@ -28,7 +28,7 @@ const LOOK_DEADLINE: Duration = Duration::from_secs(10);
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
 
 /// A snapshot that was asked for and did not come within this time is asked for again.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(30);
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
 impl Cluster {
     /// What this node knows about its disk.
@@ -52,10 +52,10 @@ impl Cluster {
         let mut bound = LogBound::default();
         loop {
             tick.tick().await;
-            self.look_at_disk(looks.is_multiple_of(LOOKS_PER_SUM)).await;
+            self.measure_disk(looks.is_multiple_of(LOOKS_PER_SUM)).await;
             looks = looks.wrapping_add(1);
             if self.disk.is_stopped() {
-                self.give_up_the_lead().await;
+                self.step_down_for_disk().await;
             }
             if self.disk.is_starved() {
                 self.check_store().await;
@@ -65,7 +65,7 @@ impl Cluster {
         }
     }
 
-    async fn look_at_disk(&self, sums_up: bool) {
+    async fn measure_disk(&self, sums_up: bool) {
         let probe = self.disk.options.probe.clone();
         let dir = self.disk.dir.clone();
         let look = tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
@@ -123,7 +123,7 @@ impl Cluster {
         }
     }
 
-    async fn give_up_the_lead(&self) {
+    async fn step_down_for_disk(&self) {
         if self.leadership() != Leadership::This {
             return;
         }
@@ -165,7 +165,7 @@ struct LogBound(Option<(Option<u64>, Instant)>);
 impl LogBound {
     fn asks(&mut self, snapshot: Option<u64>, now: Instant) -> bool {
         let is_pending =
-            self.0.is_some_and(|(asked, since)| asked == snapshot && now.duration_since(since) < SNAPSHOT_PATIENCE);
+            self.0.is_some_and(|(asked, since)| asked == snapshot && now.duration_since(since) < SNAPSHOT_RETRY);
         if !is_pending {
             self.0 = Some((snapshot, now));
         }
@@ -204,9 +204,9 @@ mod tests {
     fn a_snapshot_is_asked_for_once_until_it_is_there_or_late() {
         let (mut bound, now) = (LogBound::default(), Instant::now());
         assert!(bound.asks(None, now));
-        assert!(!bound.asks(None, now + SNAPSHOT_PATIENCE / 2));
-        assert!(bound.asks(Some(7), now + SNAPSHOT_PATIENCE / 2), "the next one");
-        assert!(!bound.asks(Some(7), now + SNAPSHOT_PATIENCE));
-        assert!(bound.asks(Some(7), now + SNAPSHOT_PATIENCE * 2), "it did not come");
+        assert!(!bound.asks(None, now + SNAPSHOT_RETRY / 2));
+        assert!(bound.asks(Some(7), now + SNAPSHOT_RETRY / 2), "the next one");
+        assert!(!bound.asks(Some(7), now + SNAPSHOT_RETRY));
+        assert!(bound.asks(Some(7), now + SNAPSHOT_RETRY * 2), "it did not come");
     }
 }

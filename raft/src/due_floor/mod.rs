@@ -37,7 +37,7 @@ pub struct DueFloor {
     /// Held while the file changes.
     writing: Mutex<()>,
     /// The newest that each member has taken from this node.
-    told: Mutex<BTreeMap<u64, Floor>>,
+    announced: Mutex<BTreeMap<u64, Floor>>,
 }
 
 impl DueFloor {
@@ -48,7 +48,7 @@ impl DueFloor {
     pub fn open(note: Note, floor_at: FloorAt) -> io::Result<Self> {
         let due =
             note.read()?.map(|body| parse(&body).ok_or_else(|| io::Error::other("it holds no floor"))).transpose()?;
-        Ok(Self { floor_at, note, due: RwLock::new(due), writing: Mutex::default(), told: Mutex::default() })
+        Ok(Self { floor_at, note, due: RwLock::new(due), writing: Mutex::default(), announced: Mutex::default() })
     }
 
     /// Whether this node must not sign as a leader yet.
@@ -88,8 +88,8 @@ impl DueFloor {
         Ok(())
     }
 
-    fn told(&self) -> MutexGuard<'_, BTreeMap<u64, Floor>> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Floor>> {
+        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const RAISE_DEADLINE: Duration = Duration::from_secs(20);
 
 /// For a disk write of another member.
-const TELL_DEADLINE: Duration = Duration::from_secs(2);
+const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Histories in one proposal.
 const CHUNK: usize = 1_000;
@@ -38,7 +38,7 @@ pub async fn raise_due_floor(cluster: Cluster) {
         match cluster.leadership() {
             Leadership::This => cluster.raise(cluster.read(|state| below(state, floor))).await,
             // It may not know yet.
-            Leadership::Other { id, member } => drop(cluster.tell_of_floor(id, &member).await),
+            Leadership::Other { id, member } => drop(cluster.announce_floor(id, &member).await),
             Leadership::Unknown => {}
         }
     }
@@ -139,30 +139,31 @@ impl Cluster {
     }
 
     /// Tells a member what is due here. Whether it sees to it; one of an older version cannot, and lets in by its own rule.
-    pub(crate) async fn tell_of_floor(&self, node: u64, member: &Member) -> bool {
+    pub(crate) async fn announce_floor(&self, node: u64, member: &Member) -> bool {
         let Some(floor) = self.floor.get() else { return true };
-        let is_told = match self.peers.links.call((node, member), wire::FLOOR_DUE, &Some(floor), TELL_DEADLINE).await {
-            Ok(is_taken) => is_taken,
-            Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => true,
-            Err(_) => false,
-        };
-        if is_told {
-            self.floor.told().insert(node, floor);
+        let is_accepted =
+            match self.peers.links.call((node, member), wire::FLOOR_DUE, &Some(floor), ANNOUNCE_DEADLINE).await {
+                Ok(is_taken) => is_taken,
+                Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => true,
+                Err(_) => false,
+            };
+        if is_accepted {
+            self.floor.announced().insert(node, floor);
         }
-        is_told
+        is_accepted
     }
 
     /// Whether a candidate would see the histories raised before it signs. One that ran on may have heard nothing of it: it
     /// is told, and has this node's vote when it asks again. A vote has no time for a call.
     pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else { return true };
-        if self.floor.told().get(&candidate).is_some_and(|told| higher(*told, floor) == *told) {
+        if self.floor.announced().get(&candidate).is_some_and(|announced| higher(*announced, floor) == *announced) {
             return true;
         }
         let member = self.consensus.members().remove(&candidate);
-        if let Some(member) = member.or_else(|| self.peers.guard.told_members().remove(&candidate)) {
+        if let Some(member) = member.or_else(|| self.peers.guard.gossiped_members().remove(&candidate)) {
             let cluster = self.clone();
-            tokio::spawn(async move { cluster.tell_of_floor(candidate, &member).await });
+            tokio::spawn(async move { cluster.announce_floor(candidate, &member).await });
         }
         false
     }

@@ -9,8 +9,8 @@
 //! thawed follower nor one that a firewall cuts off from the leader deposes it. Deliberately absent: clocks, sockets,
 //! openraft.
 
-use super::messages::{Action, Answer, Input, Now, Settings, View};
-use crate::consensus::runtime::PATIENCE_MAX;
+use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
+use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::quorum::is_quorum;
 use consigner_base::backoff::Backoff;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub const LATE: Duration = Duration::from_millis(100);
 const EXCUSES_MAX: u32 = 3;
 
 /// How long a vote for a candidate without a result is waited for, and a start without any leader. This and the times
-/// below are for nodes side by side; [`View::pace`] is added for those that are not.
+/// below are for nodes side by side; [`RaftView::pace`] is added for those that are not.
 const LEADERLESS: Duration = Duration::from_millis(250);
 
 /// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead leader some
@@ -66,7 +66,7 @@ enum Phase {
 #[derive(Debug)]
 pub struct Driver {
     settings: Settings,
-    view: View,
+    view: RaftView,
     /// When term or leader last changed.
     changed: Now,
     /// Last sign of life of the leader.
@@ -82,7 +82,7 @@ pub struct Driver {
     looked: Option<Now>,
     excuses: u32,
     /// [`LEADERLESS`] with jitter.
-    patience: Duration,
+    time_limit: Duration,
     phase: Phase,
     /// Since when this node suspects the leader.
     suspected: Option<Now>,
@@ -102,7 +102,7 @@ struct Answered {
     asked: Now,
     /// Its lease is counted from here: that is later than the peer counts, never earlier.
     received: Now,
-    answer: Answer,
+    answer: PreVote,
 }
 
 /// A possible success.
@@ -119,7 +119,7 @@ impl Driver {
         let jitter = settings.seed | 1;
         Self {
             settings,
-            view: View::default(),
+            view: RaftView::default(),
             changed: now,
             heard: now,
             called: None,
@@ -128,7 +128,7 @@ impl Driver {
             dropped: None,
             looked: None,
             excuses: 0,
-            patience: LEADERLESS,
+            time_limit: LEADERLESS,
             phase: Phase::Calm,
             suspected: None,
             rounds: 0,
@@ -153,7 +153,7 @@ impl Driver {
             // Only until answers can have come: a question does not prove that its sender hears this node.
             Input::Asked { node, answer } if self.dropped.is_some_and(|(_, since)| now <= since + self.view.pace) => {
                 // Its lease need not be waited for: a peer that asks in this way holds a request for its vote until then.
-                let answer = Answer { lease_left_us: 0, ..answer };
+                let answer = PreVote { lease_left_us: 0, ..answer };
                 self.answers.insert(node, Answered { asked: now, received: now, answer });
             }
             Input::Stand if self.may_stand() && !self.view.leads => return self.stand(now),
@@ -184,10 +184,10 @@ impl Driver {
     }
 
     /// Answers a peer's question.
-    pub fn answer(&self, now: Now) -> Answer {
+    pub fn answer(&self, now: Now) -> PreVote {
         let is_late = self.looked.is_none_or(|looked| now.saturating_sub(looked) > LATE);
         let left = self.lease_end().saturating_sub(now).as_micros();
-        Answer {
+        PreVote {
             agrees: self.view.may_vote && !is_late && (self.suspects(now) || self.doubts()),
             term: self.view.term,
             last: self.view.last,
@@ -205,7 +205,7 @@ impl Driver {
         }
     }
 
-    fn look(&mut self, now: Now, view: View) -> Vec<Action> {
+    fn look(&mut self, now: Now, view: RaftView) -> Vec<Action> {
         let is_late = self.looked.is_some_and(|looked| now.saturating_sub(looked) > LATE);
         self.looked = Some(now);
         if is_late && self.excuses < EXCUSES_MAX {
@@ -217,8 +217,8 @@ impl Driver {
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.follow(now, view);
         // On slow disks, or far away, a quorum answers late: one round is on its way, and the next one waits for it.
-        let patience = self.settings.silence + (self.view.pace * 2).min(PATIENCE_MAX);
-        let wanted = self.view.quorum_silence.is_none_or(|silence| may_lead && silence <= patience);
+        let time_limit = self.settings.silence + (self.view.pace * 2).min(CALL_TIMEOUT_MAX);
+        let wanted = self.view.quorum_silence.is_none_or(|silence| may_lead && silence <= time_limit);
         let mut actions = self.act(now);
         if wanted != self.heartbeats {
             self.heartbeats = wanted;
@@ -227,7 +227,7 @@ impl Driver {
         actions
     }
 
-    fn follow(&mut self, now: Now, view: View) {
+    fn follow(&mut self, now: Now, view: RaftView) {
         let before = std::mem::replace(&mut self.view, view);
         let term = self.view.term;
         let leader = self.view.leader;
@@ -238,7 +238,7 @@ impl Driver {
         self.changed = now;
         self.heard = now;
         self.accepted = now;
-        self.patience = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
+        self.time_limit = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
         match leader {
             Some(leader) => {
                 self.gone.remove(&leader);
@@ -274,10 +274,10 @@ impl Driver {
         match self.view.leader {
             Some(_) if self.view.leads => self.lacks_quorum(),
             Some(leader) => {
-                let patience = if self.doubts() { self.settings.lease } else { self.settings.silence };
-                self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > patience
+                let time_limit = if self.doubts() { self.settings.lease } else { self.settings.silence };
+                self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > time_limit
             }
-            None => now.saturating_sub(self.changed) > self.patience || self.is_alone(),
+            None => now.saturating_sub(self.changed) > self.time_limit || self.is_alone(),
         }
     }
 

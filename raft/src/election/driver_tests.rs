@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::rejoin::guard::EntryGate;
+use crate::rejoin::guard::RejoinGuard;
 use crate::tests::simulation::{LEASE, Sim, X, ms};
 use std::collections::BTreeSet;
 
@@ -231,7 +231,7 @@ fn failing_elections_back_off() {
     // Pre-votes are answered, votes never are.
     let settings = Settings { me: others[0], silence: X, lease: LEASE, campaigns: true, seed: 3 };
     let mut driver = Driver::new(settings, ms(0));
-    let view = View {
+    let view = RaftView {
         term: 5,
         voted_for: 0,
         leader: None,
@@ -247,15 +247,15 @@ fn failing_elections_back_off() {
     let mut stood = Vec::new();
     let mut term = 5;
     for now in (0..20_000).step_by(5).map(ms) {
-        let view = View { term, voted_for: if term > 5 { others[0] } else { 0 }, ..view.clone() };
+        let view = RaftView { term, voted_for: if term > 5 { others[0] } else { 0 }, ..view.clone() };
         let mut actions = driver.step(now, Input::Look(view));
-        let answer = Answer { agrees: true, term, last: None, lease_left_us: 0 };
+        let answer = PreVote { agrees: true, term, last: None, lease_left_us: 0 };
         let peer_is_lower = peer < others[0];
         if peer_is_lower {
             actions.extend(driver.step(now, Input::Answered { node: peer, asked: now, answer }));
         } else {
             actions.extend(
-                driver.step(now, Input::Answered { node: peer, asked: now, answer: Answer { term: 0, ..answer } }),
+                driver.step(now, Input::Answered { node: peer, asked: now, answer: PreVote { term: 0, ..answer } }),
             );
         }
         if actions.contains(&Action::Elect) {
@@ -325,7 +325,7 @@ fn learners_and_removed_nodes_neither_stand_nor_count() {
 #[test]
 fn a_closed_gate_neither_stands_nor_agrees() {
     let (mut sim, leader, others) = led(3);
-    sim.nodes.get_mut(&others[0]).unwrap().entry = EntryGate::new(false);
+    sim.nodes.get_mut(&others[0]).unwrap().entry = RejoinGuard::new(false);
     sim.run(ms(100));
     sim.kill(leader);
     sim.run(ms(5_000));
@@ -347,7 +347,7 @@ fn who_is_asked_to_take_over_stands_at_once() {
 fn a_late_loop_excuses_silence_a_few_times_only() {
     let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
     let mut driver = Driver::new(settings, ms(0));
-    let view = View {
+    let view = RaftView {
         term: 5,
         voted_for: 2,
         leader: Some(2),
@@ -374,9 +374,16 @@ fn a_late_loop_excuses_silence_a_few_times_only() {
 fn a_leader_gives_slow_disks_the_time_that_they_take() {
     let look = |pace, quorum_silence| {
         let voters = vec![set(&[1, 2, 3])];
-        let view =
-            View { term: 5, voted_for: 1, leader: Some(1), leads: true, voters, may_vote: true, ..View::default() };
-        let view = View { pace, quorum_silence: Some(quorum_silence), ..view };
+        let view = RaftView {
+            term: 5,
+            voted_for: 1,
+            leader: Some(1),
+            leads: true,
+            voters,
+            may_vote: true,
+            ..RaftView::default()
+        };
+        let view = RaftView { pace, quorum_silence: Some(quorum_silence), ..view };
         let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
         Driver::new(settings, ms(0)).step(ms(10), Input::Look(view))
     };
@@ -389,7 +396,8 @@ fn a_leader_gives_slow_disks_the_time_that_they_take() {
 fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
     let mut driver = Driver::new(Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 }, ms(0));
     let mut look = |pace, silence| {
-        let view = View { leader: Some(1), leads: true, pace, quorum_silence: Some(silence), ..View::default() };
+        let view =
+            RaftView { leader: Some(1), leads: true, pace, quorum_silence: Some(silence), ..RaftView::default() };
         driver.step(ms(10), Input::Look(view))
     };
     assert_eq!(look(ms(1), X + ms(50)), [Action::Heartbeats(false)]);
@@ -402,7 +410,7 @@ fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
 fn an_append_from_before_the_death_proves_nothing() {
     let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
     let mut driver = Driver::new(settings, ms(0));
-    let view = View {
+    let view = RaftView {
         term: 5,
         voted_for: 2,
         leader: Some(2),
@@ -427,19 +435,19 @@ fn an_append_from_before_the_death_proves_nothing() {
 fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
     let settings = Settings { me: 3, silence: ms(750), lease: ms(80), campaigns: true, seed: 1 };
     let mut driver = Driver::new(settings, Duration::ZERO);
-    let view = View {
+    let view = RaftView {
         term: 5,
         voted_for: 1,
         leader: Some(1),
         voters: vec![set(&[1, 2, 3])],
         may_vote: true,
         pace: ms(180),
-        ..View::default()
+        ..RaftView::default()
     };
     driver.step(ms(5), Input::Look(view.clone()));
     assert_eq!(driver.step(ms(100), Input::Dropped(1)), []);
     assert!(matches!(driver.step(ms(100), Input::Look(view.clone()))[..], [Action::Ask { .. }]));
-    let answer = Answer { agrees: true, term: 5, last: None, lease_left_us: 0 };
+    let answer = PreVote { agrees: true, term: 5, last: None, lease_left_us: 0 };
     assert_eq!(driver.step(ms(190), Input::Asked { node: 2, answer }), []);
     assert_eq!(driver.step(ms(191), Input::Gone(1)), []);
     assert_eq!(driver.step(ms(191), Input::Look(view)), [Action::Elect]);

@@ -27,7 +27,7 @@ pub struct Settings {
 
 /// What openraft says right now.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct View {
+pub struct RaftView {
     /// Term of the stored vote.
     pub term: u64,
     /// The node that the stored vote is for.
@@ -54,7 +54,7 @@ pub struct View {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// A look at openraft, every few milliseconds and whenever it changes.
-    Look(View),
+    Look(RaftView),
     /// An append or a part of a snapshot came in.
     Heard {
         /// The sender.
@@ -79,14 +79,14 @@ pub enum Input {
         /// When it was asked.
         asked: Now,
         /// What it said.
-        answer: Answer,
+        answer: PreVote,
     },
     /// A peer sent a pre-vote with its own answer in it, which spares this node half a round trip.
     Asked {
         /// The peer.
         node: u64,
         /// What it would say if it were asked.
-        answer: Answer,
+        answer: PreVote,
     },
     /// The leader asks this node to take over.
     Stand,
@@ -114,7 +114,7 @@ pub enum Action {
 
 /// The answer to a pre-vote: would you vote if I stood?
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct PreVote {
     /// Whether this node hears no leader either.
     pub agrees: bool,
     /// Its term.

@@ -31,13 +31,13 @@ const LISTEN_EVERY: Duration = Duration::from_millis(200);
 
 /// What speaks for a leader.
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct Suitability {
     is_preferred: bool,
     /// `None` while it has no sound links to a quorum.
     distance: Option<Duration>,
 }
 
-impl Place {
+impl Suitability {
     fn of(status: &NodeStatus, voters: &BTreeSet<u64>) -> Self {
         let trip = |node| status.description.round_trips_us.get(&node).copied().map(Duration::from_micros);
         let sets = std::slice::from_ref(voters);
@@ -61,10 +61,10 @@ impl Place {
 fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
     let own = said.get(&me)?;
     let voters = &own.voters.iter().copied().collect();
-    let here = Place::of(own, voters);
+    let here = Suitability::of(own, voters);
     let others = voters.iter().filter(|node| **node != me).filter_map(|node| said.get(node));
     let may_lead = others.filter(|status| status.ready && status.agrees_to_nothing.is_none());
-    let better = may_lead.map(|status| (Place::of(status, voters), status.id));
+    let better = may_lead.map(|status| (Suitability::of(status, voters), status.id));
     let better = better.filter(|(place, _)| place.is_better_than(&here));
     better
         .min_by_key(|(place, node)| (!place.is_preferred, place.distance.unwrap_or(Duration::MAX), *node))
@@ -99,7 +99,7 @@ pub async fn place_leader(cluster: Cluster) {
 
 impl Cluster {
     /// Whether no quorum calls this leader, although enough voters are up to elect another.
-    fn is_deaf(&self, led_for: Duration) -> bool {
+    fn is_unreachable_leader(&self, led_for: Duration) -> bool {
         let links = &self.peers.links;
         let membership = self.consensus.membership();
         let voters = membership.get_joint_config();
@@ -115,18 +115,18 @@ impl Cluster {
 
 /// Resigns if the others cannot call this leader. A leader transfer would not do: it counts on this node's vote, which
 /// nobody can ask for. Runs until it is cancelled.
-pub async fn listen(cluster: Cluster) {
+pub async fn resign_if_unreachable(cluster: Cluster) {
     let mut led_since = Instant::now();
     loop {
         // Silence is no event: it can only be looked for.
         tokio::time::sleep(LISTEN_EVERY).await;
         if cluster.leadership_in_raft() != Leadership::This {
             led_since = Instant::now();
-        } else if cluster.is_deaf(led_since.elapsed()) {
+        } else if cluster.is_unreachable_leader(led_since.elapsed()) {
             tracing::error!("the others cannot call this leader: look for what it refuses, and at its clock");
             let resigned = Instant::now();
             cluster.liveness.elections.resign(true);
-            while cluster.is_deaf(led_since.elapsed()) && resigned.elapsed() < MOVE {
+            while cluster.is_unreachable_leader(led_since.elapsed()) && resigned.elapsed() < MOVE {
                 tokio::time::sleep(LISTEN_EVERY).await;
             }
             cluster.liveness.elections.resign(false);

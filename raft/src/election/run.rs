@@ -3,7 +3,7 @@
 //! In: openraft's metrics, accepted appends, dropped connections, peers' questions. Out: elections, pre-votes,
 //! heartbeats on and off, and the news that the leader changed. Deliberately absent: decisions.
 
-use super::messages::{Action, Answer, Input, Now, View};
+use super::messages::{Action, Input, Now, PreVote, RaftView};
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::latency::Work;
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// A peer stops.
-    pub(crate) fn take_leave(&self, node: u64) {
+    pub(crate) fn peer_said_goodbye(&self, node: u64) {
         tracing::info!(node, "a peer stops, or leads no more");
         self.liveness.elections.gone(node);
     }
@@ -91,12 +91,12 @@ impl Cluster {
         let writes = now.fsyncs - before.fsyncs;
         let took = now.fsync_total_us - before.fsync_total_us;
         if let Some(mean) = took.checked_div(writes) {
-            self.peers.links.paces.note(self.node_id(), Work::Write, Duration::from_micros(mean));
+            self.peers.links.latencies.note(self.node_id(), Work::Write, Duration::from_micros(mean));
         }
         now
     }
 
-    fn view(&self) -> (View, Option<(u64, Member)>) {
+    fn view(&self) -> (RaftView, Option<(u64, Member)>) {
         // It borrows the metrics itself, which must not happen twice at one time.
         let pace = self.pace();
         let metrics = self.consensus.raft.metrics();
@@ -104,7 +104,7 @@ impl Cluster {
         let leads = now.state == ServerState::Leader;
         let membership = now.membership_config.membership();
         let vote = now.vote;
-        let view = View {
+        let view = RaftView {
             term: vote.leader_id().term,
             voted_for: vote.leader_id().node_id,
             leader: now.current_leader,
@@ -122,10 +122,10 @@ impl Cluster {
 
     /// How long the nearest quorum takes to answer, writes to its disks and this one included.
     pub(crate) fn pace(&self) -> Duration {
-        let paces = &self.peers.links.paces;
-        let disk = paces.usual(self.node_id(), Work::Write).unwrap_or_default();
+        let latencies = &self.peers.links.latencies;
+        let disk = latencies.usual(self.node_id(), Work::Write).unwrap_or_default();
         let metrics = self.consensus.raft.metrics();
-        let trip = paces.to_quorum(&metrics.borrow());
+        let trip = latencies.to_quorum(&metrics.borrow());
         trip + disk * 2
     }
 
@@ -170,9 +170,9 @@ impl Cluster {
             let Some(member) = membership.get_node(&node).cloned() else { continue };
             let cluster = self.clone();
             tokio::spawn(async move {
-                let deadline = cluster.peers.links.paces.patience(node, Work::None, ASK_MIN);
+                let deadline = cluster.peers.links.latencies.time_limit(node, Work::None, ASK_MIN);
                 let call = cluster.peers.links.call((node, &member), wire::PRE_VOTE, &own, deadline);
-                let answered: Result<Answer, _> = call.await;
+                let answered: Result<PreVote, _> = call.await;
                 if let Ok(answer) = answered {
                     let actions = cluster.liveness.elections.step(Input::Answered { node, asked, answer });
                     cluster.perform(actions);
@@ -208,8 +208,8 @@ impl Cluster {
     async fn probe(&self, id: u64, member: &Member) {
         let until = Instant::now() + PROBE + self.pace();
         while Instant::now() < until {
-            let patience = self.peers.links.paces.patience(id, Work::None, PROBE_TRY);
-            let call = self.peers.links.call((id, member), wire::PING, &(), patience);
+            let time_limit = self.peers.links.latencies.time_limit(id, Work::None, PROBE_TRY);
+            let call = self.peers.links.call((id, member), wire::PING, &(), time_limit);
             let answered: Result<Pong, _> = call.await;
             match answered {
                 Ok(Pong { leads: true, .. } | Pong { overdue: Some(_), .. }) => {

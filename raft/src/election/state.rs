@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::consensus::raft_types::Vote;
 use crate::election::driver::Driver;
-use crate::election::messages::{Action, Answer, Input, Now, Settings};
+use crate::election::messages::{Action, Input, Now, PreVote, Settings};
 use crate::types::{Election, Timing};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ pub struct Elections {
     /// When this node last stood for election.
     stood: Mutex<Option<clock::Instant>>,
     /// When a quorum last took an append of this leader; at first, when it began to lead.
-    obeyed: Mutex<Option<clock::Instant>>,
+    quorum_acked: Mutex<Option<clock::Instant>>,
     pub(super) led: watch::Sender<Option<u64>>,
 }
 
@@ -57,7 +57,7 @@ impl Elections {
             is_probing: AtomicBool::new(false),
             is_wanted: AtomicBool::new(false),
             stood: Mutex::default(),
-            obeyed: Mutex::default(),
+            quorum_acked: Mutex::default(),
             led: watch::channel(None).0,
         }
     }
@@ -103,9 +103,9 @@ impl Elections {
     }
 
     /// A quorum took an append of this leader that was sent after `since`.
-    pub fn obeyed(&self, since: clock::Instant) {
-        let mut obeyed = self.obeyed.lock().unwrap_or_else(PoisonError::into_inner);
-        *obeyed = obeyed.map(|before| before.max(since));
+    pub fn quorum_acked(&self, since: clock::Instant) {
+        let mut quorum_acked = self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner);
+        *quorum_acked = quorum_acked.map(|before| before.max(since));
     }
 
     /// How long no quorum has taken an append of this leader. The lease does not tell: openraft may hang on a disk while
@@ -114,13 +114,13 @@ impl Elections {
         if self.has_resigned() {
             return Duration::MAX;
         }
-        let mut obeyed = self.obeyed.lock().unwrap_or_else(PoisonError::into_inner);
-        obeyed.get_or_insert_with(clock::Instant::now).age()
+        let mut quorum_acked = self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner);
+        quorum_acked.get_or_insert_with(clock::Instant::now).age()
     }
 
     /// This node does not lead: [`Elections::quorum_silence`] starts over when it does.
     pub(super) fn forget_quorum(&self) {
-        *self.obeyed.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// When this node last stood for election.
@@ -135,7 +135,7 @@ impl Elections {
     }
 
     /// The answer to a peer's pre-vote, which may bring that peer's own answer.
-    pub fn pre_vote(&self, node: u64, theirs: Option<Answer>) -> Answer {
+    pub fn pre_vote(&self, node: u64, theirs: Option<PreVote>) -> PreVote {
         if let Some(answer) = theirs {
             self.note(Input::Asked { node, answer });
             self.news.notify_one();
@@ -145,13 +145,13 @@ impl Elections {
 
     /// Holds a request for a vote while openraft would refuse it for the sake of a leader that this node has given up.
     pub async fn outwait_lease(&self) {
-        let Answer { agrees, lease_left_us, .. } = self.answer();
+        let PreVote { agrees, lease_left_us, .. } = self.answer();
         if agrees && lease_left_us > 0 {
             tokio::time::sleep(Duration::from_micros(lease_left_us)).await;
         }
     }
 
-    pub(super) fn answer(&self) -> Answer {
+    pub(super) fn answer(&self) -> PreVote {
         self.lock().answer(self.now())
     }
 

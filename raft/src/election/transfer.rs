@@ -55,16 +55,16 @@ pub enum HandOverError {
 }
 
 /// Held while leadership moves; gives back what was switched off.
-struct Turn<'c>(&'c Cluster);
+struct TransferGuard<'c>(&'c Cluster);
 
-impl<'c> Turn<'c> {
+impl<'c> TransferGuard<'c> {
     fn take(cluster: &'c Cluster) -> Result<Self, HandOverError> {
         let is_taken = cluster.liveness.elections.handing_over.swap(true, Ordering::Relaxed);
         if is_taken { Err(HandOverError::InProgress) } else { Ok(Self(cluster)) }
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
         let cluster = self.0;
         let is_stopping = cluster.liveness.is_stopping();
@@ -83,11 +83,11 @@ impl Cluster {
     /// # Errors
     /// [`HandOverError`]; this node leads on, if it did.
     pub async fn hand_over(&self, to: Option<u64>, deadline: Duration) -> Result<u64, HandOverError> {
-        self.hand_over_for(false, to, deadline).await
+        self.transfer_leadership(false, to, deadline).await
     }
 
     /// As [`Cluster::hand_over`]; whom an operator wants to lead stays the leader.
-    pub(crate) async fn hand_over_for(
+    pub(crate) async fn transfer_leadership(
         &self,
         is_wanted: bool,
         to: Option<u64>,
@@ -110,7 +110,7 @@ impl Cluster {
         deadline: Duration,
     ) -> Result<u64, HandOverError> {
         let successors = self.successors(to)?;
-        let turn = Turn::take(self)?;
+        let turn = TransferGuard::take(self)?;
         let moved = timeout(deadline, self.until_succeeded(is_wanted, successors)).await;
         drop(turn);
         match moved {
@@ -140,8 +140,8 @@ impl Cluster {
         let membership = self.consensus.membership();
         let me = self.node_id();
         let told = membership.nodes().filter(|(id, _)| **id != me).map(|(id, member)| async move {
-            let patience = self.peers.links.paces.patience(*id, Work::None, GOODBYE);
-            let told: Result<(), _> = self.peers.links.call((*id, member), wire::GOODBYE, &(), patience).await;
+            let time_limit = self.peers.links.latencies.time_limit(*id, Work::None, GOODBYE);
+            let told: Result<(), _> = self.peers.links.call((*id, member), wire::GOODBYE, &(), time_limit).await;
             if let Err(error) = told {
                 tracing::debug!(node = id, error = one_line(&error), "a peer did not hear the goodbye");
             }
@@ -161,7 +161,7 @@ impl Cluster {
             successors.iter().any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))
         };
         while may_yet(&refused) {
-            let Some((id, member)) = self.level_successor(&successors, &mut tried).await else {
+            let Some((id, member)) = self.caught_up_successor(&successors, &mut tried).await else {
                 // Deposed, perhaps by a successor that was given up too early: whoever leads has taken over.
                 match self.successor().await {
                     Some(leader) => return Some(leader),
@@ -196,7 +196,7 @@ impl Cluster {
 
     /// The first voter that holds all of this leader's log; those that failed before come last. `None` when this node does
     /// not lead any more: it knows nobody's log then.
-    async fn level_successor(&self, successors: &[Successor], tried: &mut BTreeSet<u64>) -> Option<Successor> {
+    async fn caught_up_successor(&self, successors: &[Successor], tried: &mut BTreeSet<u64>) -> Option<Successor> {
         let mut metrics = self.consensus.raft.metrics();
         loop {
             let level: Vec<&Successor> = {
@@ -204,7 +204,7 @@ impl Cluster {
                 if now.state != ServerState::Leader {
                     return None;
                 }
-                successors.iter().filter(|(id, _)| is_level(&now, *id)).collect()
+                successors.iter().filter(|(id, _)| has_caught_up(&now, *id)).collect()
             };
             if !level.is_empty() && level.iter().all(|(id, _)| tried.contains(id)) {
                 tried.clear();
@@ -251,7 +251,7 @@ impl Cluster {
     }
 }
 
-fn is_level(now: &Metrics, id: u64) -> bool {
+fn has_caught_up(now: &Metrics, id: u64) -> bool {
     let matched = now.replication.as_ref().and_then(|replication| replication.get(&id).copied().flatten());
     matched.map(|log| log.index) == now.last_log_index
 }

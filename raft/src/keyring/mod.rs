@@ -15,7 +15,7 @@ use tokio::time::Instant;
 pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Calls of other nodes that may wait here at once; more are told to come again. Each is one sleeping task.
-const SETTLES_MAX: usize = 64;
+const WAITERS_MAX: usize = 64;
 
 /// How long a member waits for its own keyring before it answers "not yet": a slow member must not look like a dead one.
 const TURN: Duration = Duration::from_millis(500);
@@ -24,25 +24,26 @@ const TURN: Duration = Duration::from_millis(500);
 pub struct KeyringSync {
     on_settle: OnSettle,
     /// One permit for each call of another node that waits here.
-    settles: Semaphore,
+    waiters: Semaphore,
 }
 
 impl KeyringSync {
     pub fn new(on_settle: OnSettle) -> Self {
-        Self { on_settle, settles: Semaphore::new(SETTLES_MAX) }
+        Self { on_settle, waiters: Semaphore::new(WAITERS_MAX) }
     }
 
     /// The answer to another node's call, bounded in time and number.
-    pub async fn settle_for_peer(&self, consensus: &Consensus, question: wire::Settle) -> Settling {
-        match self.settles.try_acquire() {
+    pub async fn wait_for_peer(&self, consensus: &Consensus, question: wire::Settle) -> Settling {
+        match self.waiters.try_acquire() {
             Ok(_place) => {
-                self.settle_here(consensus, question.index, Duration::from_millis(question.turn_ms).min(TURN)).await
+                self.wait_until_applied(consensus, question.index, Duration::from_millis(question.turn_ms).min(TURN))
+                    .await
             }
             Err(_) => Settling::Busy,
         }
     }
 
-    pub async fn settle_here(&self, consensus: &Consensus, index: Option<u64>, turn: Duration) -> Settling {
+    pub async fn wait_until_applied(&self, consensus: &Consensus, index: Option<u64>, turn: Duration) -> Settling {
         let until = Instant::now() + turn;
         if consensus.await_applied(index, until).await.is_err() {
             return Settling::Applying;

@@ -62,7 +62,7 @@ impl Cluster {
     /// be passed by the second that a last answer may take).
     pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         // One lost connection is no reason to leave a member out.
-        self.settle_within(deadline, self.liveness.lease.length() / 2).await
+        self.wait_for_members(deadline, self.liveness.lease.length() / 2).await
     }
 
     /// As [`Cluster::settle`], but waits, for members that give no answer, until their serving leases must have run
@@ -73,7 +73,7 @@ impl Cluster {
     pub async fn settle_strictly(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         let grace = self.peers.links.longest_lease() * LEASES_WAITED;
         let until = Instant::now() + deadline;
-        let settlement = self.settle_within(deadline, grace).await?;
+        let settlement = self.wait_for_members(deadline, grace).await?;
         // A node that left just before is asked by nobody, and may still have a lease.
         let left = self.consensus.applied.since_a_node_left();
         if left < grace {
@@ -110,12 +110,12 @@ impl Cluster {
         })
     }
 
-    async fn settle_within(&self, deadline: Duration, grace: Duration) -> Result<Settlement, Unavailable> {
+    async fn wait_for_members(&self, deadline: Duration, grace: Duration) -> Result<Settlement, Unavailable> {
         let until = Instant::now() + deadline;
         let index = self.barrier_index(until).await?;
         let grace = Grace { since: clock::Instant::now(), length: grace };
         let members = self.consensus.applied_members();
-        let asked = members.iter().map(|(id, member)| self.settle_member(*id, member, index, until, grace));
+        let asked = members.iter().map(|(id, member)| self.wait_for_member(*id, member, index, until, grace));
         let answers = futures::future::join_all(asked).await;
         let mut settlement = Settlement { index, settled: Vec::new(), unreached: Vec::new() };
         let mut reasons = Vec::new();
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// Whether the member settled (or could not be asked until the end of `grace`), or why that is not known.
-    async fn settle_member(
+    async fn wait_for_member(
         &self,
         id: u64,
         member: &Member,
@@ -142,7 +142,7 @@ impl Cluster {
             // The turn fits into what is left: a member that only has to wait still answers in time.
             let turn = until.saturating_duration_since(Instant::now()).min(TURN);
             let answered = if id == self.node_id() {
-                Ok(self.keyring.settle_here(&self.consensus, index, turn).await)
+                Ok(self.keyring.wait_until_applied(&self.consensus, index, turn).await)
             } else {
                 let question = wire::Settle { index, turn_ms: clock::millis(turn) };
                 self.peers.links.call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN).await

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, Handles};
 use crate::consensus::Consensus;
 use crate::consensus::log_store::{APPEND_BYTES_MAX, LogStore};
 use crate::consensus::raft_types::Raft;
-use crate::consensus::state_machine::{Machine, MachineParts, Shared};
+use crate::consensus::state_machine::{MachineParts, SharedState, StateMachine};
 use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, OpenError, Recovered};
 use crate::due_floor::raise::raise_due_floor;
@@ -23,18 +23,18 @@ use crate::liveness::renewal::keep_lease;
 use crate::local::LocalNode;
 use crate::membership::finish_joint_changes;
 use crate::options::ClusterOptions;
-use crate::peer::guard::Guard;
-use crate::peer::headers::Me;
+use crate::peer::guard::PeerGuard;
+use crate::peer::headers::LocalIdentity;
 use crate::peer::link::Links;
 use crate::peer::network::{APPEND_ENTRIES_MAX, Network};
 use crate::peer::relay::lend_tunnels;
 use crate::peer::service::PeerService;
 use crate::peer::{Peers, wire};
 use crate::proposals::{Proposals, rules_version};
-use crate::rejoin::acked::Floors;
-use crate::rejoin::completeness::Witness;
-use crate::rejoin::guard::EntryGate;
-use crate::rejoin::quorum::Electorate;
+use crate::rejoin::acked::AckedPositions;
+use crate::rejoin::completeness::Completeness;
+use crate::rejoin::guard::RejoinGuard;
+use crate::rejoin::quorum::RejoinQuorum;
 use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
 use crate::same_network::SameNetwork;
@@ -74,31 +74,43 @@ impl Cluster {
     async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), OpenError> {
         let config = Arc::new(raft_config(&options.timing, options.snapshot_every)?);
         let (mut recovered, same_network) = recover_checked(&options).await?;
-        let shared = Arc::new(Shared::new(std::mem::take(&mut recovered.state), recovered.standing.clone()));
+        let shared = Arc::new(SharedState::new(std::mem::take(&mut recovered.state), recovered.applied_meta.clone()));
         shared.accept_digest(options.accept_digest);
         let (durable, covered) = watch::channel(recovered.snapshots.latest_info().and_then(|info| info.position));
-        let machine = Machine::new(Arc::clone(&shared), machine_parts(&recovered, &options, durable));
+        let machine = StateMachine::new(Arc::clone(&shared), machine_parts(&recovered, &options, durable));
         let wal = Arc::clone(&recovered.wal);
-        let me = Me {
+        let me = LocalIdentity {
             node_id: options.node_id,
             cluster_id: options.cluster_id,
             boot: recovered.boot,
             lease: options.timing.lease,
         };
-        let boots = Arc::clone(&recovered.boots);
-        let floors = Arc::new(Floors::new(recovered.electorate.noted().clone()));
-        let entry = Arc::new(EntryGate::new(recovered.electorate.is_empty()));
-        let links = Links::new(me.clone(), options.peer_tls, Arc::clone(&boots), Arc::clone(&entry), &options.on_fatal);
+        let incarnations = Arc::clone(&recovered.incarnations);
+        let acked = Arc::new(AckedPositions::new(recovered.rejoin_quorum.noted().clone()));
+        let rejoin_guard = Arc::new(RejoinGuard::new(recovered.rejoin_quorum.is_empty()));
+        let links = Links::new(
+            me.clone(),
+            options.peer_tls,
+            Arc::clone(&incarnations),
+            Arc::clone(&rejoin_guard),
+            &options.on_fatal,
+        );
         let log = LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past));
-        let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&floors), log.flushed());
+        let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&acked), log.flushed());
         let raft = Raft::new(options.node_id, config, network, log, machine)
             .await
             .map_err(|error| OpenError::Raft(one_line(&error)))?;
         // Closed, the gate keeps openraft's own timers from standing, too.
-        raft.runtime_config().elect(entry.is_open() && options.timing.election == Election::Builtin);
-        let electorate = std::mem::take(&mut recovered.electorate);
+        raft.runtime_config().elect(rejoin_guard.is_open() && options.timing.election == Election::Builtin);
+        let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at).map_err(OpenError::DueFloor)?;
-        let guard = Guard::new(me, Arc::clone(&wal), Arc::clone(&shared), Arc::clone(&boots), Arc::clone(&links.moved));
+        let guard = PeerGuard::new(
+            me,
+            Arc::clone(&wal),
+            Arc::clone(&shared),
+            Arc::clone(&incarnations),
+            Arc::clone(&links.moved),
+        );
         let consensus = Consensus { raft, wal, applied: shared };
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
@@ -110,7 +122,12 @@ impl Cluster {
             proposals: Proposals::start(&consensus, &links, &options.on_fatal),
             consensus,
             peers: Peers { links, guard },
-            rejoin: Rejoin { guard: entry, boots, floors, witness: Witness::new(options.timing.lease) },
+            rejoin: Rejoin {
+                guard: rejoin_guard,
+                incarnations,
+                acked,
+                completeness: Completeness::new(options.timing.lease),
+            },
             liveness: Liveness::new(options.node_id, options.timing),
             keyring: KeyringSync::new(options.on_settle),
             floor,
@@ -120,13 +137,13 @@ impl Cluster {
             recovered: std::sync::Mutex::new(Some(recovered)),
             tasks: Tasks::new(options.on_fatal),
         }));
-        cluster.spawn_tasks(electorate);
+        cluster.spawn_tasks(rejoin_quorum);
         Ok((cluster.clone(), PeerService::new(cluster)))
     }
 
-    fn spawn_tasks(&self, electorate: Electorate) {
+    fn spawn_tasks(&self, rejoin_quorum: RejoinQuorum) {
         crate::status::telemetry::start_at_zero();
-        self.tasks.spawn("entry", handshake::introduce(self.clone(), electorate));
+        self.tasks.spawn("entry", handshake::run_handshake(self.clone(), rejoin_quorum));
         self.tasks.spawn("network", self.clone().watch_network());
         self.tasks.spawn("tunnels", lend_tunnels(self.clone()));
         self.tasks.spawn("probes", self.clone().probe_links());
@@ -139,7 +156,7 @@ impl Cluster {
         self.tasks.spawn("outbox", self.clone().keep_outbox());
         self.tasks.spawn("lease", keep_lease(self.clone()));
         self.tasks.spawn("placement", placement::place_leader(self.clone()));
-        self.tasks.spawn("callers", placement::listen(self.clone()));
+        self.tasks.spawn("callers", placement::resign_if_unreachable(self.clone()));
         self.tasks.spawn("membership", finish_joint_changes(self.clone()));
         self.tasks.spawn("metrics", publish_metrics(self.clone()));
         self.tasks.spawn("raft watch", watch_raft(self.clone()));

@@ -14,14 +14,14 @@ const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 const STUCK_MAX: Duration = Duration::from_secs(10);
 
 pub async fn publish_metrics(cluster: Cluster) {
-    let mut stuck = Stuck::default();
+    let mut stuck = StallDetector::default();
     loop {
         let status = cluster.status();
         crate::status::telemetry::publish(&status, &cluster.consensus.wal.stats());
         let transfer = |node: &u64| cluster.peers.links.probes.transfer_time(*node, APPEND_BYTES_MAX);
-        let patience = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
+        let time_limit = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
         let waited = stuck.look(&status, cluster.ready().is_ok(), Instant::now());
-        if waited > patience && !cluster.liveness.is_stopping() {
+        if waited > time_limit && !cluster.liveness.is_stopping() {
             (cluster.tasks.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
         }
         // A term that is published late looks like an election at a time when there was none.
@@ -36,11 +36,11 @@ pub async fn publish_metrics(cluster: Cluster) {
 
 /// Watches whether a leader's commit index moves while there is something to commit.
 #[derive(Default)]
-struct Stuck {
+struct StallDetector {
     at: Option<(Option<u64>, Instant)>,
 }
 
-impl Stuck {
+impl StallDetector {
     /// For how long nothing has moved.
     fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
         let waits = status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;

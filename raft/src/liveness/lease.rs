@@ -13,11 +13,11 @@ use std::time::Duration;
 pub struct Lease {
     length: Duration,
     began: Instant,
-    state: Mutex<State>,
+    state: Mutex<Renewal>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Renewal {
     /// Last instant at which a quorum was known to stand behind the leader this node follows (or is).
     renewed: Option<Instant>,
     /// The leader that the renewal spoke of.
@@ -39,7 +39,7 @@ impl Lease {
     pub fn renew(&self, leader: u64, since: Instant) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.renewed.is_none_or(|renewed| renewed < since) {
-            *state = State { renewed: Some(since), leader: Some(leader) };
+            *state = Renewal { renewed: Some(since), leader: Some(leader) };
         }
     }
 

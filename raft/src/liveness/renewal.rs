@@ -64,18 +64,19 @@ async fn renew_lease(cluster: &Cluster) {
     let renew = async |leader, index, since| {
         if cluster.consensus.await_applied(index, until).await.is_ok() {
             cluster.liveness.lease.renew(leader, since);
-            cluster.rejoin.witness.complete(since);
+            cluster.rejoin.completeness.complete(since);
         }
     };
     match cluster.leadership_in_raft() {
         // Its voters would go on hearing it, and elect nobody.
         Leadership::This if cluster.liveness.elections.has_resigned() => {}
-        Leadership::This if cluster.liveness.elections.lacks_quorum() && !cluster.rejoin.witness.sees_quorum() => {}
+        Leadership::This if cluster.liveness.elections.lacks_quorum() && !cluster.rejoin.completeness.sees_quorum() => {
+        }
         Leadership::This => {
             let by_appends = async {
                 let confirmed = tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
-                    cluster.liveness.elections.obeyed(sent);
+                    cluster.liveness.elections.quorum_acked(sent);
                     renew(cluster.node_id(), index, sent).await;
                 }
             };
@@ -89,8 +90,8 @@ async fn renew_lease(cluster: &Cluster) {
             tokio::join!(by_appends, by_votes);
         }
         Leadership::Other { id, member } => {
-            let patience = cluster.peers.links.paces.patience(id, Work::None, lease / 2);
-            let call = cluster.peers.links.call((id, &member), wire::PING, &(), patience);
+            let time_limit = cluster.peers.links.latencies.time_limit(id, Work::None, lease / 2);
+            let call = cluster.peers.links.call((id, &member), wire::PING, &(), time_limit);
             let pong: Option<Result<Pong, _>> = cluster.consensus.unless_deposed(id, call).await;
             let term = cluster.consensus.raft.metrics().borrow().current_term;
             let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);

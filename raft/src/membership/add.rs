@@ -1,7 +1,7 @@
 //! Taking a node in, giving it a vote, and putting it in the place of another.
 
 use super::identify::Identified;
-use super::view::View;
+use super::view::MembersView;
 use super::{AddMember, MembershipError, MembershipRefusal, VOTERS_MAX};
 use crate::cluster::Cluster;
 use crate::types::Member;
@@ -15,15 +15,15 @@ const STAYS_A_LEARNER: &str = "it stays a learner: try again, or take it out wit
 
 impl Cluster {
     pub(super) async fn add_here(&self, new: &AddMember, warnings: &mut Vec<String>) -> Result<(), MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         if new.promote && view.voters.len() >= VOTERS_MAX {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
         if !new.promote {
-            return self.take_in(new, &view, None).await.map(drop);
+            return self.add_learner(new, &view, None).await.map(drop);
         }
-        let member = self.take_in_and_level(new, &view, None).await?;
-        if let Err(error) = self.give_votes(BTreeSet::from([new.node])).await {
+        let member = self.add_learner_and_catch_up(new, &view, None).await?;
+        if let Err(error) = self.make_voters(BTreeSet::from([new.node])).await {
             warnings.clear();
             return Err(error);
         }
@@ -37,7 +37,7 @@ impl Cluster {
         new: &AddMember,
         warnings: &mut Vec<String>,
     ) -> Result<(), MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         let replaced = view.member(old)?;
         if view.is_learner(old) {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
@@ -45,7 +45,7 @@ impl Cluster {
         // Before anything is changed. The new node, which is no member yet and so not asked, will be there: it is level.
         self.check_live_quorum(&successors(&view, old, new.node), &view.nodes).await?;
         if old == self.node_id() && view.voters.len() > 1 {
-            return self.leave_the_lead().await;
+            return self.step_down().await;
         }
         // The only voter gives the new one a vote and the lead first; this is the second half.
         let is_second_half = view.voters == BTreeSet::from([old, new.node]);
@@ -54,17 +54,17 @@ impl Cluster {
             Some(_) | None => {
                 // The same machine with a new disk keeps its address and name. Calls carry the id and the disk that they
                 // are meant for, so the new node never answers for the old one.
-                let is_gone = self.look_at(old, replaced).await.is_err();
-                self.take_in_and_level(new, &view, is_gone.then_some(old)).await?
+                let is_gone = self.fetch_status(old, replaced).await.is_err();
+                self.add_learner_and_catch_up(new, &view, is_gone.then_some(old)).await?
             }
         };
         if old == self.node_id() {
             // The only voter: the new one must vote before it can lead, and goes on as the leader.
             self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node]))).await?;
-            return self.leave_the_lead().await;
+            return self.step_down().await;
         }
         // Somebody may have joined or left while the new node caught up.
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         let after = successors(&view, old, new.node);
         self.check_live_quorum(&after, &view.nodes).await?;
         self.agree_members(ChangeMembers::ReplaceAllVoters(after)).await?;
@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     pub(super) async fn promote_here(&self, nodes: BTreeSet<u64>, catch_up: Duration) -> Result<(), MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         for node in nodes.iter().copied() {
             view.member(node)?;
             if !view.is_learner(node) {
@@ -88,15 +88,15 @@ impl Cluster {
         let until = Instant::now() + catch_up;
         for node in nodes.iter().copied() {
             let left = until.saturating_duration_since(Instant::now());
-            let level = self.await_level(node, view.member(node)?, left).await?;
-            level.map_err(|at| at.not_level(node, catch_up, STAYS_A_LEARNER.to_owned()))?;
+            let level = self.await_caught_up(node, view.member(node)?, left).await?;
+            level.map_err(|at| at.into_error(node, catch_up, STAYS_A_LEARNER.to_owned()))?;
         }
-        self.give_votes(nodes).await
+        self.make_voters(nodes).await
     }
 
     /// The last step, one for all: the others must have a quorum with them, and they count from here on.
-    async fn give_votes(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
-        let view = View::of(&self.consensus);
+    async fn make_voters(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
+        let view = MembersView::of(&self.consensus);
         for node in &nodes {
             // A replacement that was cut off leaves a learner with the certificate of a voter: no machine gets two votes.
             check_distinct(&view.without(&[*node]), view.member(*node)?)?;
@@ -108,7 +108,7 @@ impl Cluster {
 
     /// Whether nobody has or had the id.
     pub(super) fn check_id_is_free(&self, node: u64) -> Result<(), MembershipRefusal> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         if node == 0 {
             return Err(MembershipRefusal::IdZero);
         }
@@ -129,7 +129,12 @@ impl Cluster {
     /// From an address to a learner. A change that was cut off goes on from the learner that it left.
     ///
     /// `gone` is the member that it replaces, whose address and name it may have.
-    async fn take_in(&self, new: &AddMember, view: &View, gone: Option<u64>) -> Result<Member, MembershipError> {
+    async fn add_learner(
+        &self,
+        new: &AddMember,
+        view: &MembersView,
+        gone: Option<u64>,
+    ) -> Result<Member, MembershipError> {
         let others = view.without(&[new.node, gone.unwrap_or(new.node)]);
         if let Some(member) = view.nodes.get(&new.node).filter(|_| view.is_learner(new.node))
             && member.peer_addr == new.peer_addr
@@ -174,17 +179,17 @@ impl Cluster {
     }
 
     /// From an address to a learner that is level. One that is late goes again, unless it was a learner before.
-    async fn take_in_and_level(
+    async fn add_learner_and_catch_up(
         &self,
         new: &AddMember,
-        view: &View,
+        view: &MembersView,
         gone: Option<u64>,
     ) -> Result<Member, MembershipError> {
         let node = new.node;
-        let member = self.take_in(new, view, gone).await?;
-        let Err(at) = self.await_level(node, &member, new.catch_up).await? else { return Ok(member) };
+        let member = self.add_learner(new, view, gone).await?;
+        let Err(at) = self.await_caught_up(node, &member, new.catch_up).await? else { return Ok(member) };
         if view.is_learner(node) {
-            return Err(at.not_level(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
+            return Err(at.into_error(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
         }
         self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
         let unnoted = self.retire(node).await.map(|why| format!(" ({why})")).unwrap_or_default();
@@ -192,12 +197,12 @@ impl Cluster {
             "it was removed again, and its id is used up; find out why, or give it more time (--catch-up), and add it \
              with an empty data directory, another id and another join token{unnoted}"
         );
-        Err(at.not_level(node, new.catch_up, then))
+        Err(at.into_error(node, new.catch_up, then))
     }
 
     /// What a new voter is still about: its keys open by its own sealers, and adding does not wait for them.
     async fn not_ready_yet(&self, node: u64, member: &Member) -> Option<String> {
-        let why = match self.look_at(node, member).await {
+        let why = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
             Err(why) => why,
         };
@@ -206,12 +211,12 @@ impl Cluster {
 }
 
 /// The voters after one took the place of another.
-fn successors(view: &View, old: u64, new: u64) -> BTreeSet<u64> {
+fn successors(view: &MembersView, old: u64, new: u64) -> BTreeSet<u64> {
     view.voters.iter().copied().filter(|voter| *voter != old).chain([new]).collect()
 }
 
 /// Refuses a node that could be mistaken for one of `others`.
-pub(super) fn check_distinct(others: &View, node: &Member) -> Result<(), MembershipRefusal> {
+pub(super) fn check_distinct(others: &MembersView, node: &Member) -> Result<(), MembershipRefusal> {
     check_not_taken(others, "peer address", &node.peer_addr, |member| &member.peer_addr)?;
     check_not_taken(others, "name", &node.name, |member| &member.name)?;
     if node.api_url.is_empty() {
@@ -221,7 +226,7 @@ pub(super) fn check_distinct(others: &View, node: &Member) -> Result<(), Members
 }
 
 pub(super) fn check_not_taken(
-    view: &View,
+    view: &MembersView,
     what: &str,
     value: &str,
     of: impl Fn(&Member) -> &String,

@@ -21,15 +21,15 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// Where a learner stood when it was last asked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Standpoint {
+pub(super) struct CatchUp {
     pub applied: u64,
     pub committed: u64,
     pub why: String,
 }
 
-impl Standpoint {
+impl CatchUp {
     /// As an error; `then` says what became of the node.
-    pub fn not_level(self, node: u64, catch_up: Duration, then: String) -> MembershipError {
+    pub fn into_error(self, node: u64, catch_up: Duration, then: String) -> MembershipError {
         let Self { applied, committed, why } = self;
         MembershipError::NotLevel { node, seconds: catch_up.as_secs(), applied, committed, why, then }
     }
@@ -40,18 +40,18 @@ impl Cluster {
     ///
     /// # Errors
     /// This node no longer leads: the change goes on at the next leader.
-    pub(super) async fn await_level(
+    pub(super) async fn await_caught_up(
         &self,
         node: u64,
         member: &Member,
         catch_up: Duration,
-    ) -> Result<Result<(), Standpoint>, MembershipError> {
+    ) -> Result<Result<(), CatchUp>, MembershipError> {
         let until = Instant::now() + catch_up;
-        let mut standpoint = Standpoint::default();
+        let mut progress = CatchUp::default();
         let mut looks = 0;
         loop {
             let begun = Instant::now();
-            if self.is_level(node, member, &mut standpoint).await {
+            if self.has_caught_up(node, member, &mut progress).await {
                 looks += 1;
             } else {
                 looks = 0;
@@ -64,31 +64,31 @@ impl Cluster {
                 return Err(MembershipError::NotLeader { node: self.node_id() });
             }
             if Instant::now() >= until {
-                return Ok(Err(standpoint));
+                return Ok(Err(progress));
             }
             tokio::time::sleep_until((begun + BETWEEN_LOOKS).min(until)).await;
         }
     }
 
     /// One look.
-    async fn is_level(&self, node: u64, member: &Member, standpoint: &mut Standpoint) -> bool {
+    async fn has_caught_up(&self, node: u64, member: &Member, progress: &mut CatchUp) -> bool {
         match self.confirm_together().await {
-            Ok(committed) => standpoint.committed = committed.unwrap_or(0),
+            Ok(committed) => progress.committed = committed.unwrap_or(0),
             Err(failure) => {
-                standpoint.why = format!(" ({failure})");
+                progress.why = format!(" ({failure})");
                 return false;
             }
         }
         let until = Instant::now() + LOOK;
         loop {
-            match self.look_at(node, member).await {
+            match self.fetch_status(node, member).await {
                 Ok(status) => {
-                    standpoint.applied = status.applied_index.unwrap_or(0);
-                    standpoint.why.clear();
+                    progress.applied = status.applied_index.unwrap_or(0);
+                    progress.why.clear();
                 }
-                Err(why) => standpoint.why = format!(" ({why})"),
+                Err(why) => progress.why = format!(" ({why})"),
             }
-            if standpoint.why.is_empty() && standpoint.applied >= standpoint.committed {
+            if progress.why.is_empty() && progress.applied >= progress.committed {
                 return true;
             }
             if Instant::now() >= until {

@@ -4,7 +4,7 @@ use super::quorum::warning;
 use super::{MembershipError, VOTERS_MAX};
 use crate::cluster::Cluster;
 use crate::membership::request::{Change, MembershipChange};
-use crate::membership::view::View;
+use crate::membership::view::MembersView;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
@@ -49,11 +49,11 @@ impl Cluster {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()
         {
-            new.peer_addr.clone_from(&View::of(&self.consensus).member(*old)?.peer_addr);
+            new.peer_addr.clone_from(&MembersView::of(&self.consensus).member(*old)?.peer_addr);
         }
         if let Change::Move { node, peer_addr } = &change {
             // Here first: where all have moved there is no leader before they find each other.
-            self.go_by(*node, peer_addr, true).await?;
+            self.follow_move(*node, peer_addr, true).await?;
             if let Some(reason) = self.entry_waits_for() {
                 let alone = format!("only this node knows it so far, until there is a leader; {reason}");
                 return Ok(self.membership(0, vec![alone]));
@@ -134,18 +134,18 @@ impl Cluster {
             Change::Promote { node, catch_up } => self.promote_here(BTreeSet::from([node]), catch_up).await?,
             Change::PromoteTogether { nodes, catch_up } => self.promote_here(nodes, catch_up).await?,
             Change::Move { node, peer_addr } => {
-                self.go_by(node, &peer_addr, false).await?;
+                self.follow_move(node, &peer_addr, false).await?;
                 self.write_moves().await?;
             }
             Change::Remove { node } => warnings.extend(self.remove_here(node).await?),
             Change::Replace { old, new } => self.replace_here(old, &new, &mut warnings).await?,
         }
-        warnings.extend(warning(View::of(&self.consensus).voters.len()));
+        warnings.extend(warning(MembersView::of(&self.consensus).voters.len()));
         Ok(self.membership(leader, warnings))
     }
 
     fn membership(&self, leader: u64, warnings: Vec<String>) -> MembershipChange {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         let learners = view.learners();
         MembershipChange { voters: view.voters.into_iter().collect(), learners, leader, warnings }
     }

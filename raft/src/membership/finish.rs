@@ -3,7 +3,7 @@
 
 use super::MembershipError;
 use crate::cluster::Cluster;
-use crate::membership::view::View;
+use crate::membership::view::MembersView;
 use openraft::ChangeMembers;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 impl Cluster {
     /// Completes the last change of voters, if it is half made.
     pub(super) async fn finish_joint(&self) -> Result<(), MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         if !view.joint {
             return Ok(());
         }
@@ -23,8 +23,8 @@ impl Cluster {
 
     /// Uses up the ids of nodes that took part and are no members any more: whoever removed them may have died before
     /// it could, or have been refused.
-    async fn retire_the_gone(&self) {
-        let view = View::of(&self.consensus);
+    async fn retire_removed_nodes(&self) {
+        let view = MembersView::of(&self.consensus);
         if view.joint {
             return;
         }
@@ -58,7 +58,7 @@ pub(crate) async fn finish_joint_changes(cluster: Cluster) {
             continue;
         }
         match cluster.finish_joint().await {
-            Ok(()) => cluster.retire_the_gone().await,
+            Ok(()) => cluster.retire_removed_nodes().await,
             Err(error) => tracing::warn!(%error, "a change of the membership is left half made"),
         }
         if let Err(error) = cluster.write_moves().await {

@@ -8,7 +8,7 @@ use super::add::check_not_taken;
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::StoredMembership;
-use crate::membership::view::View;
+use crate::membership::view::MembersView;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a member may take to look whether others have moved.
-const TELL_DEADLINE: Duration = Duration::from_secs(8);
+const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(8);
 
 /// How long a member may take to answer at the address that this node knows: from another continent, over a new
 /// connection.
@@ -54,33 +54,33 @@ impl Cluster {
     }
 
     /// Tells a member who the members are and where. Whether it has heard it.
-    pub(crate) async fn tell_members(&self, node: u64, member: &Member) -> bool {
-        let told = self.membership_as_reached();
-        let called = self.peers.links.call((node, member), wire::MEMBERS, &told, TELL_DEADLINE).await;
+    pub(crate) async fn send_membership(&self, node: u64, member: &Member) -> bool {
+        let gossip = self.membership_as_reached();
+        let called = self.peers.links.call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_DEADLINE).await;
         // An older version does not know the call.
         matches!(called, Ok(()) | Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }))
     }
 
     /// Takes another node's word for who the members are and where.
-    pub(crate) async fn hear_members(
+    pub(crate) async fn receive_membership(
         &self,
         from: Admitted,
         certificate: &str,
-        told: StoredMembership,
+        gossip: StoredMembership,
     ) -> Result<(), Refusal> {
         if !from.is_member {
-            return Err(self.hear_stranger(from, certificate, &told));
+            return Err(self.receive_claim(from, certificate, &gossip));
         }
-        let looks = told.membership().nodes().map(|(node, theirs)| self.look_for_moved(*node, theirs));
+        let looks = gossip.membership().nodes().map(|(node, theirs)| self.look_for_moved(*node, theirs));
         futures::future::join_all(looks).await;
         Ok(())
     }
 
     /// A stranger's word is kept for an operator: its certificate may be that of a node that was removed.
-    fn hear_stranger(&self, from: Admitted, certificate: &str, told: &StoredMembership) -> Refusal {
+    fn receive_claim(&self, from: Admitted, certificate: &str, gossip: &StoredMembership) -> Refusal {
         let me = self.peers.links.me();
         let members: BTreeMap<u64, Member> =
-            told.membership().nodes().take(MEMBERS_MAX).map(|(node, member)| (*node, member.clone())).collect();
+            gossip.membership().nodes().take(MEMBERS_MAX).map(|(node, member)| (*node, member.clone())).collect();
         let knows_this_disk =
             members.get(&me.node_id).is_some_and(|here| here.incarnation == me.boot.incarnation_hex());
         let is_itself = members
@@ -88,20 +88,20 @@ impl Cluster {
             .is_some_and(|caller| caller.name == certificate && caller.incarnation == from.boot.incarnation_hex());
         // Whom this node knows speaks for itself alone: nobody gets a second voice, or another's.
         let known = self.consensus.members();
-        let keeps_identities = members.iter().all(|(node, told)| {
+        let keeps_identities = members.iter().all(|(node, gossip)| {
             let is_same = |(id, member): (&u64, &Member)| {
-                if id == node { is_disk_of(member, told) } else { member.name != told.name }
+                if id == node { is_disk_of(member, gossip) } else { member.name != gossip.name }
             };
-            told.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
+            gossip.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
         });
-        let is_newer = told.log_id() > self.consensus.raft.metrics().borrow().membership_config.log_id();
+        let is_newer = gossip.log_id() > self.consensus.raft.metrics().borrow().membership_config.log_id();
         let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
         if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
             self.rejoin.guard.hear_claim(Claim {
                 here: me.node_id,
                 by: from.node,
                 certificate: certificate.to_owned(),
-                since: *told.log_id(),
+                since: *gossip.log_id(),
                 members,
             });
         }
@@ -139,7 +139,7 @@ impl Cluster {
     /// The others may not have heard it: whoever moved could tell only those that it reached.
     fn note_moved(&self, node: u64, known: Member, now: Member) {
         self.peers.links.moved.note(node, known, now);
-        self.rejoin.guard.tell_all_again();
+        self.rejoin.guard.reannounce();
     }
 
     /// What a member says of itself at an address, if its disk answers there.
@@ -155,8 +155,8 @@ impl Cluster {
 
     /// Goes by what a member says of itself at this address. That it has another name this node believes its own operator
     /// alone: another member could give the vote to somebody else.
-    pub(super) async fn go_by(&self, node: u64, address: &str, is_operator: bool) -> Result<(), MembershipError> {
-        let mut view = View::of(&self.consensus);
+    pub(super) async fn follow_move(&self, node: u64, address: &str, is_operator: bool) -> Result<(), MembershipError> {
+        let mut view = MembersView::of(&self.consensus);
         let known = view.member(node)?.clone();
         if node == self.node_id() {
             let own = &self.local.member;
@@ -195,7 +195,7 @@ impl Cluster {
 
     /// Writes down, as the leader, where members are reached that have moved.
     pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         let is_alone = view.voters.iter().eq([&self.node_id()]);
         let own_name = &self.local.member.name;
         let moved = view.nodes.iter().filter_map(|(node, known)| {

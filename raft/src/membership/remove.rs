@@ -2,7 +2,7 @@
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
-use crate::membership::view::View;
+use crate::membership::view::MembersView;
 use consigner_rules::command::proposal;
 use openraft::ChangeMembers;
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 impl Cluster {
     /// Answers with what is odd about it.
     pub(super) async fn remove_here(&self, node: u64) -> Result<Option<String>, MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         view.member(node)?;
         if view.is_learner(node) {
             self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
@@ -22,7 +22,7 @@ impl Cluster {
         }
         self.check_live_quorum(&after, &view.nodes).await?;
         if node == self.node_id() {
-            return self.leave_the_lead().await;
+            return self.step_down().await;
         }
         self.agree_members(ChangeMembers::RemoveVoters(BTreeSet::from([node]))).await?;
         Ok(self.retire(node).await)

@@ -5,7 +5,7 @@ use super::add::check_distinct;
 use super::identify::join_proof;
 use super::join_token::join_token_hash;
 use super::quorum::{check_quorum, majority, warning};
-use super::view::View;
+use super::view::MembersView;
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +78,7 @@ fn a_learner_shares_a_machine_only_with_the_member_that_it_replaces() {
         ..Member::default()
     };
     let nodes = [(1, machine("a", "a:1", "")), (2, machine("b", "b:1", "https://b"))].into();
-    let view = View { voters: voters(2), nodes, joint: false };
+    let view = MembersView { voters: voters(2), nodes, joint: false };
     for heir in [machine("b", "c:1", ""), machine("c", "b:1", ""), machine("c", "c:1", "https://b")] {
         assert_eq!(check_distinct(&view.without(&[2]), &heir), Ok(()));
         let refused = check_distinct(&view.without(&[1]), &heir);

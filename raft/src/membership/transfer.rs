@@ -2,7 +2,7 @@
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
-use crate::membership::view::View;
+use crate::membership::view::MembersView;
 use consigner_base::error::one_line;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_secs(5);
 impl Cluster {
     /// Who leads afterwards.
     pub(super) async fn transfer_here(&self, to: Option<u64>) -> Result<u64, MembershipError> {
-        let view = View::of(&self.consensus);
+        let view = MembersView::of(&self.consensus);
         if let Some(to) = to {
             view.member(to)?;
             if view.is_learner(to) {
@@ -28,13 +28,13 @@ impl Cluster {
             return Err(MembershipRefusal::LastVoter { node: self.node_id() }.into());
         }
         self.check_live_quorum(&view.voters, &view.nodes).await?;
-        self.hand_over_for(true, to, HAND_OVER_DEADLINE)
+        self.transfer_leadership(true, to, HAND_OVER_DEADLINE)
             .await
             .map_err(|error| MembershipError::HandOver(one_line(&error)))
     }
 
     /// A leader that is to leave lets another lead; the change goes on there.
-    pub(super) async fn leave_the_lead<T>(&self) -> Result<T, MembershipError> {
+    pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
         let node = self.node_id();
         let handed = self.hand_over(None, HAND_OVER_DEADLINE).await;
         handed.map_err(|error| MembershipError::HandOver(one_line(&error)))?;

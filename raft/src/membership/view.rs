@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Voters and members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct View {
+pub(super) struct MembersView {
     /// Who votes; in a joint membership, who will.
     pub voters: BTreeSet<u64>,
     /// Voters and learners.
@@ -16,7 +16,7 @@ pub(super) struct View {
     pub joint: bool,
 }
 
-impl View {
+impl MembersView {
     pub fn of(consensus: &Consensus) -> Self {
         let membership = consensus.membership();
         let configs = membership.get_joint_config();

@@ -1,15 +1,15 @@
 //! Who may call, and what an append must satisfy before openraft sees it.
 //!
 //! Few things that a caller says stop this node, and only those of a caller that proved to be a member: see
-//! [`Refusal::is_our_end`].
+//! [`Refusal::is_fatal_here`].
 
 use crate::consensus::raft_types::{self, AppendRequest};
-use crate::consensus::state_machine::Shared;
-use crate::peer::headers::Me;
+use crate::consensus::state_machine::SharedState;
+use crate::peer::headers::LocalIdentity;
 use crate::peer::moved::Moved;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
-use crate::rejoin::incarnations::Boots;
+use crate::rejoin::incarnations::PeerIncarnations;
 use crate::types::Member;
 use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{Boot, LogPosition};
@@ -20,15 +20,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Keeps what is known of callers.
-pub struct Guard {
-    me: Me,
+pub struct PeerGuard {
+    me: LocalIdentity,
     wal: Arc<Wal>,
-    shared: Arc<Shared>,
-    boots: Arc<Boots>,
+    shared: Arc<SharedState>,
+    incarnations: Arc<PeerIncarnations>,
     moved: Arc<Moved>,
     appends: Appends,
     /// What each member last said who the members are. It may know of some that joined while this node was away.
-    told: Mutex<BTreeMap<u64, BTreeMap<u64, Member>>>,
+    gossip: Mutex<BTreeMap<u64, BTreeMap<u64, Member>>>,
     /// Whether this process began without a membership, and none has named it since.
     is_joining: AtomicBool,
 }
@@ -46,37 +46,43 @@ pub struct Admitted {
     pub is_member: bool,
 }
 
-impl Guard {
+impl PeerGuard {
     /// Knows nobody yet.
-    pub fn new(me: Me, wal: Arc<Wal>, shared: Arc<Shared>, boots: Arc<Boots>, moved: Arc<Moved>) -> Self {
+    pub fn new(
+        me: LocalIdentity,
+        wal: Arc<Wal>,
+        shared: Arc<SharedState>,
+        incarnations: Arc<PeerIncarnations>,
+        moved: Arc<Moved>,
+    ) -> Self {
         let is_joining = AtomicBool::new(false);
-        Self { me, wal, shared, boots, moved, appends: Appends::default(), told: Mutex::default(), is_joining }
+        Self { me, wal, shared, incarnations, moved, appends: Appends::default(), gossip: Mutex::default(), is_joining }
     }
 
     /// Takes the word of a member for who the members are. It counts only for those whom this node does not know, and
     /// until it does: a node that was away while another joined must be able to follow that one.
     pub fn learn_members(&self, from: u64, members: BTreeMap<u64, Member>) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.insert(from, members);
+        let mut gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
+        gossip.insert(from, members);
     }
 
     /// The log says who the members are.
-    pub fn forget_told(&self) {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    pub fn forget_gossip(&self) {
+        self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// The members by the word of others, but for those whose ids are used up.
-    pub fn told_members(&self) -> BTreeMap<u64, Member> {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    pub fn gossiped_members(&self) -> BTreeMap<u64, Member> {
+        let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let is_gone =
             |node: u64| self.shared.read(|state| state.node_record(node).is_some_and(|record| record.retired));
-        told.into_values().flatten().filter(|(node, _)| !is_gone(*node)).collect()
+        gossip.into_values().flatten().filter(|(node, _)| !is_gone(*node)).collect()
     }
 
     /// A member by the word of another.
-    fn told_of(&self, node: u64) -> Option<Member> {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.values().find_map(|members| members.get(&node).cloned())
+    fn gossiped_member(&self, node: u64) -> Option<Member> {
+        let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
+        gossip.values().find_map(|members| members.get(&node).cloned())
     }
 
     /// Lets a caller of `path` in or says why not. `certificate` is the name in its certificate. The first start of a
@@ -118,9 +124,9 @@ impl Guard {
         let is_member = incarnation.is_some();
         if let Some(incarnation) = incarnation {
             if wire::is_for_members_let_in(path) {
-                self.boots.check(node, &boot, &incarnation)?;
+                self.incarnations.check(node, &boot, &incarnation)?;
             } else {
-                self.boots.judge(node, &boot, &incarnation)?;
+                self.incarnations.judge(node, &boot, &incarnation)?;
             }
         }
         Ok(Admitted { node, boot, sequence, is_member })
@@ -157,8 +163,8 @@ impl Guard {
             }
             Err(Refusal::Certificate { node, member: member.name.clone(), certificate: certificate.to_owned() })
         };
-        self.shared.read_standing(|state, standing| {
-            let membership = standing.membership.membership();
+        self.shared.read_with_meta(|state, applied_meta| {
+            let membership = applied_meta.membership.membership();
             if membership.nodes().next().is_none() {
                 self.is_joining.store(true, Ordering::Relaxed);
                 return Ok(None);
@@ -171,7 +177,7 @@ impl Guard {
             }
             let record = state.node_record(node);
             if record.is_none_or(|record| !record.retired)
-                && let Some(member) = self.told_of(node)
+                && let Some(member) = self.gossiped_member(node)
             {
                 return called(&member);
             }
@@ -196,7 +202,7 @@ impl Guard {
 
     /// A member of the applied membership; `None` also before one is known.
     pub fn member(&self, node: u64) -> Option<Member> {
-        self.shared.read_standing(|_, standing| standing.membership.membership().get_node(&node).cloned())
+        self.shared.read_with_meta(|_, applied_meta| applied_meta.membership.membership().get_node(&node).cloned())
     }
 
     /// Checks an append before openraft sees it.
@@ -227,7 +233,7 @@ type Held = Vec<(LogPosition, Option<raft_types::Entry>)>;
 pub struct Appends(Mutex<BTreeMap<u64, (Boot, u64)>>);
 
 impl Appends {
-    /// [`Guard::check_append`] against any log.
+    /// [`PeerGuard::check_append`] against any log.
     pub fn check(
         &self,
         me: u64,

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::consensus::raft_types::{Entry, Proposal, StoredMembership, Vote};
-use crate::consensus::state_machine::Standing;
+use crate::consensus::state_machine::AppliedMeta;
 use crate::peer::overlap;
-use crate::rejoin::incarnations::{BootRefusal, Known};
+use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use bytes::Bytes;
 use consigner_rules::primitives::ClusterId;
@@ -23,7 +23,7 @@ const BOOT: &str = "3-bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
 /// The disk of the node that is called.
 const HERE: &str = "01010101010101010101010101010101";
 
-fn guard(members: &[(u64, &str)], entries: &[Entry]) -> Guard {
+fn guard(members: &[(u64, &str)], entries: &[Entry]) -> PeerGuard {
     let disk = Arc::new(SimDisk::new(1));
     let dir = Path::new("/log");
     consigner_storage::Disk::create_dir(&*disk, dir).unwrap();
@@ -41,16 +41,23 @@ fn guard(members: &[(u64, &str)], entries: &[Entry]) -> Guard {
         let voters: BTreeSet<u64> = nodes.keys().copied().collect();
         StoredMembership::new(None, Membership::new(vec![voters], nodes))
     };
-    let standing = Standing { applied: None, membership };
-    let me = Me { node_id: 1, cluster_id: CLUSTER, boot: boot(1, 1, 0xAA), lease: std::time::Duration::ZERO };
-    Guard::new(me, wal, Arc::new(Shared::new(State::default(), standing)), Arc::new(boots()), Arc::default())
+    let applied_meta = AppliedMeta { applied: None, membership };
+    let me =
+        LocalIdentity { node_id: 1, cluster_id: CLUSTER, boot: boot(1, 1, 0xAA), lease: std::time::Duration::ZERO };
+    PeerGuard::new(
+        me,
+        wal,
+        Arc::new(SharedState::new(State::default(), applied_meta)),
+        Arc::new(boots()),
+        Arc::default(),
+    )
 }
 
 /// Of a fresh directory.
-fn boots() -> Boots {
+fn boots() -> PeerIncarnations {
     let identity = NodeIdentity { node_id: 1, cluster_id: CLUSTER.0 };
     let dir = DataDir::open(Arc::new(SimDisk::new(2)), Path::new("/data"), identity).unwrap();
-    Boots::new(dir.peers().unwrap())
+    PeerIncarnations::new(dir.peers().unwrap())
 }
 
 fn boot(incarnation: u8, counter: u64, nonce: u8) -> Boot {
@@ -129,13 +136,13 @@ fn before_a_membership_is_known_only_who_knows_this_disk_may_bring_it() {
     unnamed.remove(wire::HEADER_TO_INCARNATION);
     for path in [wire::APPEND, wire::VOTE, wire::SNAPSHOT, wire::ELECT] {
         let refusal = fresh.admit("whoever", &unnamed, path).unwrap_err();
-        assert!(refusal.is_to_stranger() && !refusal.is_our_end(), "{path}: {refusal}");
+        assert!(refusal.is_to_stranger() && !refusal.is_fatal_here(), "{path}: {refusal}");
     }
     assert!(fresh.admit("whoever", &unnamed, wire::IDENTIFY).is_ok(), "a leader asks before it knows");
 }
 
 /// Two of a membership; node 2 was admitted with the disk of the usual caller.
-fn guard_of_two() -> Guard {
+fn guard_of_two() -> PeerGuard {
     let guard = guard(&[(1, "node1"), (2, "node2")], &[]);
     guard.admit("node2", &headers(&[]), wire::VOTE).unwrap();
     guard
@@ -157,7 +164,7 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
             assert!(refusal.to_string().contains(says), "{what}: {refusal}");
             assert!(refusal.to_string().contains("consigner cluster replace --id 2"), "{what}: {refusal}");
             assert_eq!(refusal.status(), StatusCode::GONE, "{what} on {path}");
-            assert!(!refusal.is_our_end());
+            assert!(!refusal.is_fatal_here());
         }
     }
     assert!(guard.admit("node2", &headers(&[]), wire::APPEND).is_ok(), "the one that was let in stays");
@@ -175,7 +182,7 @@ fn a_later_start_only_says_hello_until_it_was_let_in() {
         assert!(guard.admit("node2", &later, path).is_ok(), "{path}");
     }
     assert!(guard.admit("node2", &headers(&[]), wire::APPEND).is_ok(), "nothing has taken its place yet");
-    guard.boots.let_in(2, &boot(2, 4, 0xCC), "").unwrap();
+    guard.incarnations.let_in(2, &boot(2, 4, 0xCC), "").unwrap();
     assert!(guard.admit("node2", &later, wire::APPEND).is_ok());
     let thawed = guard.admit("node2", &headers(&[]), wire::APPEND).unwrap_err();
     assert_eq!(thawed.status(), StatusCode::GONE, "a process that slept: {thawed}");
@@ -183,42 +190,49 @@ fn a_later_start_only_says_hello_until_it_was_let_in() {
 
 #[test]
 fn the_membership_says_which_disk_counts() {
-    let boots = boots();
+    let incarnations = boots();
     let (here, there) = (boot(2, 1, 1), boot(3, 1, 1));
     let admitted = here.incarnation_hex();
     assert!(
-        matches!(boots.check(2, &there, &admitted), Err(BootRefusal::Wiped { node: 2, .. })),
+        matches!(incarnations.check(2, &there, &admitted), Err(BootRefusal::Wiped { node: 2, .. })),
         "before any was seen"
     );
-    boots.check(2, &here, &admitted).unwrap();
-    assert_eq!(boots.judge(2, &here, &admitted).unwrap(), Known::Same);
-    assert!(matches!(boots.check(2, &there, &admitted), Err(BootRefusal::Wiped { .. })));
+    incarnations.check(2, &here, &admitted).unwrap();
+    assert_eq!(incarnations.judge(2, &here, &admitted).unwrap(), BootOrder::Same);
+    assert!(matches!(incarnations.check(2, &there, &admitted), Err(BootRefusal::Wiped { .. })));
     // A membership from before there were incarnations takes the first that comes, and then no other.
-    assert!(matches!(boots.check(2, &there, ""), Err(BootRefusal::Wiped { .. })));
+    assert!(matches!(incarnations.check(2, &there, ""), Err(BootRefusal::Wiped { .. })));
 }
 
 #[test]
 fn of_two_copies_that_start_together_one_is_let_in() {
-    let boots = boots();
-    boots.check(2, &boot(2, 1, 1), "").unwrap();
+    let incarnations = boots();
+    incarnations.check(2, &boot(2, 1, 1), "").unwrap();
     let (one, other) = (boot(2, 2, 7), boot(2, 2, 8));
-    assert_eq!((boots.judge(2, &one, "").unwrap(), boots.judge(2, &other, "").unwrap()), (Known::Newer, Known::Newer));
-    boots.let_in(2, &one, "").unwrap();
-    assert!(matches!(boots.let_in(2, &other, ""), Err(BootRefusal::Copied { node: 2, counter: 2 })));
-    boots.let_in(2, &one, "").unwrap();
+    assert_eq!(
+        (incarnations.judge(2, &one, "").unwrap(), incarnations.judge(2, &other, "").unwrap()),
+        (BootOrder::Newer, BootOrder::Newer)
+    );
+    incarnations.let_in(2, &one, "").unwrap();
+    assert!(matches!(incarnations.let_in(2, &other, ""), Err(BootRefusal::Copied { node: 2, counter: 2 })));
+    incarnations.let_in(2, &one, "").unwrap();
 }
 
 #[test]
 fn what_others_know_is_learned_where_it_is_newer() {
-    let boots = boots();
-    boots.check(2, &boot(2, 5, 1), "").unwrap();
-    boots.learn([(2, boot(2, 4, 9)), (3, boot(3, 1, 1))]).unwrap();
-    assert_eq!(boots.judge(2, &boot(2, 5, 1), "").unwrap(), Known::Same, "older news");
-    assert_eq!(boots.judge(3, &boot(3, 1, 1), "").unwrap(), Known::Same);
-    boots.learn([(2, boot(2, 5, 9)), (2, boot(8, 9, 9))]).unwrap();
-    assert_eq!(boots.judge(2, &boot(2, 5, 1), "").unwrap(), Known::Same, "a copy and another disk are no news");
-    boots.learn([(2, boot(2, 6, 1))]).unwrap();
-    assert!(matches!(boots.judge(2, &boot(2, 5, 1), ""), Err(BootRefusal::Older { told: 5, known: 6, .. })));
+    let incarnations = boots();
+    incarnations.check(2, &boot(2, 5, 1), "").unwrap();
+    incarnations.learn([(2, boot(2, 4, 9)), (3, boot(3, 1, 1))]).unwrap();
+    assert_eq!(incarnations.judge(2, &boot(2, 5, 1), "").unwrap(), BootOrder::Same, "older news");
+    assert_eq!(incarnations.judge(3, &boot(3, 1, 1), "").unwrap(), BootOrder::Same);
+    incarnations.learn([(2, boot(2, 5, 9)), (2, boot(8, 9, 9))]).unwrap();
+    assert_eq!(
+        incarnations.judge(2, &boot(2, 5, 1), "").unwrap(),
+        BootOrder::Same,
+        "a copy and another disk are no news"
+    );
+    incarnations.learn([(2, boot(2, 6, 1))]).unwrap();
+    assert!(matches!(incarnations.judge(2, &boot(2, 5, 1), ""), Err(BootRefusal::Older { claimed: 5, known: 6, .. })));
 }
 
 #[test]
@@ -226,7 +240,7 @@ fn a_fresh_node_that_is_meant_by_another_disk_takes_no_part_and_lives() {
     let other = headers(&[(wire::HEADER_TO_INCARNATION, INCARNATION)]);
     let refusal = guard(&[], &[]).admit("whoever", &other, wire::APPEND).unwrap_err();
     assert!(refusal.to_string().contains("consigner cluster replace --id 1"), "{refusal}");
-    assert!(refusal.is_to_stranger() && !refusal.is_our_end() && !refusal.to_string().contains(HERE), "{refusal}");
+    assert!(refusal.is_to_stranger() && !refusal.is_fatal_here() && !refusal.to_string().contains(HERE), "{refusal}");
 }
 
 #[test]
@@ -241,14 +255,14 @@ fn a_voter_that_knows_only_itself_stops_when_a_leader_calls_that_knows_its_disk(
     let guessed = headers(&[(wire::HEADER_TO_INCARNATION, INCARNATION)]);
     for path in [wire::APPEND, wire::SNAPSHOT] {
         let refusal = alone.admit("node2", &headers(&[]), path).unwrap_err();
-        assert!(refusal.is_our_end() && refusal.to_string().contains("before the cluster grew"), "{refusal}");
+        assert!(refusal.is_fatal_here() && refusal.to_string().contains("before the cluster grew"), "{refusal}");
         for headers in [&stranger, &guessed] {
             let refusal = alone.admit("node2", headers, path).unwrap_err();
-            assert!(refusal.is_to_stranger() && !refusal.is_our_end(), "{refusal}");
+            assert!(refusal.is_to_stranger() && !refusal.is_fatal_here(), "{refusal}");
         }
     }
     let three = guard(&[(1, "node1"), (3, "node3")], &[]);
-    assert!(!three.admit("node2", &headers(&[]), wire::APPEND).unwrap_err().is_our_end());
+    assert!(!three.admit("node2", &headers(&[]), wire::APPEND).unwrap_err().is_fatal_here());
 }
 
 #[test]
@@ -301,7 +315,7 @@ fn an_entry_that_would_be_skipped_must_have_the_same_content() {
     let other = append((3, 2), last, vec![entry(3, 2, 1, proposal(2))]);
     let refusal = guard.check_append(from, &other).unwrap().unwrap_err();
     assert!(matches!(refusal, Refusal::Rewritten { position, .. } if position.index == 1), "{refusal}");
-    assert_eq!((refusal.status(), refusal.is_our_end()), (StatusCode::GONE, false), "the leader is the one to stop");
+    assert_eq!((refusal.status(), refusal.is_fatal_here()), (StatusCode::GONE, false), "the leader is the one to stop");
     // Another log id at the same index is a lawful conflict: openraft truncates.
     let conflict = append((4, 2), last, vec![entry(4, 2, 1, proposal(2))]);
     assert!(guard.check_append(from, &conflict).unwrap().is_ok());
@@ -317,7 +331,7 @@ fn a_former_leader_that_wrote_an_entry_anew_stops_and_its_successor_does_not() {
     assert!(former.check_append(from, &first).unwrap().is_ok(), "the log ids are the same");
     overlap::extend(&mut first.request, (1, 1), |indexes| overlap::read(&successor.wal, indexes));
     let refusal = former.check_append(from, &first).unwrap().unwrap_err();
-    assert!(refusal.is_our_end() && refusal.status() != StatusCode::GONE, "{refusal}");
+    assert!(refusal.is_fatal_here() && refusal.status() != StatusCode::GONE, "{refusal}");
 }
 
 #[test]
@@ -333,7 +347,7 @@ fn an_overtaken_append_is_not_judged_by_where_the_log_ended_then() {
 }
 
 /// Three entries of node 2's term 3, of which two are known to be agreed.
-fn guard_with_agreed() -> (Guard, Admitted) {
+fn guard_with_agreed() -> (PeerGuard, Admitted) {
     let held = [entry(3, 2, 0, EntryPayload::Blank), entry(3, 2, 1, proposal(1)), entry(3, 2, 2, proposal(2))];
     let guard = guard(&[], &held);
     guard.wal.save_committed(Some(LogPosition { term: 3, node: 2, index: 1 }));
@@ -351,7 +365,7 @@ fn a_leader_that_contradicts_what_was_agreed_is_not_followed_and_the_records_are
     other_past.request.prev_log_id = Some(LogId::new(CommittedLeaderId::new(4, 3), 1));
     for append in [too_short, other_entry, other_past] {
         let refusal = guard.check_append(from, &append).unwrap().unwrap_err();
-        assert!(matches!(refusal, Refusal::AgreedIsLost { .. }) && !refusal.is_our_end(), "{refusal}");
+        assert!(matches!(refusal, Refusal::AgreedIsLost { .. }) && !refusal.is_fatal_here(), "{refusal}");
         assert!(refusal.to_string().contains("keep this disk"), "{refusal}");
     }
     // What was not agreed may lawfully be another entry.

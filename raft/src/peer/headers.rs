@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Who this process is, towards other nodes.
 #[derive(Debug, Clone)]
-pub struct Me {
+pub struct LocalIdentity {
     /// Node id.
     pub node_id: u64,
     /// Cluster.
@@ -19,7 +19,7 @@ pub struct Me {
     pub lease: Duration,
 }
 
-impl Me {
+impl LocalIdentity {
     /// Who speaks, and nothing by which others know its disk.
     pub fn node_header(&self) -> (HeaderName, HeaderValue) {
         (HeaderName::from_static(wire::HEADER_FROM), HeaderValue::from(self.node_id))

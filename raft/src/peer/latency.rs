@@ -3,7 +3,7 @@
 //! Deadlines follow it, so that neither distance nor a slow disk is taken for a failure.
 
 use crate::consensus::raft_types::Metrics;
-use crate::consensus::runtime::PATIENCE_MAX;
+use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::peer::wire;
 use crate::quorum::distance;
 use std::collections::BTreeMap;
@@ -48,39 +48,40 @@ const TURN_MIN: Duration = Duration::from_millis(10);
 
 /// What is known of all peers.
 #[derive(Debug, Default)]
-pub struct Paces(Mutex<BTreeMap<(u64, Work), Pace>>);
+pub struct Latencies(Mutex<BTreeMap<(u64, Work), Latency>>);
 
 /// A smoothed duration and its deviation, estimated as TCP does (RFC 6298).
 #[derive(Debug, Clone, Copy)]
-struct Pace {
+struct Latency {
     mean: Duration,
     deviation: Duration,
 }
 
-impl Pace {
+impl Latency {
     fn note(&mut self, took: Duration) {
         self.deviation = self.deviation * 3 / 4 + self.mean.abs_diff(took) / 4;
         self.mean = self.mean * 7 / 8 + took / 8;
     }
 }
 
-impl Paces {
+impl Latencies {
     /// An answer took so long, or did not come within that time.
     pub fn note(&self, node: u64, work: Work, took: Duration) {
-        let first = Pace { mean: took, deviation: took / 2 };
+        let first = Latency { mean: took, deviation: took / 2 };
         self.lock().entry((node, work)).and_modify(|pace| pace.note(took)).or_insert(first);
     }
 
-    /// How long an answer may take: twice what is usual, within `least` and [`PATIENCE_MAX`]. After a deadline that was
+    /// How long an answer may take: twice what is usual, within `least` and [`CALL_TIMEOUT_MAX`]. After a deadline that was
     /// missed the next one is longer.
-    pub fn patience(&self, node: u64, work: Work, least: Duration) -> Duration {
-        let paces = self.lock();
+    pub fn time_limit(&self, node: u64, work: Work, least: Duration) -> Duration {
+        let latencies = self.lock();
         // Whoever has written nothing for this node yet, as before an election, is taken to write as slowly as others do.
-        let is_unknown = work == Work::Write && !paces.contains_key(&(node, Work::Write));
+        let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
         // Who has something to do needs no less than who has nothing.
         let counts = |(of, done): (u64, Work)| (of == node && done <= work) || (is_unknown && done == Work::Write);
-        let usual = paces.iter().filter(|(key, _)| counts(**key)).map(|(_, pace)| pace.mean + pace.deviation * 4).max();
-        (usual.unwrap_or_default() * 2).min(PATIENCE_MAX).max(least)
+        let usual =
+            latencies.iter().filter(|(key, _)| counts(**key)).map(|(_, pace)| pace.mean + pace.deviation * 4).max();
+        (usual.unwrap_or_default() * 2).min(CALL_TIMEOUT_MAX).max(least)
     }
 
     /// How long a node usually takes; `None` before it has answered.
@@ -104,7 +105,7 @@ impl Paces {
         distance(voters, now.id, |node| self.usual(node, Work::None))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Work), Pace>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Work), Latency>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -119,30 +120,30 @@ mod tests {
 
     #[test]
     fn appends_are_sent_ahead_over_a_distance_but_not_to_a_slow_disk() {
-        let paces = Paces::default();
+        let latencies = Latencies::default();
         for (node, trip, write, ahead) in [(2, 290, 320, AHEAD_MAX), (3, 1, 70, 0), (4, 100, 400, 2)] {
-            paces.note(node, Work::None, ms(trip));
-            paces.note(node, Work::Write, ms(write));
-            assert_eq!(paces.appends_ahead(node), ahead, "node {node}");
+            latencies.note(node, Work::None, ms(trip));
+            latencies.note(node, Work::Write, ms(write));
+            assert_eq!(latencies.appends_ahead(node), ahead, "node {node}");
         }
     }
 
     #[test]
     fn patience_follows_what_is_measured_within_bounds() {
-        let paces = Paces::default();
-        assert_eq!(paces.patience(2, Work::Write, ms(250)), ms(250), "nothing is known");
-        (0..50).for_each(|_| paces.note(2, Work::Write, ms(1)));
-        assert_eq!(paces.patience(2, Work::Write, ms(250)), ms(250));
+        let latencies = Latencies::default();
+        assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250), "nothing is known");
+        (0..50).for_each(|_| latencies.note(2, Work::Write, ms(1)));
+        assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250));
         // The peer moves to another continent: each deadline that is missed makes room for the next.
         let mut missed = 0;
-        while paces.patience(2, Work::Write, ms(250)) < ms(600) {
-            paces.note(2, Work::Write, paces.patience(2, Work::Write, ms(250)));
+        while latencies.time_limit(2, Work::Write, ms(250)) < ms(600) {
+            latencies.note(2, Work::Write, latencies.time_limit(2, Work::Write, ms(250)));
             missed += 1;
         }
         assert!(missed <= 3, "{missed}");
-        (0..50).for_each(|_| paces.note(2, Work::Write, ms(5_000)));
-        assert_eq!(paces.patience(2, Work::Write, ms(250)), PATIENCE_MAX);
-        assert_eq!(paces.patience(2, Work::None, ms(60)), ms(60), "its disk is slow, not its link");
-        assert_eq!(paces.patience(3, Work::Write, ms(250)), PATIENCE_MAX, "it may vote on such a disk, too");
+        (0..50).for_each(|_| latencies.note(2, Work::Write, ms(5_000)));
+        assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), CALL_TIMEOUT_MAX);
+        assert_eq!(latencies.time_limit(2, Work::None, ms(60)), ms(60), "its disk is slow, not its link");
+        assert_eq!(latencies.time_limit(3, Work::Write, ms(250)), CALL_TIMEOUT_MAX, "it may vote on such a disk, too");
     }
 }

@@ -4,16 +4,16 @@
 //! this node for good stops it here.
 
 use crate::peer::error::CallError;
-use crate::peer::headers::{Me, named, sender, value};
-use crate::peer::latency::{Paces, Work};
+use crate::peer::headers::{LocalIdentity, named, sender, value};
+use crate::peer::latency::{Latencies, Work};
 use crate::peer::moved::Moved;
 use crate::peer::probe::Probes;
 use crate::peer::refusal::expels;
 use crate::peer::sequence::Calls;
 use crate::peer::tunnel::Tunnels;
 use crate::peer::wire;
-use crate::rejoin::guard::EntryGate;
-use crate::rejoin::incarnations::{BootRefusal, Boots, is_put_back};
+use crate::rejoin::guard::RejoinGuard;
+use crate::rejoin::incarnations::{BootRefusal, PeerIncarnations, is_put_back};
 use crate::types::{Member, OnFatal};
 use bytes::Bytes;
 use consigner_base::error::one_line;
@@ -41,9 +41,9 @@ pub fn channel_to(address: &str, tls: &Arc<ClientConfig>) -> Result<PeerChannel,
 
 /// The connections to all peers.
 pub struct Links {
-    me: Me,
-    boots: Arc<Boots>,
-    entry: Arc<EntryGate>,
+    me: LocalIdentity,
+    incarnations: Arc<PeerIncarnations>,
+    rejoin_guard: Arc<RejoinGuard>,
     on_fatal: OnFatal,
     tls: Arc<ClientConfig>,
     channels: Mutex<BTreeMap<u64, (Member, Arc<PeerChannel>)>>,
@@ -54,7 +54,7 @@ pub struct Links {
     /// For the detours of channels.
     myself: Weak<Self>,
     /// How long the peers take to answer.
-    pub paces: Paces,
+    pub latencies: Latencies,
     /// How good the links to them are.
     pub probes: Probes,
     /// Number of the next call.
@@ -72,24 +72,24 @@ const SHOW_ITSELF: Duration = Duration::from_millis(600);
 impl Links {
     /// No connection is made yet.
     pub fn new(
-        me: Me,
+        me: LocalIdentity,
         tls: Arc<ClientConfig>,
-        boots: Arc<Boots>,
-        entry: Arc<EntryGate>,
+        incarnations: Arc<PeerIncarnations>,
+        rejoin_guard: Arc<RejoinGuard>,
         on_fatal: &OnFatal,
     ) -> Arc<Self> {
         let on_fatal = Arc::clone(on_fatal);
         Arc::new_cyclic(|myself| Self {
             me,
-            boots,
-            entry,
+            incarnations,
+            rejoin_guard,
             on_fatal,
             tls,
             channels: Mutex::default(),
             moved: Arc::default(),
             tunnels: Tunnels::default(),
             myself: myself.clone(),
-            paces: Paces::default(),
+            latencies: Latencies::default(),
             probes: Probes::default(),
             sequence: AtomicU64::new(1),
             seen: Mutex::default(),
@@ -97,7 +97,7 @@ impl Links {
     }
 
     /// Who this process is.
-    pub const fn me(&self) -> &Me {
+    pub const fn me(&self) -> &LocalIdentity {
         &self.me
     }
 
@@ -180,7 +180,7 @@ impl Links {
         let known = self.seen(node);
         let body = codec::encode(question).into();
         let (answer, server) = self.exchange(number, (node, member), path, body, deadline).await?;
-        if wire::is_raft(path) && self.entry.is_expelled() {
+        if wire::is_raft(path) && self.rejoin_guard.is_expelled() {
             return Err(CallError::Expelled { node, reason: "this node takes no part any more".to_owned() });
         }
         self.check_answer((node, member), path, &answer)?;
@@ -223,14 +223,14 @@ impl Links {
     /// Another node knows that this one must not go on as who it was.
     pub fn expelled(&self, by: u64, reason: &str) {
         let reason = format!("node {by} does not let this node take part: {reason}");
-        self.entry.expel(&reason);
+        self.rejoin_guard.expel(&reason);
         (self.on_fatal)(&reason);
     }
 
     /// This process was put back to an earlier moment. It takes no part from now on, and ends once the others had a chance
     /// to see it from its answers: an operator looks into their logs.
     pub fn put_back(self: &Arc<Self>, by: u64, reason: String) {
-        self.entry.expel(&reason);
+        self.rejoin_guard.expel(&reason);
         let links = Arc::clone(self);
         tokio::spawn(async move {
             tokio::time::sleep(SHOW_ITSELF).await;
@@ -253,7 +253,7 @@ impl Links {
         let called = channel.call_whole(path, &headers, body, deadline + transfer, wire::BODY_BYTES_MAX).await;
         let is_measured = matches!(&called, Ok(_) | Err(ChannelError::Deadline { sent: true, .. }));
         if let Some(work) = Work::of(path).filter(|_| is_measured) {
-            self.paces.note(node, work, asked.elapsed());
+            self.latencies.note(node, work, asked.elapsed());
         }
         called.map_err(|source| CallError::Channel { node, source })
     }
@@ -285,9 +285,9 @@ impl Links {
             return Err(CallError::Refused { node, status: StatusCode::BAD_GATEWAY, reason });
         };
         let checked = if wire::is_for_members_let_in(path) {
-            self.boots.check(node, &boot, &member.incarnation)
+            self.incarnations.check(node, &boot, &member.incarnation)
         } else {
-            self.boots.judge(node, &boot, &member.incarnation).map(drop)
+            self.incarnations.judge(node, &boot, &member.incarnation).map(drop)
         };
         checked.map_err(refused)
     }
@@ -369,7 +369,7 @@ impl Links {
         }
         let number = headers.get(wire::HEADER_SEQUENCE).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
         match (known, named(headers).zip(number)) {
-            (Some(seen), Some(told)) if is_put_back(seen, told) => {
+            (Some(seen), Some(claimed)) if is_put_back(seen, claimed) => {
                 let source = BootRefusal::PutBack { node };
                 tracing::error!(node, name = member.name, reason = %source, "an answer is not used");
                 Err(CallError::Stranger { node, source })

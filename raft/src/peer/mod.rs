@@ -31,7 +31,7 @@ pub mod service;
 pub mod tunnel;
 pub mod wire;
 
-use crate::peer::guard::Guard;
+use crate::peer::guard::PeerGuard;
 use crate::peer::link::Links;
 use std::sync::Arc;
 
@@ -40,5 +40,5 @@ pub struct Peers {
     /// Outgoing calls.
     pub links: Arc<Links>,
     /// Checks incoming calls.
-    pub guard: Guard,
+    pub guard: PeerGuard,
 }

@@ -9,13 +9,13 @@ use crate::consensus::raft_types::{
     self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote, VoteRequest,
     VoteResponse,
 };
-use crate::consensus::runtime::PATIENCE_MAX;
+use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::link::Links;
 use crate::peer::overlap;
 use crate::peer::wire::{self, Holdings};
-use crate::rejoin::acked::Floors;
+use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
 use consigner_storage::LogPosition;
@@ -40,7 +40,7 @@ const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
 const HOLDINGS_DEADLINE: Duration = Duration::from_millis(200);
 
 /// How long an append or a vote may take at least: a busy machine is not a dead one.
-pub const PATIENCE_MIN: Duration = Duration::from_millis(250);
+pub const CALL_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
 /// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a slow disk needs large ones.
 pub const APPEND_ENTRIES_MAX: u64 = 128;
@@ -60,7 +60,7 @@ pub type Flushed = watch::Receiver<Option<LogPosition>>;
 pub struct Network {
     links: Arc<Links>,
     wal: Arc<Wal>,
-    floors: Arc<Floors>,
+    acked: Arc<AckedPositions>,
     flushed: Flushed,
     ends: Arc<Ends>,
 }
@@ -69,9 +69,9 @@ pub struct Network {
 type Ends = Mutex<BTreeMap<u64, (Vote, Option<LogId>)>>;
 
 impl Network {
-    /// `wal` tells the leader's last position, sent along with every append; `floors` is told what is acknowledged.
-    pub fn new(links: Arc<Links>, wal: Arc<Wal>, floors: Arc<Floors>, flushed: Flushed) -> Self {
-        Self { links, wal, floors, flushed, ends: Arc::default() }
+    /// `wal` tells the leader's last position, sent along with every append; `acked` is told what is acknowledged.
+    pub fn new(links: Arc<Links>, wal: Arc<Wal>, acked: Arc<AckedPositions>, flushed: Flushed) -> Self {
+        Self { links, wal, acked, flushed, ends: Arc::default() }
     }
 }
 
@@ -92,7 +92,7 @@ pub struct PeerNetwork {
 struct Peer {
     links: Arc<Links>,
     wal: Arc<Wal>,
-    floors: Arc<Floors>,
+    acked: Arc<AckedPositions>,
     ends: Arc<Ends>,
     /// The index at which its log ended when it was first asked.
     end: AtomicU64,
@@ -129,7 +129,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         let peer = Peer {
             links: Arc::clone(&self.links),
             wal: Arc::clone(&self.wal),
-            floors: Arc::clone(&self.floors),
+            acked: Arc::clone(&self.acked),
             ends: Arc::clone(&self.ends),
             end: AtomicU64::new(0),
             target,
@@ -144,12 +144,12 @@ impl Peer {
     /// The peer's disk holds this node's log up to `matched`, of which `committed` was agreed when it was sent.
     fn acknowledged(&self, vote: &Vote, matched: Option<LogId>, committed: Option<LogPosition>) {
         let matched = matched.as_ref().map(raft_types::position);
-        self.floors.acknowledged(self.target, vote.leader_id().term, matched, committed);
+        self.acked.acknowledged(self.target, vote.leader_id().term, matched, committed);
     }
 
     /// Whether the peer has acknowledged this entry under `vote`.
     fn has_taken(&self, vote: &Vote, entry: Option<LogId>) -> bool {
-        self.floors.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(raft_types::position)
+        self.acked.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(raft_types::position)
     }
 
     /// Whether this node still leads under `vote`. Once deposed, its log is its successor's: a replication that has not
@@ -161,8 +161,8 @@ impl Peer {
 
     /// The follower holds more of this leader's own entries than this leader: it was put back.
     async fn stop_if_put_back(&self, vote: &Vote) {
-        let patience = self.links.paces.patience(self.target, Work::None, HOLDINGS_DEADLINE);
-        let asked = self.links.call((self.target, &self.member), wire::HOLDINGS, &(), patience).await;
+        let time_limit = self.links.latencies.time_limit(self.target, Work::None, HOLDINGS_DEADLINE);
+        let asked = self.links.call((self.target, &self.member), wire::HOLDINGS, &(), time_limit).await;
         let Ok(Holdings { last: Some(theirs), .. }) = asked else { return };
         let leader = vote.leader_id();
         let is_own = (theirs.term, theirs.node) == (leader.term, leader.node_id);
@@ -235,13 +235,13 @@ impl Peer {
             return Err(RPCError::Unreachable(Unreachable::new(&Deposed)));
         }
         let asked = Instant::now();
-        let patience = self.links.paces.patience(self.target, Work::Write, PATIENCE_MIN);
+        let time_limit = self.links.latencies.time_limit(self.target, Work::Write, CALL_TIMEOUT_MIN);
         let to = (self.target, &self.member);
-        let called = self.links.call_numbered(number, to, wire::APPEND, &append, patience).await;
+        let called = self.links.call_numbered(number, to, wire::APPEND, &append, time_limit).await;
         let called = called.map(|(answer, _server)| answer);
         let is_measured = matches!(&called, Ok(_) | Err(CallError::Channel { .. }));
         if !request.entries.is_empty() && is_measured && !called.as_ref().is_err_and(CallError::is_unreachable) {
-            self.links.paces.note(self.target, Work::Write, asked.elapsed().min(PATIENCE_MAX));
+            self.links.latencies.note(self.target, Work::Write, asked.elapsed().min(CALL_TIMEOUT_MAX));
         }
         if let Err(CallError::Refused { status: StatusCode::CONFLICT, .. }) = &called {
             self.stop_if_put_back(&request.vote).await;
@@ -268,8 +268,8 @@ impl Peer {
         let end = match voted.filter(|(under, _)| under.leader_id() == vote.leader_id()) {
             Some((_, end)) => end,
             None => {
-                let patience = self.links.paces.patience(self.target, Work::None, PATIENCE_MIN);
-                match self.links.call((self.target, &self.member), wire::HOLDINGS, &(), patience).await {
+                let time_limit = self.links.latencies.time_limit(self.target, Work::None, CALL_TIMEOUT_MIN);
+                match self.links.call((self.target, &self.member), wire::HOLDINGS, &(), time_limit).await {
                     Ok(Holdings { last, .. }) => last.as_ref().map(raft_types::log_id),
                     // An earlier version does not know the question.
                     Err(CallError::Refused { .. }) => None,
@@ -312,7 +312,7 @@ impl PeerNetwork {
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight.len() <= self.peer.links.paces.appends_ahead(self.peer.target)
+        self.in_flight.len() <= self.peer.links.latencies.appends_ahead(self.peer.target)
     }
 
     fn send(&self, request: AppendRequest, is_ahead: bool) -> Sent {
@@ -421,11 +421,11 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
     }
 
     async fn vote(&mut self, request: VoteRequest, _: RPCOption) -> Result<VoteResponse, RpcError> {
-        let Peer { links, target, floors, ends, .. } = &*self.peer;
-        let patience = links.paces.patience(*target, Work::Write, PATIENCE_MIN);
-        let answer: VoteResponse = self.peer.call(wire::VOTE, &request, patience).await?;
+        let Peer { links, target, acked, ends, .. } = &*self.peer;
+        let time_limit = links.latencies.time_limit(*target, Work::Write, CALL_TIMEOUT_MIN);
+        let answer: VoteResponse = self.peer.call(wire::VOTE, &request, time_limit).await?;
         if answer.vote_granted {
-            floors.voted(*target, request.vote.leader_id().term);
+            acked.voted(*target, request.vote.leader_id().term);
             let mut ends = ends.lock().unwrap_or_else(PoisonError::into_inner);
             ends.insert(*target, (request.vote, answer.last_log_id));
         }
@@ -441,7 +441,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         if request.done && answer.vote == request.vote {
             // What a snapshot covers is committed.
             let covered = request.meta.last_log_id.as_ref().map(raft_types::position);
-            self.peer.floors.acknowledged(self.peer.target, request.vote.leader_id().term, covered, covered);
+            self.peer.acked.acknowledged(self.peer.target, request.vote.leader_id().term, covered, covered);
         }
         Ok(answer)
     }

@@ -11,20 +11,20 @@ const MISSED_MAX: u32 = 3;
 
 /// Which peers answer.
 #[derive(Debug, Default)]
-pub struct Presence(BTreeMap<u64, Seen>);
+pub struct Presence(BTreeMap<u64, ProbeHistory>);
 
 #[derive(Debug)]
-struct Seen {
+struct ProbeHistory {
     /// Its last answer, or the first probe.
     since: Instant,
     missed: u32,
     /// Whether the log has said that it is there, but refuses this node or is refused.
-    is_refusal_told: bool,
+    is_refusal_logged: bool,
 }
 
 /// What is worth a line.
 #[derive(Debug, PartialEq, Eq)]
-pub enum News {
+pub enum PresenceChange {
     /// It does not answer; why.
     Gone(String),
     /// It answers again after so many seconds.
@@ -33,12 +33,12 @@ pub enum News {
 
 impl Presence {
     /// Takes the result of a probe that set out at `sent`.
-    pub fn note(&mut self, node: u64, sent: Instant, failure: Option<&CallError>) -> Option<News> {
-        let fresh = |since| Seen { since, missed: 0, is_refusal_told: false };
+    pub fn note(&mut self, node: u64, sent: Instant, failure: Option<&CallError>) -> Option<PresenceChange> {
+        let fresh = |since| ProbeHistory { since, missed: 0, is_refusal_logged: false };
         let seen = self.0.entry(node).or_insert_with(|| fresh(sent));
         let Some(failure) = failure else {
             let before = std::mem::replace(seen, fresh(Instant::now()));
-            return (before.missed >= MISSED_MAX).then(|| News::Back(before.since.elapsed().as_secs()));
+            return (before.missed >= MISSED_MAX).then(|| PresenceChange::Back(before.since.elapsed().as_secs()));
         };
         // Probes from the time of an outage still fail after its end.
         if sent < seen.since {
@@ -48,9 +48,9 @@ impl Presence {
         // A peer that comes back with a wrong certificate or configuration needs another remedy than one that is down.
         let refuses =
             matches!(failure, CallError::Refused { .. } | CallError::Channel { source: ChannelError::Tls { .. }, .. });
-        let is_news = seen.missed == MISSED_MAX || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_told);
-        seen.is_refusal_told |= is_news && refuses;
-        is_news.then(|| News::Gone(one_line(failure)))
+        let is_news = seen.missed == MISSED_MAX || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_logged);
+        seen.is_refusal_logged |= is_news && refuses;
+        is_news.then(|| PresenceChange::Gone(one_line(failure)))
     }
 
     /// Whether the last news of it was that it is gone.
@@ -72,13 +72,13 @@ mod tests {
         let refused = CallError::Refused { node: 2, status: StatusCode::FORBIDDEN, reason: "who?".to_owned() };
         let long_ago = Instant::now() - Duration::from_millis(1);
         let mut presence = Presence::default();
-        let mut probes = |count: usize, sent: Option<Instant>, failure: Option<&CallError>| -> Vec<News> {
+        let mut probes = |count: usize, sent: Option<Instant>, failure: Option<&CallError>| -> Vec<PresenceChange> {
             (0..count).filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure)).collect()
         };
         assert_eq!((probes(2, None, Some(&silent)), probes(1, None, None)), (vec![], vec![]), "a hiccup");
-        assert_eq!(probes(50, None, Some(&silent)), [News::Gone(one_line(&silent))]);
-        assert_eq!(probes(50, None, Some(&refused)), [News::Gone(one_line(&refused))]);
-        assert!(matches!(probes(50, None, None)[..], [News::Back(_)]));
+        assert_eq!(probes(50, None, Some(&silent)), [PresenceChange::Gone(one_line(&silent))]);
+        assert_eq!(probes(50, None, Some(&refused)), [PresenceChange::Gone(one_line(&refused))]);
+        assert!(matches!(probes(50, None, None)[..], [PresenceChange::Back(_)]));
         assert_eq!(probes(6, Some(long_ago), Some(&silent)), [], "sent before the return");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::peer::wire;
 use crate::rejoin::acked::Behind;
-use crate::rejoin::incarnations::{BootRefusal, way_out};
+use crate::rejoin::incarnations::{BootRefusal, replacement_advice};
 use consigner_storage::LogPosition;
 use http::StatusCode;
 
@@ -53,7 +53,7 @@ pub enum Refusal {
     /// The caller's disk does not hold what it acknowledged.
     #[error(
         "the disk of node {node} went back: its log ends at {last:?} in term {term}, but it acknowledged {:?} in term {}; {}",
-        behind.floor, behind.term, way_out(*node)
+        behind.floor, behind.term, replacement_advice(*node)
     )]
     RolledBack {
         /// The node.
@@ -68,7 +68,7 @@ pub enum Refusal {
     /// The caller means another disk than this node has.
     #[error(
         "node {here} was admitted with disk {meant}, and this is another: the disk was wiped or exchanged; {}",
-        way_out(*here)
+        replacement_advice(*here)
     )]
     OtherDisk {
         /// This node.
@@ -82,7 +82,7 @@ pub enum Refusal {
     #[error(
         "node {leader} leads this cluster, but the disk of node {here} knows only itself: it is from before the cluster \
          grew; {}",
-        way_out(*here)
+        replacement_advice(*here)
     )]
     Outgrown {
         /// The caller.
@@ -124,7 +124,7 @@ pub enum Refusal {
     /// A leader wrote another entry in the place of one that it had sent before.
     #[error(
         "node {} wrote entry {position:?} a second time, with another content: its disk or its machine was put back; {}",
-        position.node, way_out(position.node)
+        position.node, replacement_advice(position.node)
     )]
     Rewritten {
         /// The entry.
@@ -184,7 +184,7 @@ impl Refusal {
     }
 
     /// Whether it is this node that must stop.
-    pub fn is_our_end(&self) -> bool {
+    pub fn is_fatal_here(&self) -> bool {
         matches!(
             self,
             Self::Boot(BootRefusal::Memory(_))

@@ -33,7 +33,7 @@ use tokio::sync::Semaphore;
 pub struct PeerService {
     cluster: Cluster,
     /// When it was last told that a caller knows this node by another disk.
-    told: Arc<Mutex<Option<Instant>>>,
+    logged_at: Arc<Mutex<Option<Instant>>>,
     /// Lines about refusals: whoever has a certificate of the peers' CA can cause them at will.
     lines: LogThrottle,
     /// One permit for each append that openraft has not answered yet.
@@ -51,12 +51,12 @@ const APPENDS_MAX: usize = 16;
 struct Refused(StatusCode, String);
 
 /// How often it is told that a caller knows this node by another disk: a leader calls all the time.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl PeerService {
     pub(crate) fn new(cluster: Cluster) -> Self {
         let appends = Arc::new(Semaphore::new(APPENDS_MAX));
-        Self { cluster, appends, told: Arc::default(), lines: LogThrottle::default() }
+        Self { cluster, appends, logged_at: Arc::default(), lines: LogThrottle::default() }
     }
 
     /// Takes calls that arrive inside others, too. `entrance` is that of the door that this service is handed to.
@@ -147,13 +147,13 @@ impl PeerService {
             }
             wire::VOTED => answer(&cluster.consensus.voted()),
             wire::PRE_VOTE => answer(&cluster.liveness.elections.pre_vote(from.node, read(&body).ok())),
-            wire::GOODBYE => answer(&cluster.take_leave(from.node)),
+            wire::GOODBYE => answer(&cluster.peer_said_goodbye(from.node)),
             // An older leader does not say whether an operator wants it.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
             wire::AUTHORIZE => answer(&cluster.authorize_forwarded(read(&body)?).await),
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
             wire::BARRIER => answer(&cluster.confirm_together().await),
-            wire::SETTLE => answer(&cluster.keyring.settle_for_peer(&cluster.consensus, read(&body)?).await),
+            wire::SETTLE => answer(&cluster.keyring.wait_for_peer(&cluster.consensus, read(&body)?).await),
             wire::PING => Ok(codec::encode_named(&cluster.pong()).into()),
             wire::STATUS => Ok(codec::encode_named(&cluster.status()).into()),
             wire::RECORDED => self.recorded(&body).await,
@@ -161,7 +161,7 @@ impl PeerService {
                 Ok(greeting) => answer(&greeting),
                 Err(refusal) => Err(self.refused(name, refusal)),
             },
-            wire::MEMBERS => match cluster.hear_members(from, name, read(&body)?).await {
+            wire::MEMBERS => match cluster.receive_membership(from, name, read(&body)?).await {
                 Ok(()) => answer(&()),
                 Err(refusal) => Err(self.refused(name, refusal)),
             },
@@ -194,18 +194,18 @@ impl PeerService {
     fn refused(&self, caller: &str, refusal: Refusal) -> Refused {
         let status = refusal.status();
         if let Refusal::NotMember(_) = &refusal {
-            self.cluster.rejoin.guard.tell_all_again();
+            self.cluster.rejoin.guard.reannounce();
         }
         if let Refusal::Boot(refusal) = &refusal {
             metrics::counter!("consigner_peer_boot_refusals_total", "reason" => refusal.name()).increment(1);
         }
-        if refusal.is_our_end() {
+        if refusal.is_fatal_here() {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
             self.cluster.tasks.stop_for(&refusal);
         } else if let Refusal::OtherDisk { .. } = &refusal {
-            let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-            if told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
-                *told = Some(Instant::now());
+            let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+            if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY) {
+                *logged_at = Some(Instant::now());
                 tracing::error!(caller, %refusal, "peer refused");
             }
         } else if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY) {
@@ -241,8 +241,8 @@ impl PeerService {
     }
 
     /// Tells why a leader is not followed. This node ends only if it is the one that was put back.
-    fn unfollowed(&self, from: Admitted, refusal: &Refusal) -> Refused {
-        if refusal.is_our_end() {
+    fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> Refused {
+        if refusal.is_fatal_here() {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
             self.cluster.tasks.stop_for(refusal);
         }
@@ -272,7 +272,7 @@ impl PeerService {
         }
         match self.cluster.peers.guard.check_append(from, &append) {
             Ok(Ok(())) => {}
-            Ok(Err(refusal)) => return Err(self.unfollowed(from, &refusal)),
+            Ok(Err(refusal)) => return Err(self.refuse_append(from, &refusal)),
             Err(error) => {
                 self.cluster.tasks.stop_for(&error);
                 return Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()));

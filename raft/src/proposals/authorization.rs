@@ -59,7 +59,7 @@ pub enum AuthorizeError {
 }
 
 /// What [`crate::Cluster::authorize`] mints a permit from.
-pub enum Leave {
+pub enum Authorization {
     /// A committed verdict with a ruling that allows signing.
     Agreed(Logged<Verdict>),
     /// A message that cannot be slashed, under a live lease.

@@ -10,7 +10,7 @@ use crate::due_floor::FLOOR_IS_DUE;
 use crate::liveness::lease::Lease;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure};
-use crate::proposals::authorization::{AWAITING_FLOOR, Admit, AuthorizeError, Leave, Routing};
+use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::Batcher;
 use crate::types::{Leadership, Logged};
 use consigner_rules::message::SignPath;
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 /// A request that must be agreed, and who asks.
 #[derive(Clone, Copy)]
-struct Asked<'a> {
+struct AgreedRequest<'a> {
     request: &'a SignRequest,
     duty: AgreedDuty,
     peer: &'a str,
@@ -42,13 +42,13 @@ const STALE_TRIES: u32 = 5;
 
 impl Cluster {
     /// Everything of `authorize` but minting.
-    pub(crate) async fn obtain_leave(
+    pub(crate) async fn obtain_authorization(
         &self,
         request: &SignRequest,
         peer: &str,
         routing: Routing,
         admit: Admit<'_>,
-    ) -> Result<Leave, AuthorizeError> {
+    ) -> Result<Authorization, AuthorizeError> {
         // What an election takes longer over a distance must not cost the requests that wait for its end.
         let deadline = Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
         self.check_admission(admit, deadline).await?;
@@ -56,8 +56,8 @@ impl Cluster {
         match (&request.path, request.unslashable()) {
             (SignPath::Agreed(duty), _) => {
                 self.takes_proposals().map_err(|error| unavailable(&error.reason))?;
-                let asked = Asked { request, duty: *duty, peer, admit };
-                self.agree(&asked, routing, deadline).await.map(Leave::Agreed)
+                let asked = AgreedRequest { request, duty: *duty, peer, admit };
+                self.agree(&asked, routing, deadline).await.map(Authorization::Agreed)
             }
             (SignPath::Local(_), Some(unslashable)) => {
                 self.liveness.await_lease(deadline).await.map_err(|error| unavailable(&error.reason))?;
@@ -66,7 +66,7 @@ impl Cluster {
                 if self.read(State::awaiting_floor) {
                     return Err(unavailable(AWAITING_FLOOR));
                 }
-                Ok(Leave::Local(unslashable))
+                Ok(Authorization::Local(unslashable))
             }
             // `unslashable` answers `Some` for every local path; without one there is no leave.
             (SignPath::Local(_), None) => Err(unavailable("the request has no path to a permit")),
@@ -107,7 +107,7 @@ impl Cluster {
     /// harmless: the second verdict is `Repeat`.
     async fn agree(
         &self,
-        asked: &Asked<'_>,
+        asked: &AgreedRequest<'_>,
         routing: Routing,
         deadline: Instant,
     ) -> Result<Logged<Verdict>, AuthorizeError> {
@@ -128,9 +128,9 @@ impl Cluster {
                     if routing == Routing::Redirect && !member.api_url.is_empty() && self.is_there(id) {
                         return Err(AuthorizeError::Redirect { api_url: member.api_url });
                     }
-                    let patience = self.peers.links.paces.patience(id, Work::Agree, least).min(left);
-                    let ask = self.proposals.forwarder.ask((id, member), intent.clone(), patience);
-                    tokio::time::timeout(patience, self.consensus.unless_deposed(id, ask))
+                    let time_limit = self.peers.links.latencies.time_limit(id, Work::Agree, least).min(left);
+                    let ask = self.proposals.forwarder.ask((id, member), intent.clone(), time_limit);
+                    tokio::time::timeout(time_limit, self.consensus.unless_deposed(id, ask))
                         .await
                         .map(|asked| asked.unwrap_or(Err(Failure::Unknown)))
                 }
@@ -186,8 +186,8 @@ impl Cluster {
     }
 
     /// The admission and the version that it holds for are read under one lock: between the two no policy can come.
-    fn intent(&self, asked: &Asked<'_>) -> Result<SignIntent, AuthorizeError> {
-        let Asked { request, duty, peer, admit } = *asked;
+    fn intent(&self, asked: &AgreedRequest<'_>) -> Result<SignIntent, AuthorizeError> {
+        let AgreedRequest { request, duty, peer, admit } = *asked;
         let mut random = [0_u8; 8];
         getrandom::fill(&mut random).map_err(|_| unavailable("the system has no randomness"))?;
         let policy_version =
@@ -210,7 +210,7 @@ impl Cluster {
         let handed = clock::Instant::now();
         let Logged { index, answer } =
             order(&self.proposals.batcher, &self.liveness.lease, self.node_id(), intent).await?;
-        self.liveness.elections.obeyed(handed);
+        self.liveness.elections.quorum_acked(handed);
         let Outcome::Judged(answer) = answer else { return Err(Failure::Unknown) };
         Ok(Logged { index, answer })
     }

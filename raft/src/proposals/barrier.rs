@@ -94,9 +94,9 @@ impl Cluster {
             .voter_ids()
             .filter(|node| *node != me)
             .map(async |node| {
-                let patience = self.peers.links.paces.patience(node, Work::None, self.liveness.lease.length());
+                let time_limit = self.peers.links.latencies.time_limit(node, Work::None, self.liveness.lease.length());
                 let to = (node, membership.get_node(&node)?);
-                let voted: Result<Option<Voted>, _> = self.peers.links.call(to, wire::VOTED, &(), patience).await;
+                let voted: Result<Option<Voted>, _> = self.peers.links.call(to, wire::VOTED, &(), time_limit).await;
                 Some((node, voted.ok().flatten()?))
             })
             .collect();

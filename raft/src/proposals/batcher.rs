@@ -7,7 +7,7 @@
 //! unknown. Deliberately absent: retries; the caller knows whether it still wants an answer.
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
-use crate::consensus::state_machine::Shared;
+use crate::consensus::state_machine::SharedState;
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
@@ -65,7 +65,7 @@ pub struct Batcher {
 impl Batcher {
     /// Starts the batcher.
     /// `lease` bounds how old a quorum's acknowledgement may be for a leader to propose at all.
-    pub fn start(raft: Raft, shared: Arc<Shared>, links: Arc<Links>, lease: Duration, on_fatal: &OnFatal) -> Self {
+    pub fn start(raft: Raft, shared: Arc<SharedState>, links: Arc<Links>, lease: Duration, on_fatal: &OnFatal) -> Self {
         let (batcher, queue) = Self::new();
         supervise("batcher", on_fatal, Worker { raft, shared, links, lease }.run(queue));
         batcher
@@ -174,7 +174,7 @@ impl Queue {
 
 struct Worker {
     raft: Raft,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     links: Arc<Links>,
     lease: Duration,
 }
@@ -194,10 +194,10 @@ impl Worker {
 
     /// How long an entry stays in line at most.
     fn turn(&self) -> Duration {
-        let paces = &self.links.paces;
+        let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
-        let distance = paces.to_quorum(&metrics.borrow());
-        let disk = paces.usual(self.links.me().node_id, Work::Write).unwrap_or_default();
+        let distance = latencies.to_quorum(&metrics.borrow());
+        let disk = latencies.usual(self.links.me().node_id, Work::Write).unwrap_or_default();
         // Every entry in line is written twice, one after the other: here and by the followers.
         turn(distance).max(disk * 2 * LINE)
     }

@@ -97,7 +97,7 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
             let links = Arc::clone(&links);
             tokio::spawn(async move {
                 let leader = jobs.first().map_or(0, |job| job.leader);
-                let turn = turn(links.paces.usual(leader, Work::None).unwrap_or_default());
+                let turn = turn(links.latencies.usual(leader, Work::None).unwrap_or_default());
                 let mut sent = pin!(send(&links, jobs));
                 let answered = tokio::time::timeout(turn, &mut sent).await;
                 drop(place);

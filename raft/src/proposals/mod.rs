@@ -14,7 +14,7 @@ use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::proposals::batcher::Batcher;
 use crate::proposals::forward::Forwarder;
-use crate::proposals::single_flight::Rounds;
+use crate::proposals::single_flight::SingleFlight;
 use crate::types::OnFatal;
 use std::sync::Arc;
 
@@ -23,9 +23,9 @@ pub struct Proposals {
     pub batcher: Batcher,
     pub forwarder: Forwarder,
     /// Callers on this node that ask for the cluster's commit index.
-    pub barriers: Rounds<Result<Option<u64>, String>>,
+    pub barriers: SingleFlight<Result<Option<u64>, String>>,
     /// Callers anywhere that ask this node, as the leader, to confirm its commit index.
-    pub confirmations: Rounds<Result<Option<u64>, Failure>>,
+    pub confirmations: SingleFlight<Result<Option<u64>, Failure>>,
     /// Held while this node changes the membership.
     pub membership_change: tokio::sync::Mutex<()>,
 }
@@ -37,8 +37,8 @@ impl Proposals {
         Self {
             batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), links.me().lease, on_fatal),
             forwarder: Forwarder::start(Arc::clone(links), on_fatal),
-            barriers: Rounds::default(),
-            confirmations: Rounds::default(),
+            barriers: SingleFlight::default(),
+            confirmations: SingleFlight::default(),
             membership_change: tokio::sync::Mutex::default(),
         }
     }

@@ -217,7 +217,7 @@ impl Cluster {
             });
         }
         if proposed.iter().any(Result::is_ok) {
-            self.liveness.elections.obeyed(handed);
+            self.liveness.elections.quorum_acked(handed);
         }
         proposed
     }

@@ -29,7 +29,7 @@ const RAISE_DEADLINE: Duration = Duration::from_secs(5);
 const RULES_WAIT: Duration = Duration::from_secs(5);
 
 /// What a binary knows that does not say so: the first one.
-const RULES_OF_THE_SILENT: u32 = 1;
+const RULES_IF_UNREPORTED: u32 = 1;
 
 /// A member sent entries that this binary cannot read.
 #[derive(Debug, thiserror::Error)]
@@ -94,15 +94,15 @@ async fn raise(cluster: &Cluster, version: u32) {
 }
 
 /// What each member's binary knows; `None` where a member gave no answer.
-type Known = BTreeMap<u64, Option<u32>>;
+type MemberRules = BTreeMap<u64, Option<u32>>;
 
 /// The newest rules that every member knows; `None` while one does not answer: it may be the one not upgraded yet.
-fn known_to_all(members: &Known) -> Option<u32> {
+fn known_to_all(members: &MemberRules) -> Option<u32> {
     members.values().copied().collect::<Option<Vec<u32>>>()?.into_iter().min()
 }
 
 /// The members that stand in the way of a version.
-fn lacking(members: &Known, needed: u32) -> Vec<u64> {
+fn lacking(members: &MemberRules, needed: u32) -> Vec<u64> {
     members.iter().filter(|(_, known)| known.unwrap_or(0) < needed).map(|(id, _)| *id).collect()
 }
 
@@ -117,8 +117,8 @@ impl Cluster {
     }
 
     /// Asks every member, voters and learners.
-    async fn rules_known(&self) -> Known {
-        let known = |status: NodeStatus| status.rules_max.max(RULES_OF_THE_SILENT);
+    async fn rules_known(&self) -> MemberRules {
+        let known = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
         self.cluster_status().await.into_iter().map(|(id, status)| (id, status.ok().map(known))).collect()
     }
 
@@ -162,7 +162,7 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    fn cluster(members: &[Option<u32>]) -> Known {
+    fn cluster(members: &[Option<u32>]) -> MemberRules {
         (1..).zip(members.iter().copied()).collect()
     }
 
@@ -175,6 +175,6 @@ mod tests {
         // Who does not answer may be the one that was not upgraded.
         let one_down = cluster(&[Some(3), Some(3), None]);
         assert_eq!((known_to_all(&one_down), lacking(&one_down, 2)), (None, vec![3]));
-        assert_eq!(known_to_all(&Known::new()), None);
+        assert_eq!(known_to_all(&MemberRules::new()), None);
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// Rounds of one question. At most one is being asked, and at most one is gathering callers.
-pub struct Rounds<A> {
+pub struct SingleFlight<A> {
     /// Held while a round is asked.
     turn: tokio::sync::Mutex<()>,
     /// The round that newcomers join.
@@ -15,13 +15,13 @@ pub struct Rounds<A> {
 
 type Round<A> = Arc<OnceLock<A>>;
 
-impl<A> Default for Rounds<A> {
+impl<A> Default for SingleFlight<A> {
     fn default() -> Self {
         Self { turn: tokio::sync::Mutex::default(), gathering: Mutex::default() }
     }
 }
 
-impl<A: Clone> Rounds<A> {
+impl<A: Clone> SingleFlight<A> {
     /// The answer to a question that was asked after this call. `question` is asked only if no other caller of the same
     /// round has asked its own; if that one gives up on the way, the next of the round asks.
     pub async fn ask(&self, question: impl Future<Output = A>) -> A {

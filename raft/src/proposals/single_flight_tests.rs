@@ -28,7 +28,7 @@ impl Counter {
 
 #[tokio::test]
 async fn callers_that_wait_share_one_question_and_never_one_that_began_before_they_came() {
-    let (rounds, counter) = (Rounds::default(), Counter(AtomicU64::new(0)));
+    let (rounds, counter) = (SingleFlight::default(), Counter(AtomicU64::new(0)));
     let (open, gate) = oneshot::channel();
     let mut first = pin!(rounds.ask(counter.held(gate)));
     for _ in 0..3 {
@@ -45,7 +45,7 @@ async fn callers_that_wait_share_one_question_and_never_one_that_began_before_th
 
 #[tokio::test]
 async fn when_the_one_who_asks_gives_up_the_next_of_the_round_asks() {
-    let (rounds, counter) = (Rounds::default(), Counter(AtomicU64::new(0)));
+    let (rounds, counter) = (SingleFlight::default(), Counter(AtomicU64::new(0)));
     let (open, gate) = oneshot::channel();
     let mut first = pin!(rounds.ask(counter.held(gate)));
     assert_eq!(poll_immediate(&mut first).await, None);

@@ -11,15 +11,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What this process saw of its peers.
 #[derive(Debug, Default)]
-pub struct Floors {
-    seen: Mutex<BTreeMap<u64, Seen>>,
+pub struct AckedPositions {
+    seen: Mutex<BTreeMap<u64, Acked>>,
     /// What leaders had noted when this process started, in entries that were not applied yet.
     noted: BTreeMap<u64, NodePosition>,
 }
 
 /// What one peer acknowledged to this process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Seen {
+struct Acked {
     /// The newest committed position on its disk.
     committed: Option<LogPosition>,
     /// The newest term in which it gave this node a vote or followed it: stored on its disk before it answered.
@@ -44,7 +44,7 @@ impl Behind {
     }
 }
 
-impl Floors {
+impl AckedPositions {
     /// Has seen nothing yet; `noted` is what the log says.
     pub fn new(noted: BTreeMap<u64, NodePosition>) -> Self {
         Self { noted, ..Self::default() }
@@ -102,7 +102,7 @@ impl Floors {
         Behind { floor, term: seen.term }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Seen>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Acked>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -21,7 +21,7 @@ pub struct Holdings {
 
 /// What a starting node knows of the other voters.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct Responses {
     /// Those who answer now and have nothing against this node.
     pub welcomed: BTreeSet<u64>,
     /// Whether somebody who answers does not let it in.
@@ -30,7 +30,7 @@ pub struct Heard {
     pub holdings: BTreeMap<u64, Holdings>,
 }
 
-impl Heard {
+impl Responses {
     /// Whether somebody who answers says that it holds every agreed record. An older version does not say.
     pub fn is_nothing_lost(&self) -> bool {
         let holds_all =
@@ -56,7 +56,7 @@ pub fn is_quorum_with(configs: &[BTreeSet<u64>], me: u64, others: &BTreeSet<u64>
 }
 
 /// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while they change.
-pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Heard) -> Admission {
+pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Responses) -> Admission {
     if heard.is_refused || !is_quorum_with(configs, me, &heard.welcomed) {
         return Admission::Wait;
     }

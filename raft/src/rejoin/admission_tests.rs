@@ -103,7 +103,7 @@ impl Course<'_> {
             let holdings = self.heard.entry(me).or_default();
             holdings.extend(others().map(|(id, up)| (*id, said(up))));
             let welcomed = others().map(|(id, _)| *id).collect();
-            let heard = Heard { welcomed, is_refused: false, holdings: holdings.clone() };
+            let heard = Responses { welcomed, is_refused: false, holdings: holdings.clone() };
             if let Admission::Enter { reach } = judge(std::slice::from_ref(&self.config), me, &heard) {
                 let up = self.up.get_mut(&me).unwrap();
                 up.enters = Some(reach);
@@ -198,15 +198,15 @@ fn no_order_of_starts_brings_a_leader_that_lacks_an_agreed_record() {
 fn a_restart_is_let_in_at_once_by_one_that_knows() {
     let config = [BTreeSet::from([1, 2, 3])];
     let said = |is_complete| Holdings { last: at(true), is_complete, ..Holdings::default() };
-    let heard = |is_complete| Heard {
+    let heard = |is_complete| Responses {
         welcomed: BTreeSet::from([2]),
         is_refused: false,
         holdings: BTreeMap::from([(2, said(is_complete))]),
     };
     assert_eq!(judge(&config, 1, &heard(true)), Admission::Enter { reach: at(true) });
     assert_eq!(judge(&config, 1, &heard(false)), Admission::Unknown, "node 3 may know more");
-    assert_eq!(judge(&config, 1, &Heard { is_refused: true, ..heard(true) }), Admission::Wait);
-    let gone = Heard { welcomed: BTreeSet::new(), ..heard(true) };
+    assert_eq!(judge(&config, 1, &Responses { is_refused: true, ..heard(true) }), Admission::Wait);
+    let gone = Responses { welcomed: BTreeSet::new(), ..heard(true) };
     assert_eq!(judge(&config, 1, &gone), Admission::Wait, "who is gone vouches for nobody");
     let both = [BTreeSet::from([1, 2]), BTreeSet::from([1, 4, 5])];
     assert_eq!(judge(&both, 1, &heard(true)), Admission::Wait, "while the membership changes both sets must answer");

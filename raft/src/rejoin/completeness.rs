@@ -4,9 +4,9 @@
 //! anything without it: their processes are gone, have just started, or hear no leader either. A node that was frozen or cut
 //! off loses that certainty, and has it again with the next lease.
 
-use super::acked::Floors;
+use super::acked::AckedPositions;
 use crate::clock::Instant;
-use crate::election::messages::Answer;
+use crate::election::messages::PreVote;
 use crate::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -20,7 +20,7 @@ const LEASES_UNSEEN: u32 = 2;
 
 /// What one look at another voter showed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sight {
+pub enum VoterState {
     /// It follows or leads, or may do so.
     Active,
     /// It hears no leader.
@@ -33,10 +33,10 @@ pub enum Sight {
     Silent,
 }
 
-impl Sight {
+impl VoterState {
     /// Of a voter that answers. One that has lost what it acknowledged takes no more appends of this node.
-    pub fn of(node: u64, answer: &Answer, floors: &Floors) -> Self {
-        if answer.last.is_some() && answer.last < floors.matched(node, answer.term) {
+    pub fn of(node: u64, answer: &PreVote, acked: &AckedPositions) -> Self {
+        if answer.last.is_some() && answer.last < acked.matched(node, answer.term) {
             return Self::Refused;
         }
         if answer.agrees { Self::Idle } else { Self::Active }
@@ -45,13 +45,13 @@ impl Sight {
 
 /// What this node saw of the others.
 #[derive(Debug)]
-pub struct Witness {
+pub struct Completeness {
     unseen_max: Duration,
-    seen: Mutex<Seen>,
+    seen: Mutex<Observations>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct Observations {
     /// The newest moment at which this node held everything.
     complete: Option<Instant>,
     /// When each voter last answered.
@@ -60,7 +60,7 @@ struct Seen {
     sees_quorum: bool,
 }
 
-impl Witness {
+impl Completeness {
     /// Has seen nothing yet.
     pub fn new(lease: Duration) -> Self {
         Self { unseen_max: lease * LEASES_UNSEEN, seen: Mutex::default() }
@@ -84,20 +84,21 @@ impl Witness {
     }
 
     /// Takes a look at all other voters that began at `asked`.
-    pub fn look(&self, configs: &[BTreeSet<u64>], me: u64, asked: Instant, sights: &BTreeMap<u64, Sight>) {
+    pub fn look(&self, configs: &[BTreeSet<u64>], me: u64, asked: Instant, voter_states: &BTreeMap<u64, VoterState>) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let reached = sights.iter().filter(|(_, sight)| matches!(sight, Sight::Active | Sight::Idle));
+        let reached =
+            voter_states.iter().filter(|(_, voter_state)| matches!(voter_state, VoterState::Active | VoterState::Idle));
         seen.sees_quorum = is_quorum(configs, &reached.map(|(node, _)| *node).chain([me]).collect());
-        let answered = sights.iter().filter(|(_, sight)| **sight != Sight::Silent);
+        let answered = voter_states.iter().filter(|(_, voter_state)| **voter_state != VoterState::Silent);
         seen.answered.extend(answered.map(|(node, _)| (*node, asked)));
         let Some(complete) = seen.complete.filter(|complete| complete.age() < self.unseen_max) else { return };
         // Who was silent long before this node last held everything is away, and must ask to come back.
         let gone = complete.before(self.unseen_max);
         let is_away = |node: &u64| seen.answered.get(node).is_none_or(|answered| *answered < gone);
-        let may_agree = |node: &u64| match sights.get(node) {
-            Some(Sight::Idle | Sight::Closed) => false,
-            Some(Sight::Active | Sight::Refused) | None => true,
-            Some(Sight::Silent) => !is_away(node),
+        let may_agree = |node: &u64| match voter_states.get(node) {
+            Some(VoterState::Idle | VoterState::Closed) => false,
+            Some(VoterState::Active | VoterState::Refused) | None => true,
+            Some(VoterState::Silent) => !is_away(node),
         };
         let can_agree = |voters: &BTreeSet<u64>| {
             voters.iter().filter(|node| **node != me && may_agree(node)).count() > voters.len() / 2

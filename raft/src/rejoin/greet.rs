@@ -5,7 +5,7 @@ use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire::{Greeting, Hello, Holdings, Welcome};
 use crate::rejoin::handshake::WHO_DEADLINE;
-use crate::rejoin::incarnations::{BootRefusal, Known};
+use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use consigner_base::time::now_ms;
 use consigner_storage::LogPosition;
@@ -17,13 +17,13 @@ impl Cluster {
         // A node that knows no membership has nothing to hold against anybody, and nothing to remember.
         let Some(member) = self.peers.guard.member(node) else { return Ok(Greeting::Welcome(self.welcome())) };
         self.rejoin.guard.hear(node, hello.last);
-        let known = self.rejoin.boots.judge(node, &from.boot, &member.incarnation)?;
+        let known = self.rejoin.incarnations.judge(node, &from.boot, &member.incarnation)?;
         // Also of a start that is known: another member may have told of it, who knew no better.
         let noted = self.read(|state| state.position_of(node));
-        let behind = self.rejoin.floors.behind(node, noted, hello.term);
+        let behind = self.rejoin.acked.behind(node, noted, hello.term);
         if behind.holds(hello.last, hello.term) {
             let reason = Refusal::RolledBack { node, last: hello.last, term: hello.term, behind }.to_string();
-            if known == Known::Same && hello.term >= behind.term {
+            if known == BootOrder::Same && hello.term >= behind.term {
                 // In a task of its own: the refusal must not wait for it.
                 tokio::spawn(self.clone().report_unless_overtaken((node, member), behind.floor, reason.clone()));
             } else {
@@ -31,7 +31,7 @@ impl Cluster {
             }
             return Ok(Greeting::Behind { floor: behind.floor, term: behind.term, reason });
         }
-        if known == Known::Same {
+        if known == BootOrder::Same {
             return Ok(Greeting::Welcome(self.welcome()));
         }
         if !hello.register {
@@ -42,7 +42,7 @@ impl Cluster {
                 None => Ok(Greeting::Welcome(self.welcome())),
             };
         }
-        let book = std::sync::Arc::clone(&self.rejoin.boots);
+        let book = std::sync::Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
         let remembered = tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation)).await;
         match remembered {
@@ -51,7 +51,7 @@ impl Cluster {
         }
         tracing::info!(node, start = boot.counter, "a node was let in");
         // It may have forgotten this node's start, or never heard of it.
-        self.rejoin.guard.tell_again(node);
+        self.rejoin.guard.reannounce_to(node);
         Ok(Greeting::Welcome(self.welcome()))
     }
 
@@ -63,13 +63,13 @@ impl Cluster {
     }
 
     fn welcome(&self) -> Welcome {
-        Welcome { boots: self.rejoin.boots.all(), members: self.consensus.members() }
+        Welcome { boots: self.rejoin.incarnations.all(), members: self.consensus.members() }
     }
 
     /// What this node tells one that has started.
     pub(crate) fn holdings(&self) -> Holdings {
         let is_floor_due = self.floor.is_due();
-        let is_complete = self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.witness.is_complete();
+        let is_complete = self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();
         Holdings { last: self.consensus.disk_position().0, is_complete, is_floor_due, clock_ms: now_ms() }
     }
 }

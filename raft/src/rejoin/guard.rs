@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 /// The gate of this node.
 #[derive(Debug, Default)]
-pub struct EntryGate {
+pub struct RejoinGuard {
     is_open: AtomicBool,
     waiting: Mutex<Waiting>,
     /// The gate opened or shut for good, or somebody is to be told again.
@@ -29,9 +29,9 @@ struct Waiting {
     /// Why it will never open again.
     expelled: Option<String>,
     /// Members that may have forgotten this start.
-    to_tell: BTreeSet<u64>,
-    /// See [`EntryGate::tell_all_again`].
-    tell_all: bool,
+    to_reannounce: BTreeSet<u64>,
+    /// See [`RejoinGuard::reannounce`].
+    reannounce_all: bool,
     /// The end of the log of each member that said hello, let in or not.
     heard: BTreeMap<u64, (clock::Instant, Option<LogPosition>)>,
     /// Who a stranger says that the members are.
@@ -71,7 +71,7 @@ pub enum AcceptRestartError {
     Refused(String),
 }
 
-impl EntryGate {
+impl RejoinGuard {
     /// Closed until it is opened, unless there is nobody to ask.
     pub fn new(is_open: bool) -> Self {
         let gate = Self { is_open: AtomicBool::new(is_open), ..Self::default() };
@@ -200,23 +200,23 @@ impl EntryGate {
     }
 
     /// A member has started anew: it may not know this start.
-    pub(super) fn tell_again(&self, node: u64) {
-        self.lock().to_tell.insert(node);
+    pub(super) fn reannounce_to(&self, node: u64) {
+        self.lock().to_reannounce.insert(node);
         self.news.notify_one();
     }
 
     /// There is news of the members, or somebody called whom this node does not know. All are told and asked with the next
     /// round: a stranger must not set the pace.
-    pub fn tell_all_again(&self) {
-        self.lock().tell_all = true;
+    pub fn reannounce(&self) {
+        self.lock().reannounce_all = true;
     }
 
-    pub(super) fn take_tell_all(&self) -> bool {
-        std::mem::take(&mut self.lock().tell_all)
+    pub(super) fn take_reannounce_all(&self) -> bool {
+        std::mem::take(&mut self.lock().reannounce_all)
     }
 
-    pub(super) fn take_to_tell(&self) -> BTreeSet<u64> {
-        std::mem::take(&mut self.lock().to_tell)
+    pub(super) fn take_to_reannounce(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.lock().to_reannounce)
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {

@@ -4,16 +4,16 @@
 //! is remembered. Afterwards members that were away are told as they come back. No leader is needed.
 
 use super::acked::Behind;
-use super::admission::{Admission, Heard, Holdings, judge};
-use super::quorum::Electorate;
-use super::round::{Answer, Round, is_apart, unsure};
+use super::admission::{Admission, Holdings, Responses, judge};
+use super::quorum::RejoinQuorum;
+use super::round::{HelloAnswer, Round, is_apart, unsure};
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
 use crate::peer::error::CallError;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
 use crate::rejoin::guard::{AcceptRestartError, Claim};
-use crate::rejoin::round::{HEARD_MAX, HELLO_DEADLINE, Said, judge_behind, sum_up};
+use crate::rejoin::round::{HEARD_MAX, HELLO_DEADLINE, ReportedHoldings, judge_behind, sum_up};
 use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
@@ -34,7 +34,7 @@ pub const PAUSE_MAX: Duration = Duration::from_millis(250);
 pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// How often members that were away are tried.
-pub const TELL_EVERY: Duration = Duration::from_secs(1);
+pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a voter that knows of nobody else listens before it takes part: if its disk is from before the cluster grew,
 /// the present leader calls, every heartbeat (see [`Refusal::Outgrown`]).
@@ -48,37 +48,37 @@ const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
 /// Asks to be let in, then keeps telling those who were away. Runs until it is cancelled.
-pub async fn introduce(cluster: Cluster, electorate: Electorate) {
+pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
     cluster.compare_network_at_start().await;
     if !cluster.rejoin.guard.is_open() {
-        if electorate.is_enough(&BTreeSet::new()) {
+        if rejoin_quorum.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(LISTEN).await;
-            if cluster.nobody_objects(&electorate).await && cluster.is_alone().await {
+            if cluster.nobody_objects(&rejoin_quorum).await && cluster.is_alone().await {
                 cluster.rejoin.guard.open(None);
             }
         } else {
-            cluster.seek_entry(&electorate).await;
+            cluster.await_admission(&rejoin_quorum).await;
         }
         if cluster.rejoin.guard.is_open() {
             cluster.entered();
         }
     }
-    cluster.keep_told().await;
+    cluster.keep_announcing().await;
 }
 
 impl Cluster {
     /// Returns when the gate is open, by the members' or the operator's word, or shut for good.
-    async fn seek_entry(&self, electorate: &Electorate) {
+    async fn await_admission(&self, rejoin_quorum: &RejoinQuorum) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
         let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-        let mut known = Said::new();
+        let mut known = ReportedHoldings::new();
         let was_floor_due = self.floor.is_due();
         // The first and the latest round in which nobody could know.
         let mut unknown: Option<(Instant, Instant)> = None;
         let mut silent = BTreeSet::new();
         while !self.rejoin.guard.is_open() && !self.rejoin.guard.is_expelled() {
-            let (round, heard) = self.ask_to_enter(electorate, &mut known, false).await;
-            let admission = judge(electorate.configs(), self.node_id(), &heard);
+            let (round, heard) = self.ask_to_enter(rejoin_quorum, &mut known, false).await;
+            let admission = judge(rejoin_quorum.configs(), self.node_id(), &heard);
             // A few lost answers do not restart the countdown.
             unknown = match admission {
                 Admission::Unknown => Some((unknown.map_or_else(Instant::now, |(since, _)| since), Instant::now())),
@@ -87,15 +87,17 @@ impl Cluster {
             let waited = unknown.filter(|_| admission == Admission::Unknown).map(|(since, _)| since.elapsed());
             // A member that has demanded a floor meanwhile has done the waiting for all.
             let is_floor_due = self.floor.is_due() && !was_floor_due;
-            let is_tired = waited.is_some_and(|waited| waited >= UNKNOWN_MAX || is_floor_due);
+            let has_waited_enough = waited.is_some_and(|waited| waited >= UNKNOWN_MAX || is_floor_due);
             // Who is merely slow may be the one that objects: it is asked twice before this start is remembered anywhere.
             let is_heard = round.silent.keys().all(|node| silent.contains(node));
             silent = round.silent.keys().copied().collect();
-            if is_heard && (is_tired || matches!(admission, Admission::Enter { .. })) {
-                let (round, heard) = self.ask_to_enter(electorate, &mut known, true).await;
-                let is_in = match judge(electorate.configs(), self.node_id(), &heard) {
-                    Admission::Enter { reach } => self.enter(electorate, reach, &heard).await,
-                    Admission::Unknown => is_tired && self.go_on_unsure(electorate, &round, &heard).await,
+            if is_heard && (has_waited_enough || matches!(admission, Admission::Enter { .. })) {
+                let (round, heard) = self.ask_to_enter(rejoin_quorum, &mut known, true).await;
+                let is_in = match judge(rejoin_quorum.configs(), self.node_id(), &heard) {
+                    Admission::Enter { reach } => self.enter(rejoin_quorum, reach, &heard).await,
+                    Admission::Unknown => {
+                        has_waited_enough && self.enter_with_floor(rejoin_quorum, &round, &heard).await
+                    }
                     Admission::Wait => false,
                 };
                 if is_in {
@@ -117,14 +119,19 @@ impl Cluster {
     }
 
     /// One round, with what was heard a moment before.
-    async fn ask_to_enter(&self, electorate: &Electorate, known: &mut Said, register: bool) -> (Round, Heard) {
-        let asked = electorate.others().map(|(id, member)| async move {
+    async fn ask_to_enter(
+        &self,
+        rejoin_quorum: &RejoinQuorum,
+        known: &mut ReportedHoldings,
+        register: bool,
+    ) -> (Round, Responses) {
+        let asked = rejoin_quorum.others().map(|(id, member)| async move {
             (id, tokio::join!(self.hello(id, member, register), self.ask_holdings(id, member)))
         });
         let mut round = Round::default();
         for (id, (answer, held)) in futures::future::join_all(asked).await {
             let answer = match (answer, held) {
-                (Answer::Welcome, None) => Answer::Silent("it does not say what its disk holds".to_owned()),
+                (HelloAnswer::Welcome, None) => HelloAnswer::Silent("it does not say what its disk holds".to_owned()),
                 (answer, _) => answer,
             };
             round.take(id, answer);
@@ -134,17 +141,17 @@ impl Cluster {
         (round, heard)
     }
 
-    async fn enter(&self, electorate: &Electorate, reach: Option<LogPosition>, heard: &Heard) -> bool {
+    async fn enter(&self, rejoin_quorum: &RejoinQuorum, reach: Option<LogPosition>, heard: &Responses) -> bool {
         // Whoever goes by a disk for which a floor is due needs it no less. What only this node has left undone lies in the
         // past, if others held every record all the time: it stays as it is.
         let is_floor_due =
             heard.holdings.values().any(|held| held.is_floor_due) || self.floor.is_due() && !heard.is_nothing_lost();
-        if is_floor_due && !self.demand_floor_with(electorate, heard).await {
+        if is_floor_due && !self.demand_floor_with(rejoin_quorum, heard).await {
             return false;
         }
         if self.consensus.wal.last() >= reach {
             // Nobody holds more: whoever starts next may go by this node's disk.
-            self.rejoin.witness.complete(clock::Instant::now());
+            self.rejoin.completeness.complete(clock::Instant::now());
         }
         tracing::info!(by = ?heard.welcomed, "the members vouch for this node's disk");
         self.rejoin.guard.open(reach);
@@ -153,8 +160,8 @@ impl Cluster {
 
     /// Nobody is left who can know whether a record is lost: this node takes part, and the histories of all validators
     /// are raised before anything is signed.
-    async fn go_on_unsure(&self, electorate: &Electorate, round: &Round, heard: &Heard) -> bool {
-        if !self.demand_floor_with(electorate, heard).await {
+    async fn enter_with_floor(&self, rejoin_quorum: &RejoinQuorum, round: &Round, heard: &Responses) -> bool {
+        if !self.demand_floor_with(rejoin_quorum, heard).await {
             return false;
         }
         let away: Vec<_> = round.silent.keys().collect();
@@ -169,7 +176,7 @@ impl Cluster {
 
     /// Any of the quorum may lead, also one that ran on: each must know before this node helps to elect it. By a clock that
     /// is far from the others' the floor would be too low, or silence all validators for days.
-    async fn demand_floor_with(&self, electorate: &Electorate, heard: &Heard) -> bool {
+    async fn demand_floor_with(&self, rejoin_quorum: &RejoinQuorum, heard: &Responses) -> bool {
         let is_apart = |node: &&u64| heard.holdings.get(node).is_some_and(is_apart);
         if let Some(node) = heard.welcomed.iter().find(is_apart) {
             tracing::error!(node, "histories cannot be raised: the clocks of this node and that one differ; set them");
@@ -178,10 +185,10 @@ impl Cluster {
         if !self.demand_floor().await {
             return false;
         }
-        let asked = electorate.others().filter(|(id, _)| heard.welcomed.contains(id));
-        let told = asked.map(|(id, member)| async move { self.tell_of_floor(id, member).await.then_some(id) });
-        let told = futures::future::join_all(told).await.into_iter().flatten().collect();
-        electorate.is_enough(&told)
+        let asked = rejoin_quorum.others().filter(|(id, _)| heard.welcomed.contains(id));
+        let announced = asked.map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
+        let announced = futures::future::join_all(announced).await.into_iter().flatten().collect();
+        rejoin_quorum.is_enough(&announced)
     }
 
     /// What a member's disk holds; `None` if it does not say.
@@ -201,10 +208,10 @@ impl Cluster {
     }
 
     /// Whether no other member objects to the only voter: of an old disk, its learners of then may be the voters of now.
-    async fn nobody_objects(&self, electorate: &Electorate) -> bool {
+    async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
         let until = tokio::time::Instant::now() + LEARNERS_WAIT;
         loop {
-            let round = self.round(electorate, true).await;
+            let round = self.round(rejoin_quorum, true).await;
             if round.is_expelled || self.rejoin.guard.is_expelled() {
                 return false;
             }
@@ -219,8 +226,9 @@ impl Cluster {
     }
 
     /// Asks all other members at once.
-    async fn round(&self, electorate: &Electorate, register: bool) -> Round {
-        let asked = electorate.others().map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
+    async fn round(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
+        let asked =
+            rejoin_quorum.others().map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
         let mut round = Round::default();
         for (id, heard) in futures::future::join_all(asked).await {
             round.take(id, heard);
@@ -228,7 +236,7 @@ impl Cluster {
         round
     }
 
-    async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
+    async fn hello(&self, node: u64, member: &Member, register: bool) -> HelloAnswer {
         let (last, term_asked) = self.consensus.disk_position();
         let question = Hello { last, term: term_asked, register };
         let deadline = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
@@ -240,78 +248,78 @@ impl Cluster {
                 let last = self.consensus.disk_position().0;
                 let vote = log_store::read_vote(&self.consensus.wal).ok().flatten().unwrap_or_default();
                 let answer = judge_behind((node, Behind { floor, term }), term_asked, (last, vote), reason.clone());
-                if matches!(answer, Answer::Expelled) {
+                if matches!(answer, HelloAnswer::Expelled) {
                     self.peers.links.expelled(node, &reason);
                 }
                 answer
             }
-            Err(CallError::Expelled { .. }) => Answer::Expelled,
+            Err(CallError::Expelled { .. }) => HelloAnswer::Expelled,
             Err(CallError::Refused { reason, status: StatusCode::FORBIDDEN, .. }) => {
                 // It may have been away when this node joined. Who does not listen must not hold up the round.
                 let cluster = self.clone();
                 let member = member.clone();
-                tokio::spawn(async move { cluster.tell_members(node, &member).await });
-                Answer::Silent(reason)
+                tokio::spawn(async move { cluster.send_membership(node, &member).await });
+                HelloAnswer::Silent(reason)
             }
             // Only these speak of this start. Whoever does not know this node, or cannot answer, has no opinion of it.
             Err(CallError::Refused {
                 reason, status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY, ..
-            }) => Answer::HeldBack(reason),
-            Err(error) => Answer::Silent(one_line(&error)),
+            }) => HelloAnswer::HeldBack(reason),
+            Err(error) => HelloAnswer::Silent(one_line(&error)),
         }
     }
 
     /// Takes over the starts that a member knows.
-    async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
+    async fn learn(&self, from: u64, welcome: Welcome) -> HelloAnswer {
         let me = self.node_id();
         self.peers.guard.learn_members(from, welcome.members);
         let members: BTreeSet<u64> = self.consensus.members().into_keys().collect();
-        let boots: Vec<(u64, Boot)> = welcome
+        let incarnations: Vec<(u64, Boot)> = welcome
             .boots
             .iter()
             .filter(|(node, ..)| *node != me && members.contains(node))
             .filter_map(|(node, incarnation, tag)| Some((*node, Boot::parse(incarnation, tag)?)))
             .collect();
-        let book = std::sync::Arc::clone(&self.rejoin.boots);
-        match tokio::task::spawn_blocking(move || book.learn(boots)).await {
-            Ok(Ok(())) => Answer::Welcome,
+        let book = std::sync::Arc::clone(&self.rejoin.incarnations);
+        match tokio::task::spawn_blocking(move || book.learn(incarnations)).await {
+            Ok(Ok(())) => HelloAnswer::Welcome,
             Ok(Err(error)) => {
                 self.tasks.stop_for(&error);
-                Answer::Expelled
+                HelloAnswer::Expelled
             }
-            Err(_) => Answer::HeldBack("this node could not take over what a member knows".to_owned()),
+            Err(_) => HelloAnswer::HeldBack("this node could not take over what a member knows".to_owned()),
         }
     }
 
     /// Tells members that were away, that came later, or that started anew. Runs until it is cancelled.
-    async fn keep_told(&self) {
-        let mut told = BTreeSet::new();
+    async fn keep_announcing(&self) {
+        let mut announced = BTreeSet::new();
         let mut lags_since = None;
         loop {
             if self.rejoin.guard.is_expelled() {
                 return;
             }
             lags_since = self.look_at_reach(lags_since).await;
-            for node in self.rejoin.guard.take_to_tell() {
-                told.remove(&node);
+            for node in self.rejoin.guard.take_to_reannounce() {
+                announced.remove(&node);
             }
             if self.liveness.lease.is_alive() {
                 // A leader has brought its log: nobody's word counts any more.
                 self.rejoin.guard.forget_claim();
-                self.peers.guard.forget_told();
+                self.peers.guard.forget_gossip();
             }
-            if self.rejoin.guard.take_tell_all() {
-                told.clear();
+            if self.rejoin.guard.take_reannounce_all() {
+                announced.clear();
             }
-            let mut members = self.peers.guard.told_members();
+            let mut members = self.peers.guard.gossiped_members();
             members.extend(self.consensus.members());
-            let away = members.iter().filter(|(node, _)| **node != self.node_id() && !told.contains(*node));
+            let away = members.iter().filter(|(node, _)| **node != self.node_id() && !announced.contains(*node));
             let asked = away.map(|(node, member)| async move {
-                let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
-                (is_welcome && self.tell_members(*node, member).await).then_some(*node)
+                let is_welcome = matches!(self.hello(*node, member, true).await, HelloAnswer::Welcome);
+                (is_welcome && self.send_membership(*node, member).await).then_some(*node)
             });
-            told.extend(futures::future::join_all(asked).await.into_iter().flatten());
-            drop(tokio::time::timeout(TELL_EVERY, self.rejoin.guard.news.notified()).await);
+            announced.extend(futures::future::join_all(asked).await.into_iter().flatten());
+            drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
         }
     }
 
@@ -329,13 +337,13 @@ impl Cluster {
         if since.elapsed() < UNKNOWN_MAX {
             return Some(since);
         }
-        let electorate = Electorate::from_membership(self.node_id(), &self.consensus.membership());
-        let (_, heard) = self.ask_to_enter(&electorate, &mut Said::new(), false).await;
-        if !electorate.is_enough(&heard.welcomed) {
+        let rejoin_quorum = RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
+        let (_, heard) = self.ask_to_enter(&rejoin_quorum, &mut ReportedHoldings::new(), false).await;
+        if !rejoin_quorum.is_enough(&heard.welcomed) {
             // This node may be the one that is cut off.
             return None;
         }
-        if self.demand_floor_with(&electorate, &heard).await {
+        if self.demand_floor_with(&rejoin_quorum, &heard).await {
             tracing::error!("the member with the newest log is gone: validators sign from the next epoch on");
             self.rejoin.guard.open(None);
             return None;
@@ -365,7 +373,7 @@ impl Cluster {
             self.peers.guard.learn_members(*by, members.clone());
         } else {
             // Whoever starts next may go by this node's disk.
-            self.rejoin.witness.complete(clock::Instant::now());
+            self.rejoin.completeness.complete(clock::Instant::now());
         }
         let follows = claim.as_ref().map(|claim| claim.by);
         tracing::warn!(?silent, ?follows, "this node takes part by the operator's word");

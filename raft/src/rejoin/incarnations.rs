@@ -9,7 +9,7 @@ use std::io;
 use std::sync::{Mutex, PoisonError, RwLock};
 
 /// What is known of the starts of the others.
-pub struct Boots {
+pub struct PeerIncarnations {
     /// A copy of the book for readers: a fsync must not hold up calls.
     known: RwLock<BTreeMap<u64, Boot>>,
     book: Mutex<PeerBook>,
@@ -17,7 +17,7 @@ pub struct Boots {
 
 /// How a start compares with what is known of its node, when nothing speaks against it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Known {
+pub enum BootOrder {
     /// Nothing was known of the node.
     First,
     /// It is the one that was let in.
@@ -31,35 +31,35 @@ pub enum Known {
 pub enum BootRefusal {
     /// Another disk.
     #[error(
-        "node {node} comes with disk {told}, but disk {known} was admitted: it was wiped or exchanged; {}",
-        way_out(*node)
+        "node {node} comes with disk {claimed}, but disk {known} was admitted: it was wiped or exchanged; {}",
+        replacement_advice(*node)
     )]
     Wiped {
         /// The node.
         node: u64,
         /// The incarnation that it named.
-        told: String,
+        claimed: String,
         /// The one that was admitted.
         known: String,
     },
     /// An older start.
     #[error(
-        "start {told} of node {node} comes after start {known}: an older copy of its disk, or a process that slept while \
+        "start {claimed} of node {node} comes after start {known}: an older copy of its disk, or a process that slept while \
          its successor started; if no successor runs, {}",
-        way_out(*node)
+        replacement_advice(*node)
     )]
     Older {
         /// The node.
         node: u64,
         /// Its counter.
-        told: u64,
+        claimed: u64,
         /// The counter that was let in.
         known: u64,
     },
     /// Another start of the same number.
     #[error(
         "two starts of node {node} have the number {counter}: copies of one disk; if the other one does not run, {}",
-        way_out(*node)
+        replacement_advice(*node)
     )]
     Copied {
         /// The node.
@@ -68,18 +68,18 @@ pub enum BootRefusal {
         counter: u64,
     },
     /// A later start that has not asked yet.
-    #[error("start {told} of node {node} has not been let in yet")]
+    #[error("start {claimed} of node {node} has not been let in yet")]
     NotLetIn {
         /// The node.
         node: u64,
         /// Its counter.
-        told: u64,
+        claimed: u64,
     },
     /// It knows less of its own calls than this node has seen.
     #[error(
         "node {node} goes on from an earlier moment of the same start: its machine was put back to a snapshot with its \
          memory; {}",
-        way_out(*node)
+        replacement_advice(*node)
     )]
     PutBack {
         /// The node.
@@ -112,7 +112,7 @@ impl BootRefusal {
     }
 }
 
-impl Boots {
+impl PeerIncarnations {
     /// Knows what the book knows.
     pub fn new(book: PeerBook) -> Self {
         Self { known: RwLock::new(book.boots().clone()), book: Mutex::new(book) }
@@ -122,20 +122,20 @@ impl Boots {
     ///
     /// # Errors
     /// [`BootRefusal`], never `NotLetIn` or `Memory`.
-    pub fn judge(&self, node: u64, told: &Boot, admitted: &str) -> Result<Known, BootRefusal> {
+    pub fn judge(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<BootOrder, BootRefusal> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        judge(node, told, admitted, known.get(&node))
+        judge(node, claimed, admitted, known.get(&node))
     }
 
     /// Whether a start may call and be listened to. The first of a node that nothing is known of is remembered.
     ///
     /// # Errors
     /// [`BootRefusal`].
-    pub fn check(&self, node: u64, told: &Boot, admitted: &str) -> Result<(), BootRefusal> {
-        match self.judge(node, told, admitted)? {
-            Known::Same => Ok(()),
-            Known::First => self.let_in(node, told, admitted),
-            Known::Newer => Err(BootRefusal::NotLetIn { node, told: told.counter }),
+    pub fn check(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
+        match self.judge(node, claimed, admitted)? {
+            BootOrder::Same => Ok(()),
+            BootOrder::First => self.let_in(node, claimed, admitted),
+            BootOrder::Newer => Err(BootRefusal::NotLetIn { node, claimed: claimed.counter }),
         }
     }
 
@@ -143,10 +143,10 @@ impl Boots {
     ///
     /// # Errors
     /// [`BootRefusal`]: also when another start was let in meanwhile.
-    pub fn let_in(&self, node: u64, told: &Boot, admitted: &str) -> Result<(), BootRefusal> {
+    pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
-        judge(node, told, admitted, book.boots().get(&node))?;
-        book.record([(node, *told)]).map_err(BootRefusal::Memory)?;
+        judge(node, claimed, admitted, book.boots().get(&node))?;
+        book.record([(node, *claimed)]).map_err(BootRefusal::Memory)?;
         self.publish(&book);
         Ok(())
     }
@@ -155,10 +155,10 @@ impl Boots {
     ///
     /// # Errors
     /// The disk's.
-    pub fn learn(&self, told: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
+    pub fn learn(&self, claimed: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         let newer: Vec<_> =
-            told.into_iter().filter(|(node, boot)| is_news(*node, boot, book.boots().get(node))).collect();
+            claimed.into_iter().filter(|(node, boot)| is_news(*node, boot, book.boots().get(node))).collect();
         book.record(newer).map_err(BootRefusal::Memory)?;
         self.publish(&book);
         Ok(())
@@ -175,33 +175,37 @@ impl Boots {
     }
 }
 
-/// [`Boots::judge`] against any book.
-pub fn judge(node: u64, told: &Boot, admitted: &str, known: Option<&Boot>) -> Result<Known, BootRefusal> {
-    let wiped = |known: String| BootRefusal::Wiped { node, told: told.incarnation_hex(), known };
-    if !admitted.is_empty() && told.incarnation_hex() != admitted {
+/// [`PeerIncarnations::judge`] against any book.
+pub fn judge(node: u64, claimed: &Boot, admitted: &str, known: Option<&Boot>) -> Result<BootOrder, BootRefusal> {
+    let wiped = |known: String| BootRefusal::Wiped { node, claimed: claimed.incarnation_hex(), known };
+    if !admitted.is_empty() && claimed.incarnation_hex() != admitted {
         return Err(wiped(admitted.to_owned()));
     }
-    let Some(known) = known else { return Ok(Known::First) };
-    if known.incarnation != told.incarnation {
+    let Some(known) = known else { return Ok(BootOrder::First) };
+    if known.incarnation != claimed.incarnation {
         // The membership's word counts more than what was heard before there was one.
-        return if admitted.is_empty() { Err(wiped(known.incarnation_hex())) } else { Ok(Known::First) };
+        return if admitted.is_empty() { Err(wiped(known.incarnation_hex())) } else { Ok(BootOrder::First) };
     }
-    if told.counter < known.counter {
-        return Err(BootRefusal::Older { node, told: told.counter, known: known.counter });
+    if claimed.counter < known.counter {
+        return Err(BootRefusal::Older { node, claimed: claimed.counter, known: known.counter });
     }
-    if told.counter > known.counter {
-        return Ok(Known::Newer);
+    if claimed.counter > known.counter {
+        return Ok(BootOrder::Newer);
     }
-    if told.nonce == known.nonce { Ok(Known::Same) } else { Err(BootRefusal::Copied { node, counter: told.counter }) }
+    if claimed.nonce == known.nonce {
+        Ok(BootOrder::Same)
+    } else {
+        Err(BootRefusal::Copied { node, counter: claimed.counter })
+    }
 }
 
 /// Whether it is later than what is known. Two starts of one number are both kept out by those who know the other.
-pub fn is_news(node: u64, told: &Boot, known: Option<&Boot>) -> bool {
+pub fn is_news(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     let Some(known) = known else { return true };
-    if known.incarnation == told.incarnation && known.counter == told.counter && known.nonce != told.nonce {
-        tracing::error!(node, counter = told.counter, "two starts of a node have one number: copies of one disk");
+    if known.incarnation == claimed.incarnation && known.counter == claimed.counter && known.nonce != claimed.nonce {
+        tracing::error!(node, counter = claimed.counter, "two starts of a node have one number: copies of one disk");
     }
-    known.incarnation == told.incarnation && known.counter < told.counter
+    known.incarnation == claimed.incarnation && known.counter < claimed.counter
 }
 
 /// Whether a start was seen to make a call that it has yet to make: its machine was put back with its memory.
@@ -210,7 +214,7 @@ pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S
 }
 
 /// What to do with a node that must not go on as who it was.
-pub fn way_out(node: u64) -> String {
+pub fn replacement_advice(node: u64) -> String {
     format!(
         "keep its data directory aside, give it a new one, a new id and a join token (`consigner cluster join-token --id \
          NEW_ID`), start it, and `consigner cluster replace --id {node} --with NEW_ID`"

@@ -39,18 +39,18 @@ pub mod round;
 pub mod single_node;
 pub mod watch_voters;
 
-use crate::rejoin::acked::Floors;
-use crate::rejoin::completeness::Witness;
-use crate::rejoin::guard::EntryGate;
-use crate::rejoin::incarnations::Boots;
+use crate::rejoin::acked::AckedPositions;
+use crate::rejoin::completeness::Completeness;
+use crate::rejoin::guard::RejoinGuard;
+use crate::rejoin::incarnations::PeerIncarnations;
 use std::sync::Arc;
 
 /// What decides whether this node and its peers may vote after a start.
 pub struct Rejoin {
-    pub guard: Arc<EntryGate>,
-    pub boots: Arc<Boots>,
-    pub floors: Arc<Floors>,
-    pub witness: Witness,
+    pub guard: Arc<RejoinGuard>,
+    pub incarnations: Arc<PeerIncarnations>,
+    pub acked: Arc<AckedPositions>,
+    pub completeness: Completeness,
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Cluster {
         let me = self.node_id();
         let members = self.consensus.applied_members();
         let of = |node: u64| {
-            if node == me { self.consensus.wal.committed() } else { self.rejoin.floors.committed(node) }
+            if node == me { self.consensus.wal.committed() } else { self.rejoin.acked.committed(node) }
         };
         members.into_keys().filter_map(|node| Some((node, acked::noted(of(node)?)))).collect()
     }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The members as a starting node knows them.
 #[derive(Debug, Clone, Default)]
-pub struct Electorate {
+pub struct RejoinQuorum {
     me: u64,
     /// Sets of voters; a majority of each decides. More than one while the membership changes.
     configs: Vec<BTreeSet<u64>>,
@@ -21,7 +21,7 @@ pub struct Electorate {
     noted: BTreeMap<u64, NodePosition>,
 }
 
-impl Electorate {
+impl RejoinQuorum {
     /// Out of the newest membership in state and log, committed or not: that is what Raft goes by.
     ///
     /// # Errors

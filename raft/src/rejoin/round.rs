@@ -5,8 +5,8 @@ use crate::clock;
 use crate::consensus::raft_types::Vote;
 use crate::due_floor::CLOCKS_APART_MAX;
 use crate::rejoin::acked::Behind;
-use crate::rejoin::admission::Heard;
-use crate::rejoin::guard::EntryGate;
+use crate::rejoin::admission::Responses;
+use crate::rejoin::guard::RejoinGuard;
 use consigner_storage::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,10 +22,10 @@ const CLOCKS_AGREE: Duration = Duration::from_secs(2);
 pub const HEARD_MAX: Duration = Duration::from_secs(10);
 
 /// What each member said of its disk, and when.
-pub type Said = BTreeMap<u64, (clock::Instant, Holdings)>;
+pub type ReportedHoldings = BTreeMap<u64, (clock::Instant, Holdings)>;
 
 /// What one member answered.
-pub enum Answer {
+pub enum HelloAnswer {
     /// It would let, or has let, this node in.
     Welcome,
     /// It answers, and does not yet.
@@ -51,12 +51,12 @@ pub struct Round {
 
 impl Round {
     /// Adds the answer of one.
-    pub fn take(&mut self, node: u64, answer: Answer) {
+    pub fn take(&mut self, node: u64, answer: HelloAnswer) {
         match answer {
-            Answer::Welcome => drop(self.welcomed.insert(node)),
-            Answer::HeldBack(why) => drop(self.held_back.insert(node, why)),
-            Answer::Silent(why) => drop(self.silent.insert(node, why)),
-            Answer::Expelled => self.is_expelled = true,
+            HelloAnswer::Welcome => drop(self.welcomed.insert(node)),
+            HelloAnswer::HeldBack(why) => drop(self.held_back.insert(node, why)),
+            HelloAnswer::Silent(why) => drop(self.silent.insert(node, why)),
+            HelloAnswer::Expelled => self.is_expelled = true,
         }
     }
 
@@ -96,9 +96,9 @@ pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) 
 }
 
 /// What a round found, with what was heard a moment before.
-pub fn sum_up(entry: &EntryGate, round: &Round, known: &mut Said) -> Heard {
+pub fn sum_up(guard: &RejoinGuard, round: &Round, known: &mut ReportedHoldings) -> Responses {
     // Who asked and was refused may be gone by now; what its disk held is known all the same.
-    for (id, (at, last)) in &entry.heard() {
+    for (id, (at, last)) in &guard.heard() {
         known.entry(*id).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
     }
     // Later it may have taken part in what this node did not see.
@@ -106,7 +106,7 @@ pub fn sum_up(entry: &EntryGate, round: &Round, known: &mut Said) -> Heard {
     let is_refused = round.is_expelled || !round.held_back.is_empty();
     let mut holdings: BTreeMap<u64, Holdings> = known.iter().map(|(id, (_, held))| (*id, *held)).collect();
     doubt_clocks(&mut holdings);
-    Heard { welcomed: round.welcomed.clone(), is_refused, holdings }
+    Responses { welcomed: round.welcomed.clone(), is_refused, holdings }
 }
 
 /// What follows when member `node` says that this disk is behind.
@@ -115,18 +115,18 @@ pub fn judge_behind(
     term_asked: u64,
     (last, vote): (Option<LogPosition>, Vote),
     reason: String,
-) -> Answer {
+) -> HelloAnswer {
     let here = vote.leader_id();
     if here.term > term_asked {
         // Another leader may lawfully have taken back what was acknowledged in that term.
-        return Answer::HeldBack(reason);
+        return HelloAnswer::HeldBack(reason);
     }
     // Two nodes can lead in one term, one after the other: what this node had acknowledged to the first, the second may
     // lawfully have taken back.
     if behind.floor.is_some_and(|floor| (floor.term, floor.node) == (here.term, node)) && here.node_id > node {
-        return Answer::Silent(reason);
+        return HelloAnswer::Silent(reason);
     }
-    if behind.holds(last, here.term) { Answer::Expelled } else { Answer::HeldBack(reason) }
+    if behind.holds(last, here.term) { HelloAnswer::Expelled } else { HelloAnswer::HeldBack(reason) }
 }
 
 /// Who lives in another time may have been put back, and does not know what happened since: unless another member lives in

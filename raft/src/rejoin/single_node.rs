@@ -1,6 +1,6 @@
 //! The start of a single node: nobody else can tell whether its disk is a copy.
 
-use super::handshake::{TELL_EVERY, WHO_DEADLINE};
+use super::handshake::{ANNOUNCE_EVERY, WHO_DEADLINE};
 use crate::cluster::Cluster;
 use crate::peer::refusal::Refusal;
 use crate::restore::old_members::is_other_machine_at;
@@ -59,7 +59,7 @@ impl Cluster {
                 }
                 self.rejoin.guard.wait(reason, BTreeSet::new(), is_held_back);
             }
-            drop(tokio::time::timeout(TELL_EVERY, self.rejoin.guard.news.notified()).await);
+            drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
         }
         self.rejoin.guard.is_open()
     }

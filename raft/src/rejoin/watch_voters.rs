@@ -2,11 +2,11 @@
 
 use crate::clock::Instant;
 use crate::cluster::Cluster;
-use crate::election::messages::Answer;
+use crate::election::messages::PreVote;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::wire;
-use crate::rejoin::completeness::{LOOKS_PER_LEASE, Sight};
+use crate::rejoin::completeness::{LOOKS_PER_LEASE, VoterState};
 use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
 use http::StatusCode;
@@ -29,26 +29,26 @@ pub async fn watch_voters(cluster: Cluster) {
         let looks = others.into_iter().filter_map(|node| {
             let member = membership.get_node(&node)?.clone();
             let cluster = &cluster;
-            Some(async move { (node, cluster.look_at_voter(node, &member, pause).await) })
+            Some(async move { (node, cluster.poll_voter(node, &member, pause).await) })
         });
-        let sights = futures::future::join_all(looks).await.into_iter().collect();
-        cluster.rejoin.witness.look(membership.get_joint_config(), me, asked, &sights);
+        let voter_states = futures::future::join_all(looks).await.into_iter().collect();
+        cluster.rejoin.completeness.look(membership.get_joint_config(), me, asked, &voter_states);
         tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
     }
 }
 
 impl Cluster {
-    async fn look_at_voter(&self, node: u64, member: &Member, least: Duration) -> Sight {
+    async fn poll_voter(&self, node: u64, member: &Member, least: Duration) -> VoterState {
         // Two looks must fit into what this node may miss.
-        let deadline = self.peers.links.paces.patience(node, Work::None, least).min(least * 2);
-        let answered: Result<Answer, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
+        let deadline = self.peers.links.latencies.time_limit(node, Work::None, least).min(least * 2);
+        let answered: Result<PreVote, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
         match answered {
-            Ok(answer) => Sight::of(node, &answer, &self.rejoin.floors),
-            Err(error) if error.is_refused() => Sight::Closed,
+            Ok(answer) => VoterState::of(node, &answer, &self.rejoin.acked),
+            Err(error) if error.is_refused() => VoterState::Closed,
             Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
-            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => Sight::Closed,
-            Err(CallError::Channel { .. }) => Sight::Silent,
-            Err(_) => Sight::Refused,
+            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => VoterState::Closed,
+            Err(CallError::Channel { .. }) => VoterState::Silent,
+            Err(_) => VoterState::Refused,
         }
     }
 }

@@ -29,10 +29,10 @@ impl Cluster {
     /// [`BackupError`].
     pub async fn backup(&self, now_ms: u64, deadline: Duration) -> Result<(BackupSummary, Vec<u8>), BackupError> {
         self.barrier(deadline).await?;
-        let (state, standing) =
-            self.consensus.applied.read_standing(|state, standing| (state.clone(), standing.clone()));
+        let (state, applied_meta) =
+            self.consensus.applied.read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));
         let identity = state.identity().cloned().ok_or(BackupError::NotInitialised)?;
-        let membership = standing.membership.membership();
+        let membership = applied_meta.membership.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
         let members = membership.nodes().map(|(id, member)| {
             let member = BackupMember {
@@ -45,7 +45,7 @@ impl Cluster {
         });
         let mut summary = BackupSummary {
             identity,
-            position: standing.applied.as_ref().map(raft_types::position),
+            position: applied_meta.applied.as_ref().map(raft_types::position),
             digest: state.digest(),
             rules_version: state.rules_version(),
             members: members.collect(),

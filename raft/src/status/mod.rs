@@ -10,7 +10,7 @@ pub mod warnings;
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::Metrics;
 use crate::peer::latency::Work;
-use crate::peer::network::PATIENCE_MIN;
+use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::wire;
 use crate::status::description::{Description, DiskUse};
 use crate::types::{Member, NodeStatus, Role};
@@ -30,15 +30,15 @@ impl Cluster {
         let disk = self.disk.status();
         let disk_used_percent = (disk.total_bytes > 0).then_some(disk.used_percent);
         let disk = Some(DiskUse { free_bytes: disk.free_bytes, total_bytes: disk.total_bytes });
-        let paces = &self.peers.links.paces;
+        let latencies = &self.peers.links.latencies;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let links = self.link_qualities();
         let sound = links.iter().filter(|(_, link)| !link.is_lossy());
-        let timeout = |node| micros(paces.patience(node, Work::Write, PATIENCE_MIN));
+        let timeout = |node| micros(latencies.time_limit(node, Work::Write, CALL_TIMEOUT_MIN));
         let description = Description {
             disk,
             disk_used_percent,
-            disk_write_us: paces.usual(self.node_id(), Work::Write).map(micros),
+            disk_write_us: latencies.usual(self.node_id(), Work::Write).map(micros),
             round_trips_us: sound.filter_map(|(node, link)| Some((*node, micros(link.round_trip?)))).collect(),
             lease_us: Some(micros(self.liveness.lease.length())),
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
@@ -46,8 +46,8 @@ impl Cluster {
             network: self.network.own.clone(),
             ..(self.local.describe)()
         };
-        let (digest, keys, rules, applied) = self.consensus.applied.read_standing(|state, standing| {
-            let applied = standing.applied.map(|applied| applied.index);
+        let (digest, keys, rules, applied) = self.consensus.applied.read_with_meta(|state, applied_meta| {
+            let applied = applied_meta.applied.map(|applied| applied.index);
             (state.digest(), state.keys().count(), state.rules_version(), applied)
         });
         let metrics = self.consensus.raft.metrics();

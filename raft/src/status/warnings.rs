@@ -4,7 +4,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
-use crate::peer::presence::{News, Presence};
+use crate::peer::presence::{Presence, PresenceChange};
 use crate::peer::probe::Quality;
 use crate::types::Member;
 use futures::StreamExt as _;
@@ -26,7 +26,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
 /// What a warning is about; links go by the node at their other end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum WarningKind {
     Far(u64),
     Lossy(u64),
     SlowDisk,
@@ -41,7 +41,7 @@ struct Probe {
     round_trip: Result<Duration, CallError>,
 }
 
-fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap<Trouble, String> {
+fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap<WarningKind, String> {
     let too_long = |time: Option<Duration>| {
         let millis = time?.as_millis();
         let most = DELAY_MAX.as_millis();
@@ -50,16 +50,16 @@ fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap
     let mut warnings = BTreeMap::new();
     for (node, link) in links {
         if let Some(takes) = too_long(link.round_trip) {
-            warnings.insert(Trouble::Far(*node), format!("the round trip to node {node} {takes}"));
+            warnings.insert(WarningKind::Far(*node), format!("the round trip to node {node} {takes}"));
         }
         if link.is_lossy() {
             let causes = "look for packet loss, or a node that is down or overloaded";
             let warning = format!("{} % of the probes to node {node} are lost or late: {causes}", link.loss_percent);
-            warnings.insert(Trouble::Lossy(*node), warning);
+            warnings.insert(WarningKind::Lossy(*node), warning);
         }
     }
     if let Some(takes) = too_long(write) {
-        warnings.insert(Trouble::SlowDisk, format!("a write to the disk {takes}"));
+        warnings.insert(WarningKind::SlowDisk, format!("a write to the disk {takes}"));
     }
     warnings
 }
@@ -72,9 +72,9 @@ impl Cluster {
     }
 
     /// What is too far, lossy, slow or on another fork schedule right now, in words.
-    pub(crate) fn warnings(&self) -> BTreeMap<Trouble, String> {
-        let mut all = warnings(&self.link_qualities(), self.peers.links.paces.usual(self.node_id(), Work::Write));
-        all.extend(self.network.differing().iter().map(|(node, how)| (Trouble::OtherNetwork(*node), how.clone())));
+    pub(crate) fn warnings(&self) -> BTreeMap<WarningKind, String> {
+        let mut all = warnings(&self.link_qualities(), self.peers.links.latencies.usual(self.node_id(), Work::Write));
+        all.extend(self.network.differing().iter().map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())));
         all
     }
 
@@ -101,7 +101,7 @@ impl Cluster {
             crate::status::telemetry::links(&published);
             // A peer that is gone has had its line, and its link looks lossy for a while after its return.
             let gone = published.keys().filter(|node| presence.is_gone(**node));
-            logged.extend(gone.map(|node| (Trouble::Lossy(*node), Instant::now())));
+            logged.extend(gone.map(|node| (WarningKind::Lossy(*node), Instant::now())));
             self.log_warnings(&mut logged);
         }
     }
@@ -126,16 +126,18 @@ impl Cluster {
         let Probe { node, member: Member { name, .. }, began, round_trip } = probe;
         self.peers.links.probes.note(node, round_trip.as_ref().ok().copied());
         match presence.note(node, began, round_trip.as_ref().err()) {
-            Some(News::Gone(reason)) => tracing::warn!(reason, "node {node} ({name}) does not answer"),
-            Some(News::Back(seconds)) => tracing::info!("node {node} ({name}) answers again after {seconds} s"),
+            Some(PresenceChange::Gone(reason)) => tracing::warn!(reason, "node {node} ({name}) does not answer"),
+            Some(PresenceChange::Back(seconds)) => {
+                tracing::info!("node {node} ({name}) answers again after {seconds} s")
+            }
             None => {}
         }
     }
 
-    fn log_warnings(&self, logged: &mut BTreeMap<Trouble, Instant>) {
+    fn log_warnings(&self, logged: &mut BTreeMap<WarningKind, Instant>) {
         logged.retain(|_, at| at.elapsed() < REPEAT_EVERY);
-        for (trouble, warning) in self.warnings() {
-            logged.entry(trouble).or_insert_with(|| {
+        for (kind, warning) in self.warnings() {
+            logged.entry(kind).or_insert_with(|| {
                 tracing::warn!("{warning}");
                 Instant::now()
             });
@@ -154,8 +156,8 @@ mod tests {
         assert_eq!(warnings(&[(2, link(ms(300), 25)), (3, link(None, 0))].into(), ms(300)), BTreeMap::new());
         let found = warnings(&[(2, link(ms(700), 0)), (3, link(ms(1), 60))].into(), ms(450));
         assert_eq!(found.len(), 3, "{found:?}");
-        assert!(found[&Trouble::Far(2)].contains("node 2 takes 700 ms"), "{found:?}");
-        assert!(found[&Trouble::Lossy(3)].contains("60 % of the probes to node 3"), "{found:?}");
-        assert!(found[&Trouble::SlowDisk].contains("takes 450 ms"), "{found:?}");
+        assert!(found[&WarningKind::Far(2)].contains("node 2 takes 700 ms"), "{found:?}");
+        assert!(found[&WarningKind::Lossy(3)].contains("60 % of the probes to node 3"), "{found:?}");
+        assert!(found[&WarningKind::SlowDisk].contains("takes 450 ms"), "{found:?}");
     }
 }

@@ -6,10 +6,10 @@ use super::rejoin::Greeting;
 use super::{X, ms};
 use crate::clock::Instant;
 use crate::consensus::raft_types::{LogId, Vote};
-use crate::election::messages::{Answer, Input, Now};
-use crate::peer::network::PATIENCE_MIN;
+use crate::election::messages::{Input, Now, PreVote};
+use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::wire::{self, Hello, Pong, Voted};
-use crate::rejoin::incarnations::{self, BootRefusal, Known, is_put_back};
+use crate::rejoin::incarnations::{self, BootOrder, BootRefusal, is_put_back};
 use crate::rejoin::round::HELLO_DEADLINE;
 use consigner_rules::{SignIntent, Verdict};
 use consigner_storage::{Boot, LogPosition};
@@ -25,7 +25,7 @@ pub enum Question {
     Append(wire::Append, Option<Tally>),
     Vote(Voted, Tally),
     Voted(Vote, Tally),
-    PreVote(Answer),
+    PreVote(PreVote),
     /// The pre-vote of a witness.
     Watch,
     Goodbye,
@@ -40,7 +40,7 @@ impl Question {
     fn deadline(&self) -> Duration {
         match self {
             Self::PreVote(_) | Self::Goodbye => ms(60),
-            Self::Append(..) | Self::Vote(..) | Self::Watch => PATIENCE_MIN,
+            Self::Append(..) | Self::Vote(..) | Self::Watch => CALL_TIMEOUT_MIN,
             Self::Ping => X / 2,
             Self::Voted(..) | Self::Authorize(_) => X,
             Self::Hello(_) => HELLO_DEADLINE,
@@ -57,7 +57,7 @@ pub enum Reply {
     Unfollowed(Option<LogPosition>),
     Vote(Vote),
     Voted(Voted),
-    PreVote(Answer),
+    PreVote(PreVote),
     Pong(Pong),
     Verdict(Box<Verdict>),
     Greeting(Box<Greeting>),
@@ -116,9 +116,9 @@ impl Node {
         }
         match incarnations::judge(node, &boot, ADMITTED, known.as_ref())? {
             _ if matches!(question, Question::Hello(_)) => {}
-            Known::First => *known = Some(boot),
-            Known::Same => {}
-            Known::Newer => return Err(BootRefusal::NotLetIn { node, told: boot.counter }),
+            BootOrder::First => *known = Some(boot),
+            BootOrder::Same => {}
+            BootOrder::Newer => return Err(BootRefusal::NotLetIn { node, claimed: boot.counter }),
         }
         Ok(())
     }
@@ -152,7 +152,7 @@ impl Node {
             _ if !self.entry.is_open() => Reply::Closed,
             Question::Append(append, _) => self.append(&call, append),
             Question::Vote(candidate, _) => match self.driver.answer(self.now) {
-                Answer { agrees: true, lease_left_us: left @ 1.., .. } => {
+                PreVote { agrees: true, lease_left_us: left @ 1.., .. } => {
                     return self.after(Duration::from_micros(left), Event::Call(call));
                 }
                 _ => self.vote(candidate),

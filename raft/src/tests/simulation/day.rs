@@ -112,8 +112,8 @@ impl Day {
         match fault {
             Fault::Isolate => others.for_each(|other| sim.link(id, other, false)),
             Fault::OneWay => {
-                let is_deaf = sim.random.below(2) == 0;
-                sim.cut.extend(others.map(|other| if is_deaf { (other, id) } else { (id, other) }));
+                let is_unreachable_leader = sim.random.below(2) == 0;
+                sim.cut.extend(others.map(|other| if is_unreachable_leader { (other, id) } else { (id, other) }));
             }
             Fault::Partial => {
                 for one in 1..=sim.nodes.len() as u64 {

@@ -161,7 +161,7 @@ impl Node {
     }
 
     pub fn granted(&mut self, call: &Call, vote: Vote, tally: &Tally) {
-        self.floors.voted(call.to, vote.leader_id.term);
+        self.acked.voted(call.to, vote.leader_id.term);
         if vote == self.disk.vote && self.completes(tally, call.to) {
             self.lead();
         }
@@ -222,7 +222,7 @@ impl Node {
 
     pub fn append(&mut self, call: &Rc<Call>, append: &Append) -> Reply {
         if let Err(refusal) = self.check_append(call, append) {
-            if refusal.is_our_end() || matches!(refusal, Refusal::AgreedIsLost { .. }) {
+            if refusal.is_fatal_here() || matches!(refusal, Refusal::AgreedIsLost { .. }) {
                 self.stop(refusal.to_string());
             }
             let is_final = refusal.status() == StatusCode::GONE;
@@ -290,7 +290,7 @@ impl Node {
             return;
         }
         self.peers[node as usize].matched = length;
-        self.floors.acknowledged(node, self.disk.term(), self.disk.position(length), self.disk.committed());
+        self.acked.acknowledged(node, self.disk.term(), self.disk.position(length), self.disk.committed());
         let is_agreed = |length: &usize| {
             self.disk.log[length - 1].log_id.leader_id == self.disk.vote.leader_id
                 && self.is_quorum(|id| id == self.id || self.peers[id as usize].matched >= *length)

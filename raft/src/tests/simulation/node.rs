@@ -8,12 +8,12 @@ use super::{LEASE, X, ms};
 use crate::clock::{Instant, SIMULATED};
 use crate::consensus::raft_types::{Entry, Vote};
 use crate::election::driver::Driver;
-use crate::election::messages::{Action, Input, Now, Settings, View};
+use crate::election::messages::{Action, Input, Now, RaftView, Settings};
 use crate::liveness::lease::Lease;
 use crate::peer::guard::Appends;
-use crate::rejoin::acked::Floors;
-use crate::rejoin::completeness::Witness;
-use crate::rejoin::guard::EntryGate;
+use crate::rejoin::acked::AckedPositions;
+use crate::rejoin::completeness::Completeness;
+use crate::rejoin::guard::RejoinGuard;
 use consigner_rules::{SignIntent, Verdict};
 use consigner_storage::Boot;
 use std::collections::BTreeSet;
@@ -87,9 +87,9 @@ pub struct Node {
     /// When a quorum last took an append of this leader.
     pub obeyed: Instant,
     pub driver: Driver,
-    pub entry: EntryGate,
-    pub witness: Witness,
-    pub floors: Floors,
+    pub entry: RejoinGuard,
+    pub completeness: Completeness,
+    pub acked: AckedPositions,
     pub appends: Appends,
     pub lease: Rc<Lease>,
     pub rejoin: Rejoin,
@@ -127,10 +127,10 @@ impl Node {
             touched: now,
             obeyed: Instant::default(),
             driver: Driver::new(Settings { me: id, silence: X, lease: LEASE, campaigns: true, seed }, now),
-            entry: EntryGate::new(disk.is_fresh()),
+            entry: RejoinGuard::new(disk.is_fresh()),
             disk,
-            witness: Witness::new(X),
-            floors: Floors::default(),
+            completeness: Completeness::new(X),
+            acked: AckedPositions::default(),
             appends: Appends::default(),
             lease: Rc::new(Lease::new(X)),
             rejoin: Rejoin::default(),
@@ -205,7 +205,7 @@ impl Node {
     pub fn look(&mut self) {
         let last = self.disk.last();
         self.next_look = Now::MAX;
-        self.drive(Input::Look(View {
+        self.drive(Input::Look(RaftView {
             term: self.disk.term(),
             voted_for: self.disk.vote.leader_id.node_id,
             leader: self.disk.leader(),

@@ -10,10 +10,10 @@ use crate::election::messages::Now;
 use crate::peer::wire::Hello;
 use crate::rejoin::acked::Behind;
 use crate::rejoin::admission::{Admission, Holdings, judge};
-use crate::rejoin::completeness::{LOOKS_PER_LEASE, Sight};
-use crate::rejoin::handshake::{PAUSE_MAX, PAUSE_MIN, TELL_EVERY};
+use crate::rejoin::completeness::{LOOKS_PER_LEASE, VoterState};
+use crate::rejoin::handshake::{ANNOUNCE_EVERY, PAUSE_MAX, PAUSE_MIN};
 use crate::rejoin::incarnations::is_news;
-use crate::rejoin::round::{Answer, HELLO_DEADLINE, Round, Said, judge_behind, sum_up};
+use crate::rejoin::round::{HELLO_DEADLINE, HelloAnswer, ReportedHoldings, Round, judge_behind, sum_up};
 use consigner_storage::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,14 +37,14 @@ struct Asking {
 pub struct Rejoin {
     asking: Option<Asking>,
     pause: Duration,
-    said: Said,
+    said: ReportedHoldings,
     /// Who gave no answer in the last round.
     silent: BTreeSet<u64>,
     /// Who has welcomed this start since the gate opened.
     told: BTreeSet<u64>,
     /// When the running look of the witness began, and what it has shown.
     watched: Option<Instant>,
-    sights: BTreeMap<u64, Sight>,
+    voter_states: BTreeMap<u64, VoterState>,
 }
 
 impl Node {
@@ -57,7 +57,7 @@ impl Node {
         let unanswered: BTreeSet<u64> = untold.collect();
         self.call_each(unanswered.iter().copied(), &self.hello(register));
         if self.entry.is_open() {
-            return self.after(TELL_EVERY, Event::Hello);
+            return self.after(ANNOUNCE_EVERY, Event::Hello);
         }
         self.rejoin.asking = Some(Asking { asked: self.now, register, unanswered, round: Round::default() });
         self.after(HELLO_DEADLINE + self.pace * 2, Event::HelloOver(self.now));
@@ -65,19 +65,19 @@ impl Node {
 
     pub fn greet(&mut self, node: u64, boot: Boot, hello: &Hello) -> Reply {
         self.entry.hear(node, hello.last);
-        let behind = self.floors.behind(node, None, hello.term);
+        let behind = self.acked.behind(node, None, hello.term);
         let welcome = if behind.holds(hello.last, hello.term) { Err(behind) } else { Ok(self.disk.boots) };
         let is_new = welcome.is_ok() && hello.register && self.disk.boots[node as usize].replace(boot) != Some(boot);
         if is_new && self.rejoin.told.remove(&node) {
             self.call(node, self.hello(true));
         }
-        let is_complete = self.entry.is_open() && self.witness.is_complete();
+        let is_complete = self.entry.is_open() && self.completeness.is_complete();
         let holdings = Holdings { last: self.disk.last(), is_complete, ..Holdings::default() };
         Reply::Greeting(Box::new(Greeting { welcome, holdings }))
     }
 
     pub fn greeted(&mut self, call: &Call, hello: &Hello, reply: Reply) {
-        let mut answer = Answer::Silent(String::new());
+        let mut answer = HelloAnswer::Silent(String::new());
         if let Reply::Greeting(greeting) = reply {
             self.rejoin.said.insert(call.to, (Instant::now(), greeting.holdings));
             let disk = (self.disk.last(), self.disk.vote);
@@ -87,8 +87,10 @@ impl Node {
             };
         }
         match (answer, &mut self.rejoin.asking) {
-            (Answer::Expelled, _) => self.stop(format!("node {} says that its disk is behind", call.to)),
-            (Answer::Welcome, None) if hello.register && self.entry.is_open() => drop(self.rejoin.told.insert(call.to)),
+            (HelloAnswer::Expelled, _) => self.stop(format!("node {} says that its disk is behind", call.to)),
+            (HelloAnswer::Welcome, None) if hello.register && self.entry.is_open() => {
+                drop(self.rejoin.told.insert(call.to))
+            }
             (answer, Some(asking)) if asking.asked == call.asked && asking.unanswered.contains(&call.to) => {
                 asking.unanswered.remove(&call.to);
                 asking.round.take(call.to, answer);
@@ -100,14 +102,14 @@ impl Node {
         }
     }
 
-    fn learn(&mut self, boots: [Option<Boot>; IDS]) -> Answer {
+    fn learn(&mut self, boots: [Option<Boot>; IDS]) -> HelloAnswer {
         for node in self.others() {
             let (told, known) = (boots[node as usize], &mut self.disk.boots[node as usize]);
             if told.is_some_and(|told| is_news(node, &told, known.as_ref())) {
                 *known = told;
             }
         }
-        Answer::Welcome
+        HelloAnswer::Welcome
     }
 
     pub fn end_hello(&mut self, asked: Now) {
@@ -119,7 +121,7 @@ impl Node {
         match judge(&self.voters, self.id, &heard) {
             Admission::Enter { reach } if asking.register => {
                 if self.disk.last() >= reach {
-                    self.witness.complete(Instant::now());
+                    self.completeness.complete(Instant::now());
                 }
                 self.entry.open(reach);
                 self.outputs.push(Output::Told(format!("is let in by {:?}", heard.welcomed)));
@@ -136,12 +138,12 @@ impl Node {
     /// Ends one look and begins the next.
     pub fn watch_voters(&mut self) {
         if let Some(asked) = self.rejoin.watched.take() {
-            self.witness.look(&self.voters, self.id, asked, &self.rejoin.sights);
+            self.completeness.look(&self.voters, self.id, asked, &self.rejoin.voter_states);
         }
         if self.entry.is_open() && !self.disk.is_fresh() {
             self.rejoin.watched = Some(Instant::now());
             for node in self.others() {
-                self.rejoin.sights.insert(node, Sight::Silent);
+                self.rejoin.voter_states.insert(node, VoterState::Silent);
                 self.call(node, Question::Watch);
             }
         }
@@ -149,13 +151,13 @@ impl Node {
     }
 
     pub fn sighted(&mut self, call: &Call, reply: &Reply) {
-        let sight = match reply {
-            Reply::PreVote(answer) => Sight::of(call.to, answer, &self.floors),
-            Reply::Closed => Sight::Closed,
-            _ => Sight::Refused,
+        let voter_state = match reply {
+            Reply::PreVote(answer) => VoterState::of(call.to, answer, &self.acked),
+            Reply::Closed => VoterState::Closed,
+            _ => VoterState::Refused,
         };
         if self.rejoin.watched == Some(call.sent) {
-            self.rejoin.sights.insert(call.to, sight);
+            self.rejoin.voter_states.insert(call.to, voter_state);
         }
     }
 }

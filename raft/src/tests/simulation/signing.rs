@@ -132,7 +132,7 @@ impl Node {
                     self.call_each(self.others(), &Question::Voted(self.disk.vote, self.tally()));
                 }
             }
-            Some(_) if self.witness.sees_quorum() => self.replicate(Some(&self.tally())),
+            Some(_) if self.completeness.sees_quorum() => self.replicate(Some(&self.tally())),
             Some(_) | None => {}
         }
     }
@@ -160,6 +160,6 @@ impl Node {
 
     pub fn renew(&self, leader: u64, since: Instant) {
         self.lease.renew(leader, since);
-        self.witness.complete(since);
+        self.completeness.complete(since);
     }
 }
