@@ -1,8 +1,4 @@
 //! The cluster as the rest of the node sees it, and the one place where permits are minted from verdicts.
-//!
-//! In: requests, commands, reads. Out: permits, outcomes, the applied state. Deliberately absent: how agreement is
-//! reached ([`crate::proposals::authorize`], [`crate::proposals::batcher`], [`crate::proposals::forward`]) and how a node starts and stops
-//! ([`crate::lifecycle::start`]).
 
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::{Consensus, leadership};
@@ -55,7 +51,7 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Obtains leave to sign. `peer` is the authenticated client's name; `admit` says whether the applied state lets it
+    /// Gets a permit to sign. `peer` is the authenticated client's name; `admit` says whether the applied state lets it
     /// have this signature.
     ///
     /// What must be agreed is admitted under the policy version that the record is made under: a change of the policy

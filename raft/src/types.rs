@@ -1,4 +1,4 @@
-//! The plain values that cross the border of this crate.
+//! Plain values that this crate shares with its callers.
 
 use crate::status::description::Description;
 use consigner_rules::State;
@@ -30,7 +30,7 @@ pub struct Timing {
     pub election_min: Duration,
     /// Upper bound of the election timeout; for [`Election::Builtin`].
     pub election_max: Duration,
-    /// How long a node may sign unslashable messages after it last heard of a leader with a quorum (DESIGN 4a, X).
+    /// How long a node may sign unslashable messages after it last heard of a leader with a quorum.
     pub lease: Duration,
     /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up at 3 s).
     pub leader_wait: Duration,
@@ -40,7 +40,7 @@ pub struct Timing {
     pub election: Election,
 }
 
-/// Who decides when a node stands for election (DESIGN 7a).
+/// Who decides when a node stands for election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Election {
     /// This crate: a silent leader is suspected after [`Timing::lease`], a dead process at once; peers are asked first.
@@ -51,7 +51,7 @@ pub enum Election {
 }
 
 impl Timing {
-    /// How long a voter keeps faith in a leader after its last append: openraft's lease, its upper election timeout.
+    /// How long after a leader's last append a voter refuses other candidates: openraft's lease, its upper election timeout.
     #[must_use]
     pub fn voters_faith(&self) -> Duration {
         match self.election {

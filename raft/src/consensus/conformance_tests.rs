@@ -1,7 +1,5 @@
 //! openraft's own conformance suite for log storage and state machine, on a real disk.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{StorageError, TypeConfig};
 use crate::consensus::state_machine::{AppliedMeta, MachineParts, SharedState, StateMachine};

@@ -1,8 +1,7 @@
-//! openraft's log storage on top of our write-ahead log.
+//! openraft's log storage on our write-ahead log. What is acknowledged is on the disk.
 //!
-//! In: openraft's calls. Out: the same promises, kept by [`Wal`]: what is acknowledged is on the disk.
-//! A purge waits until a durable snapshot covers it: openraft 0.9 may ask before the installed snapshot is durable.
-//! Deliberately absent: retries. The first error of the log is the last thing that this node does.
+//! A purge waits until a durable snapshot covers it, because openraft 0.9 may ask before an installed snapshot is
+//! durable. Nothing is retried: the first error of the log stops the node.
 
 use crate::consensus::raft_types::{self, Entry, LogId, StorageError, TypeConfig, Vote};
 use consigner_rules::codec;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use crate::disk::recover::renounce_leadership;
 use consigner_storage::log::WalOptions;

@@ -1,14 +1,14 @@
 //! Tokio for openraft, but for the deadlines of its calls.
 //!
 //! openraft gives an append as long as its heartbeats are apart, and a vote its shortest election timeout. Both are short
-//! here, and a far peer or a slow disk needs more. How long a peer gets is decided by [`crate::peer::latency`]; openraft's own
-//! deadline only ends what that one missed.
+//! here, and a far peer or a slow disk needs more. How long a peer gets is decided by [`crate::peer::latency`];
+//! openraft's own deadline only ends what that one missed.
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;
 use std::time::Duration;
 
-/// See the module.
+/// Tokio, with openraft's timeouts raised to [`CALL_TIMEOUT_MAX`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LenientRuntime;
 
@@ -63,5 +63,5 @@ impl AsyncRuntime for LenientRuntime {
     }
 }
 
-/// No answer is waited for longer, but where a caller has reason to: twice 300 ms of distance and as much of disk.
+/// The longest timeout that measured latency leads to: twice 300 ms of distance and as much of disk.
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(1_500);

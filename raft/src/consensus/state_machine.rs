@@ -1,8 +1,7 @@
 //! The state machine: applies committed entries to [`State`], persists what changed, builds and installs snapshots.
 //!
-//! In: committed entries, in order. Out: outcomes. The verdict on a slashable message is reached in
-//! [`State::apply`], from the verified state in memory, never from the store.
-//! Deliberately absent: anything that could make two nodes apply differently.
+//! The verdict on a slashable message is reached in [`State::apply`], from the verified state in memory, never from the
+//! store. Nothing here may make two nodes apply an entry differently.
 
 use crate::clock;
 use crate::consensus::raft_types::{
@@ -78,7 +77,7 @@ impl SharedState {
         read(&self.lock_read().state)
     }
 
-    /// Reads state and standing together.
+    /// Reads the state and its [`AppliedMeta`] under one lock.
     pub fn read_with_meta<T>(&self, read: impl FnOnce(&State, &AppliedMeta) -> T) -> T {
         let applied = self.lock_read();
         read(&applied.state, &applied.applied_meta)

@@ -1,7 +1,5 @@
 //! When a node stops rather than applies, and the bytes of entries that old logs hold.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{self, Entry, LogId, Proposal, TypeConfig};
 use crate::consensus::state_machine::{AppliedMeta, MachineParts, SharedState, StateMachine};

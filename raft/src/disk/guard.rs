@@ -1,13 +1,10 @@
-//! When a disk is too full to go on, and what a node then leaves to others.
+//! Decides when a disk is too full to lead, to take proposals or to take appends.
 //!
 //! ```text
 //! Fine --(use >= warn)--> Warned --(use >= stop, or hardly a segment left)--> Stopped --(3 points below, room)--> ..
 //! ```
-//! In: how full the file system of the data directory is. Out: the [`DiskLevel`], with hysteresis, and whether this node
-//! may take proposals, lead, and take appends. Deliberately absent: looking and acting ([`crate::disk::watch`]).
-//!
-//! A log that cannot be written stops the node for good (DESIGN 8). So a node gives up leading and proposing while there
-//! is still room for what the others decide, and at the very end refuses their appends: it falls behind, and lives.
+//! A failed write to the log stops the node for good. So a node stops leading and proposing while there is still room
+//! for what the others commit, and at the very end refuses their appends: it falls behind, but stays up.
 
 use consigner_storage::{DataUse, DiskSpace, SpaceProbe, disk_space};
 use serde::{Deserialize, Serialize};
@@ -137,7 +134,7 @@ impl DiskGuard {
         Self { options, dir, seen: Mutex::default(), is_stopped, is_starved }
     }
 
-    /// Takes in what was measured; answers the level before and the one now.
+    /// Takes in what was measured; returns the level before and the one now.
     pub(crate) fn saw(&self, space: &DiskSpace, data: Option<&DataUse>, outbox_rows: u64) -> (DiskLevel, DiskLevel) {
         let mut seen = self.lock();
         let before = seen.level;

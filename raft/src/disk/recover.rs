@@ -1,7 +1,6 @@
-//! What a start must find before anything is served: one consistent past, and no claim to lead.
+//! Opens and checks the data directory before anything is served.
 //!
-//! In: a data directory. Out: the log, a verified state, the snapshots; or the reason why this node must not start.
-//! Deliberately absent: repair. What cannot be trusted is rebuilt from what can, or refused.
+//! Nothing is repaired: what cannot be trusted is rebuilt from what can, or the start is refused.
 
 use crate::consensus::log_store;
 use crate::consensus::raft_types::{self, NOBODY, Vote};
@@ -99,7 +98,7 @@ pub struct Recovered {
     pub store: Arc<StateStore>,
     /// What the store's outbox rows and the segments hold together.
     pub outbox: Arc<Outbox>,
-    /// The state at `applied_meta`.
+    /// The applied state.
     pub state: State,
     /// Where in the log it stands.
     pub applied_meta: AppliedMeta,
@@ -112,9 +111,6 @@ pub struct Recovered {
 }
 
 /// Opens everything below `path` and checks it. Blocking: called before the node serves anything.
-///
-/// # Errors
-/// [`OpenError`] with the reason.
 pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOptions) -> Result<Recovered, OpenError> {
     let identity = NodeIdentity { node_id, cluster_id: cluster_id.0 };
     let dir = DataDir::open(Arc::new(RealDisk), path, identity)?;
@@ -263,7 +259,7 @@ fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, OpenEr
 ///
 /// openraft 0.9 would make it a leader again at once, in the old term, if the vote says that a quorum agreed.
 /// After a disk rollback it would propose new entries at old indexes, which followers skip by log id and acknowledge: a
-/// "quorum" without the record. An election compares logs first (DESIGN 7a). The vote is for node 0, which no node is,
+/// "quorum" without the record. An election compares logs first. The vote is for node 0, which no node is,
 /// so that it ranks below every real vote of that term: a successor elected meanwhile is not deposed by our return.
 ///
 /// # Errors

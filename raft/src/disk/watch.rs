@@ -1,8 +1,4 @@
-//! Looks at the disk every second, acts on what it sees, and keeps the log within its bytes.
-//!
-//! In: the file system, the log, openraft's metrics. Out: levels, gauges, log lines; leadership handed over; snapshots
-//! and purges beside those that openraft makes by number of entries. Deliberately absent: what a level means
-//! ([`crate::disk::guard`]).
+//! Measures the disk every second, acts on its level, and limits the bytes of the log.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -38,9 +34,6 @@ impl Cluster {
     }
 
     /// Whether this node's disk has room for proposals.
-    ///
-    /// # Errors
-    /// [`Unavailable`] with the numbers.
     pub(crate) fn takes_proposals(&self) -> Result<(), Unavailable> {
         self.disk.refusal().map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
     }

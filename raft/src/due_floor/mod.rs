@@ -105,7 +105,6 @@ fn parse(body: &str) -> Option<Floor> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 

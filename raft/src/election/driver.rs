@@ -1,13 +1,12 @@
-//! When to stand for election: a pure state machine. Liveness only; safety is openraft's.
+//! Decides when to stand for election: a state machine without clocks or sockets. Safety is openraft's job.
 //!
 //! ```text
 //! Calm --leader silent or gone--> asking, again and again --a quorum agrees, its leases are over--> Standing
 //!   ^                                |  a better candidate agrees, too: Deferring, once                |
 //!   '------- a leader is heard ------'------------------- no leader in time: Resting <-----------------'
 //! ```
-//! In: [`Input`]s with the time. Out: [`Action`]s. A peer agrees only if it hears no leader either, so that neither a
-//! thawed follower nor one that a firewall cuts off from the leader deposes it. Deliberately absent: clocks, sockets,
-//! openraft.
+//! A peer grants a pre-vote only if it hears no leader either. So a follower that was frozen, or that a firewall cuts
+//! off from the leader, does not depose it.
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
@@ -75,7 +74,7 @@ pub struct Driver {
     called: Option<Now>,
     /// Last append of the leader that openraft accepted.
     accepted: Now,
-    /// Nodes whose doors are closed, and since when that is known.
+    /// Nodes whose ports are closed, and since when that is known.
     gone: BTreeMap<u64, Now>,
     /// A node that closed its connection, and when.
     dropped: Option<(u64, Now)>,
@@ -173,7 +172,7 @@ impl Driver {
         self.wake
     }
 
-    /// Whether this node leads, as openraft says, but no quorum has stood behind it for X.
+    /// Whether this node leads, as openraft says, but no quorum has acknowledged it for a whole lease.
     pub const fn lacks_quorum(&self) -> bool {
         !self.heartbeats
     }
@@ -199,7 +198,7 @@ impl Driver {
     fn lease_end(&self) -> Now {
         match self.view.leader {
             Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
-            // A leader's own faith in itself ran out soon after its election, and a vote without a result binds nobody.
+            // A leader's lease for itself ran out soon after its election; a vote without a result binds nobody.
             Some(_) => self.changed + self.settings.lease + LEASE_MARGIN,
             None => Now::ZERO,
         }

@@ -1,7 +1,5 @@
 //! Every directed graph of three and five nodes, with the leader in every place, played with the real driver.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use crate::tests::simulation::{Sim, ms};
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! What the driver is told, what it asks for, and what nodes say to each other before an election.
-//!
-//! In and out: plain values. Deliberately absent: decisions ([`super::driver`]) and calls ([`super::run`]).
+//! Inputs and actions of the election driver, and the pre-vote.
 
 use consigner_storage::LogPosition;
 use serde::{Deserialize, Serialize};
@@ -15,9 +13,9 @@ pub type Now = Duration;
 pub struct Settings {
     /// This node.
     pub me: u64,
-    /// X: after so much silence a leader is suspected, and a leader that no quorum acknowledges stops its heartbeats.
+    /// After so much silence a leader is suspected, and a leader that no quorum acknowledges stops its heartbeats.
     pub silence: Duration,
-    /// How long openraft's voters keep faith in a leader after its last append.
+    /// How long after a leader's last append openraft's voters refuse other candidates.
     pub lease: Duration,
     /// Whether this node campaigns by this driver; if not, openraft's own timers do.
     pub campaigns: bool,

@@ -1,5 +1,5 @@
-//! Who should lead: a node that its operator prefers, or else the one with the nearest quorum. Every signature waits for
-//! the leader's quorum, whichever node is asked. And never one that its followers cannot call.
+//! Moves leadership to the node that the operator prefers, or else to the one with the nearest quorum, because every
+//! signature waits for the leader's quorum. A leader that its followers cannot call resigns.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -141,7 +141,6 @@ pub async fn resign_if_unreachable(cluster: Cluster) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
     use crate::status::description::Description;

@@ -1,7 +1,4 @@
-//! Drives the [`Driver`] with openraft, sockets and the clock; watches who leads.
-//!
-//! In: openraft's metrics, accepted appends, dropped connections, peers' questions. Out: elections, pre-votes,
-//! heartbeats on and off, and the news that the leader changed. Deliberately absent: decisions.
+//! Connects the election driver to openraft, the peers and the clock, and watches who leads.
 
 use super::messages::{Action, Input, Now, PreVote, RaftView};
 use crate::clock;
@@ -15,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the driver looks by itself: noise against X, and nothing against a processor.
+/// How often the driver looks by itself: short against the lease, and cheap for the processor.
 const LOOK: Duration = Duration::from_millis(10);
 
 /// No sleep is shorter: the timer of the runtime counts milliseconds.
@@ -183,7 +180,7 @@ impl Cluster {
         }
     }
 
-    /// Notices that the connection to the leader dropped. Answers the leader to which one stands.
+    /// Notices that the connection to the leader dropped. Returns the leader to which one stands.
     fn watch_link(&self, linked: Option<u64>, leader: Option<(u64, Member)>) -> Option<u64> {
         let (id, member) = leader?;
         if self.peers.links.is_connected(id) {
@@ -204,7 +201,7 @@ impl Cluster {
         None
     }
 
-    /// Whether a dropped connection means a dead process: its door is closed, too.
+    /// Whether a dropped connection means a dead process: its port is closed, too.
     async fn probe(&self, id: u64, member: &Member) {
         let until = Instant::now() + PROBE + self.pace();
         while Instant::now() < until {

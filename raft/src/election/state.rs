@@ -161,7 +161,7 @@ impl Elections {
         self.note(Input::Retire);
     }
 
-    /// The peer has gone: its door is closed, or it said so.
+    /// The peer has gone: its port is closed, or it said so.
     pub fn gone(&self, node: u64) {
         self.note(Input::Gone(node));
         self.news.notify_one();

@@ -1,8 +1,7 @@
-//! Leadership moves to another node on purpose: before a stop, on an operator's wish, before the leader is removed.
+//! Leadership transfer: before a stop, at an operator's request, or before the leader is removed.
 //!
-//! In: the wish, a deadline. Out: who leads now. Nothing is lost on the way: new proposals wait at their nodes, those on
-//! their way are finished first, and openraft elects nobody whose log is shorter. Deliberately absent: elections of
-//! their own accord ([`crate::election`]).
+//! Nothing is lost on the way: new proposals wait at their nodes, those in flight finish first, and openraft elects
+//! nobody whose log is shorter.
 
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::Metrics;
@@ -78,7 +77,7 @@ impl Drop for TransferGuard<'_> {
 type Successor = (u64, Member);
 
 impl Cluster {
-    /// Moves leadership from this node to `to`, or to the voter that is level first. Answers who leads.
+    /// Moves leadership from this node to `to`, or to the voter that has caught up first. Returns who leads.
     ///
     /// # Errors
     /// [`HandOverError`]; this node leads on, if it did.
@@ -156,7 +155,7 @@ impl Cluster {
         self.consensus.raft.runtime_config().elect(false);
         let mut tried = BTreeSet::new();
         let mut refused = BTreeSet::new();
-        // A peer without a connection cannot become level either.
+        // A peer without a connection cannot catch up either.
         let may_yet = |refused: &BTreeSet<u64>| {
             successors.iter().any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))
         };
@@ -187,7 +186,7 @@ impl Cluster {
                 Err(error) => tracing::debug!(node = id, error = one_line(&error), "a successor was not reached"),
             }
             tried.insert(id);
-            // Whoever is asked next must be level, and for that it must hear this leader.
+            // Whoever is asked next must have caught up, and for that it must hear this leader.
             self.consensus.raft.runtime_config().heartbeat(true);
             tokio::time::sleep(AGAIN).await;
         }
@@ -227,7 +226,7 @@ impl Cluster {
         timeout(TAKE_OVER + self.pace() * 3, succeeded).await.ok()?.ok()?.current_leader
     }
 
-    /// Whether this node and that one can elect it by themselves: a leader's own faith is long over.
+    /// Whether this node and that one can elect it by themselves: a leader's lease for itself ended long ago.
     fn is_quorum_with(&self, other: u64) -> bool {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();

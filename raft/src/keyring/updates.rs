@@ -1,8 +1,7 @@
-//! How keyrings follow the state: what `apply` tells them, and in which order.
+//! Tells the keyring what `apply` did to the keys.
 //!
-//! In: the keys that a batch touched, and the state after it. Out: calls of [`OnKeys`], synchronous, before the index that
-//! brought them is reported as applied: a node never says that it has applied a deletion while its keyring still signs.
-//! Deliberately absent: opening keys, and waiting for it ([`crate::keyring::wait`]).
+//! The calls are synchronous and come before the index is reported as applied: a node never claims to have applied a
+//! deletion while its keyring still signs with the key.
 
 use consigner_rules::command::DataKey;
 use consigner_rules::state::TouchedKeys;

@@ -1,7 +1,5 @@
 //! What keyrings are told of one batch.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use consigner_rules::command::{ClusterIdentity, ResealedKey};
 use consigner_rules::primitives::ClusterId;

@@ -1,13 +1,10 @@
-//! Waiting until what was agreed about keys is true on every node, not only in the log (DESIGN 4 and 4a).
+//! Waits until every node has applied a change of keys or policy, and checks each signature before it leaves.
 //!
-//! In: a wish to wait, after a command about keys was agreed. Out: who has applied it and whose keyring follows; who
-//! could not be asked. Deliberately absent: what "follows" means to a keyring; the node says so through [`OnSettle`].
-//!
-//! Why a member that cannot be reached releases nothing after a strict settlement: it signs only under a live serving
-//! lease. A lease that was renewed by a ping sent after the deletion was agreed needed the deletion to be applied. Pings
-//! from before end with the lease X; and the word of a leader that was deposed unnoticed counts from X/2 after its last
-//! quorum at the latest, so that it ends 1.5 X after its successor's election, which lies before the barrier. Waiting 2 X
-//! after the barrier leaves X/2 for clocks that do not run alike. X is the longest lease of all who have called this node.
+//! Why a member that cannot be reached releases nothing after a strict wait: it signs only under a live serving lease,
+//! of length X. A ping sent after the deletion was committed renews the lease only once the deletion is applied, and
+//! earlier renewals end after X. The answer of a leader that was deposed unnoticed counts from X/2 after its last quorum
+//! at the latest, so it ends 1.5 X after the successor's election, which lies before the barrier. Waiting 2 X after the
+//! barrier leaves X/2 for clock drift. X is the longest lease of all nodes that have called this one.
 
 use crate::clock;
 use crate::cluster::Cluster;

@@ -1,7 +1,4 @@
-//! How a node's part in the cluster starts, keeps itself alive, and stops.
-//!
-//! In: options. Out: a running [`Cluster`] and its background tasks: lease pings, metrics, a watch on openraft.
-//! Deliberately absent: elections ([`crate::election`], [`crate::election::transfer`]).
+//! Opens the data directory, starts Raft and spawns the background tasks.
 
 use crate::archive::guard::OutboxGuard;
 use crate::clock::millis;
@@ -100,7 +97,7 @@ impl Cluster {
         let raft = Raft::new(options.node_id, config, network, log, machine)
             .await
             .map_err(|error| OpenError::Raft(one_line(&error)))?;
-        // Closed, the gate keeps openraft's own timers from standing, too.
+        // Closed, the rejoin guard keeps openraft's own timers from standing, too.
         raft.runtime_config().elect(rejoin_guard.is_open() && options.timing.election == Election::Builtin);
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at).map_err(OpenError::DueFloor)?;

@@ -1,8 +1,7 @@
-//! The serving lease (DESIGN 4a): how long a node may sign what cannot be slashed without hearing of a quorum.
+//! The serving lease: how long a node may release signatures without hearing of a quorum.
 //!
-//! In: answers to pings, each counted from the time its ping was sent; the leader's own quorum acknowledgements.
-//! Out: whether the lease is alive now. Whether a slashable message may be signed never depends on it; that a signature,
-//! of whatever type, leaves this node does, because a deletion that could not reach the node counts on that (S6).
+//! It never decides whether a slashable message may be signed. But no signature of any type leaves a node without a
+//! live lease, because a deletion that could not reach the node relies on that (S6).
 
 use crate::clock::Instant;
 use std::sync::{Mutex, PoisonError};
@@ -70,7 +69,6 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
     use crate::peer::wire::Pong;

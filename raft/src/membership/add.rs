@@ -1,4 +1,4 @@
-//! Taking a node in, giving it a vote, and putting it in the place of another.
+//! Adds a node, makes it a voter, or lets it replace another.
 
 use super::identify::Identified;
 use super::view::MembersView;
@@ -178,7 +178,7 @@ impl Cluster {
         self.propose_one(proposal::admit_node(node, member.name.clone(), incarnation, token)).await
     }
 
-    /// From an address to a learner that is level. One that is late goes again, unless it was a learner before.
+    /// From an address to a learner that has caught up. One that is late goes again, unless it was a learner before.
     async fn add_learner_and_catch_up(
         &self,
         new: &AddMember,

@@ -1,4 +1,4 @@
-//! Whether a learner has caught up: asked of itself, against what a quorum has confirmed just before.
+//! Waits until a learner has applied what a quorum has just confirmed.
 
 use super::MembershipError;
 use super::quorum::majority;
@@ -7,7 +7,7 @@ use crate::types::{Leadership, Member};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// One look may be luck on a busy cluster; two in a row are level.
+/// One look may be luck on a busy cluster; two in a row mean that it has caught up.
 const LOOKS: u32 = 2;
 
 /// Between two looks: longer than an append takes to be answered, and than a burst of a slot.
@@ -36,7 +36,7 @@ impl CatchUp {
 }
 
 impl Cluster {
-    /// Waits until the learner is level, at most for `catch_up`; else answers where it stood.
+    /// Waits until the learner has caught up, at most for `catch_up`; else answers where it stood.
     ///
     /// # Errors
     /// This node no longer leads: the change goes on at the next leader.

@@ -1,4 +1,4 @@
-//! What can be changed, and the way of a wish from any node to the leader, which makes one change at a time.
+//! Forwards a change of the membership to the leader, which makes one change at a time.
 
 use super::quorum::warning;
 use super::{MembershipError, VOTERS_MAX};
@@ -42,9 +42,6 @@ impl Change {
 
 impl Cluster {
     /// Makes a change at whoever leads.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
     pub async fn change(&self, mut change: Change) -> Result<MembershipChange, MembershipError> {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()

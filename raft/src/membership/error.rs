@@ -1,4 +1,4 @@
-//! Why a membership is not changed. Refused and could-not never mix (DESIGN 10).
+//! Why the membership was not changed. A refusal changed nothing; after other errors the outcome may be unknown.
 
 use super::VOTERS_MAX;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,4 @@
-//! Finishing what a leader began that is gone: a membership that is half changed needs two majorities for everything,
-//! and an id whose node went must be used up. And members move while nobody changes anything.
+//! Finishes what an earlier leader left undone: joint memberships, ids of removed nodes, new addresses of members.
 
 use super::MembershipError;
 use crate::cluster::Cluster;
@@ -21,7 +20,7 @@ impl Cluster {
         self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters)).await
     }
 
-    /// Uses up the ids of nodes that took part and are no members any more: whoever removed them may have died before
+    /// Retires the ids of nodes that took part and are no members any more: whoever removed them may have died before
     /// it could, or have been refused.
     async fn retire_removed_nodes(&self) {
         let view = MembersView::of(&self.consensus);

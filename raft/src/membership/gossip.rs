@@ -1,8 +1,8 @@
-//! What members tell each other of the membership: who joined while one was away, and who has moved.
+//! Members tell each other who joined while one was away, and who has moved.
 //!
-//! A node asks, and votes for, the members of its own log. Whoever joined later is a stranger to it, and if those that it
-//! knows are gone, nobody is left to send it a newer log. Then an operator may vouch for the stranger; Raft compares the
-//! logs.
+//! A node asks and votes for the members in its own log. A node that joined later is a stranger to it, and if the
+//! members that it knows are gone, nobody can send it a newer log. Then an operator may vouch for the stranger; Raft
+//! still compares the logs.
 
 use super::add::check_not_taken;
 use super::{MembershipError, MembershipRefusal};

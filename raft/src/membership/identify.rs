@@ -135,7 +135,6 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::Network;
     use consigner_rules::codec::{decode, encode, encode_named};

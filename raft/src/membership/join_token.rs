@@ -1,6 +1,4 @@
-//! Join tokens: leave for one node to become a member, once.
-//!
-//! In: a node id. Out: the token's text, once; the cluster keeps its SHA-256. Deliberately absent: any other use of it.
+//! Join tokens let one node become a member, once. The cluster keeps only their SHA-256.
 
 use super::identify::{Identified, Identify, join_proof};
 use super::{MembershipError, MembershipRefusal};
@@ -23,7 +21,7 @@ const SECRET_BYTES: usize = 32;
 /// Shorter, and the node cannot be started in time.
 const LIFETIME_MIN: Duration = Duration::from_secs(10);
 
-/// Longer, and it lies about.
+/// Longer, and forgotten tokens stay valid.
 const LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How long making or revoking one may take.

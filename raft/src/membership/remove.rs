@@ -1,4 +1,4 @@
-//! Letting a node go.
+//! Removes a member.
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
@@ -8,7 +8,7 @@ use openraft::ChangeMembers;
 use std::collections::BTreeSet;
 
 impl Cluster {
-    /// Answers with what is odd about it.
+    /// Returns a warning if the id could not be retired.
     pub(super) async fn remove_here(&self, node: u64) -> Result<Option<String>, MembershipError> {
         let view = MembersView::of(&self.consensus);
         view.member(node)?;
@@ -28,7 +28,7 @@ impl Cluster {
         Ok(self.retire(node).await)
     }
 
-    /// Uses up the id; answers with a warning if that failed. The node is out already.
+    /// Retires the id; returns a warning if that failed. The node is out already.
     pub(super) async fn retire(&self, node: u64) -> Option<String> {
         let retired = self.propose_one(proposal::retire_node(node)).await.err()?;
         Some(format!(

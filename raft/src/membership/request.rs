@@ -73,6 +73,6 @@ pub struct MembershipChange {
     pub learners: Vec<u64>,
     /// Who leads; 0: nobody yet.
     pub leader: u64,
-    /// What is odd about it.
+    /// What the operator should know about it.
     pub warnings: Vec<String>,
 }

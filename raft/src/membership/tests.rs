@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::MembershipRefusal;
 use super::add::check_distinct;
 use super::identify::join_proof;

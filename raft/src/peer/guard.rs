@@ -71,7 +71,7 @@ impl PeerGuard {
         self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// The members by the word of others, but for those whose ids are used up.
+    /// The members by the word of others, but for those whose ids are retired.
     pub fn gossiped_members(&self) -> BTreeMap<u64, Member> {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let is_gone =
@@ -87,9 +87,6 @@ impl PeerGuard {
 
     /// Lets a caller of `path` in or says why not. `certificate` is the name in its certificate. The first start of a
     /// member that nothing was known of is remembered, which blocks for a disk write.
-    ///
-    /// # Errors
-    /// [`Refusal`].
     pub fn admit(&self, certificate: &str, headers: &HeaderMap, path: &str) -> Result<Admitted, Refusal> {
         let theirs = text(headers, wire::HEADER_PROTOCOL)?;
         if theirs != wire::PROTOCOL {
@@ -147,7 +144,7 @@ impl PeerGuard {
         Err(Refusal::OtherDisk { here, meant: meant.to_owned(), is_ours })
     }
 
-    /// Answers the incarnation in the membership. Before one is known (a fresh node), any certificate of the peer CA may
+    /// Returns the incarnation in the membership. Before one is known (a fresh node), any certificate of the peer CA may
     /// bring it, and `None` is answered.
     fn check_member(
         &self,
@@ -272,7 +269,7 @@ impl Appends {
     }
 
     /// openraft skips entries whose log id it holds already. If their content differs, the leader was put back and wrote
-    /// them anew, and a quorum may count a record that is not the same on all its members (DESIGN 7a). And it stops a node
+    /// them anew, and a quorum may count a record that is not the same on all its members. And it stops a node
     /// of which a leader contradicts what was agreed.
     fn compare_held(
         me: u64,

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::*;
 use crate::consensus::raft_types::{Entry, Proposal, StoredMembership, Vote};
 use crate::consensus::state_machine::AppliedMeta;

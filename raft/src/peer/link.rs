@@ -1,7 +1,7 @@
-//! Outgoing calls to other nodes, over one pooled connection per peer.
+//! Outgoing calls, over one pooled connection for each peer.
 //!
-//! In: a member, a question. Out: its answer, if it comes from a start of that member that was let in. Whoever refuses
-//! this node for good stops it here.
+//! An answer is used only if it comes from an admitted start of that member. A peer that refuses this node for good
+//! stops it.
 
 use crate::peer::error::CallError;
 use crate::peer::headers::{LocalIdentity, named, sender, value};

@@ -1,4 +1,4 @@
-//! Tells from its probes when a peer has gone and when it is back, each once.
+//! Reports once when a peer stops answering probes, and once when it is back.
 
 use crate::peer::error::CallError;
 use consigner_base::error::one_line;

@@ -142,7 +142,7 @@ pub enum Refusal {
         /// How far was agreed.
         committed: LogPosition,
     },
-    /// See DESIGN 7a: a leader that lost entries of its own term must not be followed.
+    /// A leader that lost entries of its own term must not be followed.
     #[error("leader of term {term} has its log end at {theirs:?}, before {here:?}, which it sent in the same term")]
     LostLog {
         /// The term.

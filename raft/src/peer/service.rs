@@ -1,7 +1,4 @@
-//! Incoming calls of other nodes.
-//!
-//! In: HTTP/2 requests whose client certificate the peer door has verified. Out: answers in the form of [`wire`].
-//! Deliberately absent: decisions. This is a table of paths and the calls behind them.
+//! Incoming calls of other nodes, whose client certificates the peer listener has verified.
 
 use crate::archive::KeepError;
 use crate::cluster::Cluster;
@@ -28,11 +25,11 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Serves the peer door; a tower service to be handed to [`consigner_net::Door::serve`].
+/// Serves the peer listener; a tower service to be handed to [`consigner_net::Door::serve`].
 #[derive(Clone)]
 pub struct PeerService {
     cluster: Cluster,
-    /// When it was last told that a caller knows this node by another disk.
+    /// When it was last logged that a caller knows this node by another disk.
     logged_at: Arc<Mutex<Option<Instant>>>,
     /// Lines about refusals: whoever has a certificate of the peers' CA can cause them at will.
     lines: LogThrottle,
@@ -50,7 +47,7 @@ const APPENDS_MAX: usize = 16;
 /// A refusal with its status.
 struct Refused(StatusCode, String);
 
-/// How often it is told that a caller knows this node by another disk: a leader calls all the time.
+/// How often it is logged that a caller knows this node by another disk: a leader calls all the time.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl PeerService {
@@ -59,7 +56,7 @@ impl PeerService {
         Self { cluster, appends, logged_at: Arc::default(), lines: LogThrottle::default() }
     }
 
-    /// Takes calls that arrive inside others, too. `entrance` is that of the door that this service is handed to.
+    /// Takes calls that arrive inside others, too. `entrance` is that of the listener that this service is handed to.
     #[must_use]
     pub fn with_entrance(self, entrance: Entrance) -> Self {
         self.cluster.peers.links.tunnels.open(entrance);
@@ -126,7 +123,7 @@ impl PeerService {
             })?;
         }
         if path == wire::VOTE {
-            // Before the look at the gate, which may shut meanwhile.
+            // Before the look at the rejoin guard, which may shut meanwhile.
             self.cluster.liveness.elections.outwait_lease().await;
         }
         match self.cluster.entry_waits_for() {
@@ -190,7 +187,7 @@ impl PeerService {
         answer(&self.cluster.consensus.raft.vote(request).await)
     }
 
-    /// Tells of a refusal, and stops this node if it is the one that must not go on.
+    /// Logs a refusal, and stops this node if it is the one that must not go on.
     fn refused(&self, caller: &str, refusal: Refusal) -> Refused {
         let status = refusal.status();
         if let Refusal::NotMember(_) = &refusal {
@@ -240,7 +237,7 @@ impl PeerService {
         answer(&self.cluster.rows_for_peer(read(body)?).await.map_err(failed)?)
     }
 
-    /// Tells why a leader is not followed. This node ends only if it is the one that was put back.
+    /// Logs why an append is refused. This node stops only if it is the one that was put back.
     fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> Refused {
         if refusal.is_fatal_here() {
             self.cluster.rejoin.guard.expel(&refusal.to_string());

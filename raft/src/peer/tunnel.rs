@@ -19,7 +19,7 @@ pub struct Tunnels {
 impl Tunnels {
     /// The node serves its peers.
     pub fn open(&self, entrance: Entrance) {
-        // There is one door for peers in the life of a process.
+        // There is one listener for peers in the life of a process.
         drop(self.entrance.set(entrance));
     }
 

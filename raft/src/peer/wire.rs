@@ -113,7 +113,7 @@ pub fn is_for_members_let_in(path: &str) -> bool {
     !matches!(path, HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL)
 }
 
-/// Whether a call takes part in agreement: nothing of it may come near Raft while the gate is shut.
+/// Whether a call takes part in agreement: nothing of it may come near Raft while the rejoin guard is shut.
 pub fn is_raft(path: &str) -> bool {
     path.starts_with("/raft/")
 }
@@ -141,7 +141,7 @@ pub enum Greeting {
         floor: Option<LogPosition>,
         /// The term that its vote must have.
         term: u64,
-        /// The same for people, with the way out.
+        /// The same for people, with the remedy.
         reason: String,
     },
 }

@@ -66,7 +66,7 @@ pub enum Authorization {
     Local(Unslashable),
 }
 
-/// Why a restored cluster signs nothing yet, and the way out.
+/// Why a restored cluster signs nothing yet, and the remedy.
 pub const AWAITING_FLOOR: &str = "the cluster was restored and signs nothing until `consigner cluster resume \
                                   --at-epoch N` has raised all histories";
 

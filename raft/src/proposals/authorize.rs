@@ -1,8 +1,4 @@
-//! From a request to a verdict: agreed here if this node leads, at the leader if not, or "not now".
-//!
-//! In: a parsed request and the authenticated client's name. Out: a committed verdict, or leave for a message that
-//! cannot be slashed, or an error that says what the client can do. Deliberately absent: permits (minted in
-//! [`crate::cluster`] alone) and status codes.
+//! Gets the verdict on a sign request, here or from the leader. Permits are minted in [`crate::cluster`] alone.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -68,7 +64,7 @@ impl Cluster {
                 }
                 Ok(Authorization::Local(unslashable))
             }
-            // `unslashable` answers `Some` for every local path; without one there is no leave.
+            // `unslashable` answers `Some` for every local path; without one there is no authorization.
             (SignPath::Local(_), None) => Err(unavailable("the request has no path to a permit")),
         }
     }

@@ -27,7 +27,7 @@ impl Cluster {
         self.barrier_index(Instant::now() + deadline).await.map(drop)
     }
 
-    /// As [`Cluster::barrier`]; answers the index that was waited for.
+    /// As [`Cluster::barrier`]; returns the index that was waited for.
     ///
     /// Callers that come while another's question is on its way share the next one: requests for unknown keys each
     /// come here, and must not cost a quorum round each.
@@ -74,7 +74,7 @@ impl Cluster {
     /// The leader's commit index, confirmed by a quorum after the call.
     pub(crate) async fn confirm_commit_index(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.is_handing_over() {
-            // The confirmations are appends, and would renew the voters' faith in this leader.
+            // The confirmations are appends, and would renew the voters' leases for this leader.
             return Err(Failure::NotLeader { node: self.node_id() });
         }
         match self.consensus.raft.get_read_log_id().await {

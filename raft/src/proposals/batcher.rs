@@ -1,10 +1,7 @@
-//! Gathers commands into entries: what is queued when a slot frees travels together.
+//! Gathers commands into log entries: all that is queued when a slot frees goes into one entry.
 //!
-//! openraft 0.9 neither groups separate writes nor bounds them; above disk speed it livelocks. All writes of commands
-//! pass here, and at most [`LINE`] entries wait for disks at once.
-//!
-//! In: commands, each with somebody who waits. Out: one outcome each, or a failure that says that the outcome is
-//! unknown. Deliberately absent: retries; the caller knows whether it still wants an answer.
+//! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk. So all commands pass
+//! here, and at most [`LINE`] entries wait for disks at once. Callers retry; the batcher does not.
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use consigner_rules::primitives::RequestId;
 use consigner_rules::{PublicKey, Root, SignIntent};

@@ -1,7 +1,6 @@
-//! Sends a follower's intents to the leader: those that arrive while a call is on its way travel together.
+//! Sends a follower's intents to the leader, in batches.
 //!
-//! In: intents, each with somebody who waits. Out: the leader's verdicts, or a failure. Deliberately absent: HTTP
-//! proxying; this node computed the root and will sign, the leader only orders.
+//! The leader only orders them: this node computed the signing root, and this node signs.
 
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;

@@ -1,7 +1,4 @@
-//! Commands from any node to an outcome, the first command of a cluster, and reads that are not stale.
-//!
-//! In: commands, member lists. Out: outcomes; a barrier after which this node has applied what was committed before.
-//! Deliberately absent: requests to sign ([`crate::proposals::authorize`]).
+//! Proposes commands from any node and waits for their outcomes.
 
 use crate::clock;
 use crate::cluster::Cluster;

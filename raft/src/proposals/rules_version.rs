@@ -1,9 +1,4 @@
-//! Rolling upgrades: the rules of the state are raised once every member knows them, and used only then (DESIGN 10).
-//!
-//! In: what the members' binaries know; commands before they are proposed. Out: one command that raises the rules, then
-//! one that names the instance; early refusals that name the nodes still to be upgraded. Deliberately absent: the stop of a
-//! node that meets rules it does not know ([`crate::consensus::state_machine`], before it applies them), and lowering rules, which nothing
-//! can.
+//! Rolling upgrades: the rules version is raised once every member knows it, and is never lowered.
 
 use crate::clock;
 use crate::cluster::Cluster;

@@ -1,7 +1,7 @@
-//! Many callers, one question at a time: a caller takes part in the next round, never in one that began before it came.
+//! Lets concurrent callers share one answer.
 //!
-//! In: a question that says something about now. Out: its answer, for all who came before it was asked. Deliberately
-//! absent: deadlines and retries; the caller bounds its wait, and the question must end by itself.
+//! A caller joins the next round, never one that began before it came, so no answer is older than its call. The
+//! question must end by itself.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 

@@ -1,14 +1,12 @@
 //! Who shares a question with whom.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use futures::future::{join_all, poll_immediate};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
-/// Answers with the number of the question.
+/// Returns the number of the question.
 struct Counter(AtomicU64);
 
 impl Counter {

@@ -1,8 +1,6 @@
-//! What each peer is known to have acknowledged: below that its disk cannot lawfully be.
+//! The log positions that each peer has acknowledged. A disk below them was rolled back.
 //!
-//! In: the peers' answers to this node's appends, snapshots and requests for votes. Out: per peer a committed position,
-//! and, as long as no later leader can have truncated it, the exact end of its log. In memory: what lasts is what the
-//! leader notes in the replicated state ([`super::positions`]).
+//! They are kept in memory; the leader makes them durable ([`super::positions`]).
 
 use consigner_rules::command::NodePosition;
 use consigner_storage::LogPosition;

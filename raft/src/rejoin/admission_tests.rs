@@ -1,5 +1,4 @@
 //! One record was agreed. Every way in which disks lost it, every order of starts, any voter silent.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
 use std::ops::AddAssign;

@@ -66,7 +66,7 @@ impl Cluster {
         Welcome { boots: self.rejoin.incarnations.all(), members: self.consensus.members() }
     }
 
-    /// What this node tells one that has started.
+    /// What this node's disk holds, for a peer that has started.
     pub(crate) fn holdings(&self) -> Holdings {
         let is_floor_due = self.floor.is_due();
         let is_complete = self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();

@@ -9,18 +9,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// The gate of this node.
+/// Closed at a start, opened by the join handshake or by the operator, and closed for good when this node is expelled.
 #[derive(Debug, Default)]
 pub struct RejoinGuard {
     is_open: AtomicBool,
     waiting: Mutex<Waiting>,
-    /// The gate opened or shut for good, or somebody is to be told again.
+    /// The rejoin guard opened or shut for good, or somebody is to be told again.
     pub(super) news: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// What the gate waits for, for people.
+    /// What the rejoin guard waits for, for people.
     reason: String,
     /// Members that gave no answer in the last round.
     silent: BTreeSet<u64>,
@@ -131,7 +131,7 @@ impl RejoinGuard {
         waiting.is_held_back = is_held_back;
     }
 
-    /// Opens the gate although too few answer. Answers who was silent, and what else the operator vouches for.
+    /// Opens the rejoin guard although too few answer. Returns who was silent, and what else the operator vouches for.
     pub(super) fn accept(&self) -> Result<(BTreeSet<u64>, Option<Claim>), AcceptRestartError> {
         let mut waiting = self.lock();
         let is_open = self.is_open();

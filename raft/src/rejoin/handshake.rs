@@ -1,7 +1,7 @@
-//! Asking to be let in, and letting in.
+//! The asking side of the join handshake.
 //!
-//! Two rounds: the first only asks, so that a copy that somebody refuses has taken the original's place nowhere; the second
-//! is remembered. Afterwards members that were away are told as they come back. No leader is needed.
+//! The first round only asks, so that a copy that one member refuses has replaced the original nowhere. The second round
+//! is remembered. Members that were away are greeted when they come back. No leader is needed.
 
 use super::acked::Behind;
 use super::admission::{Admission, Holdings, Responses, judge};
@@ -47,7 +47,7 @@ const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 /// is what a validator loses at most.
 const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
-/// Asks to be let in, then keeps telling those who were away. Runs until it is cancelled.
+/// Asks to be admitted, then keeps announcing this start to members that were away. Runs until it is cancelled.
 pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
     cluster.compare_network_at_start().await;
     if !cluster.rejoin.guard.is_open() {
@@ -67,7 +67,7 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
 }
 
 impl Cluster {
-    /// Returns when the gate is open, by the members' or the operator's word, or shut for good.
+    /// Returns when the rejoin guard is open, by the members' or the operator's word, or shut for good.
     async fn await_admission(&self, rejoin_quorum: &RejoinQuorum) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
         let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
@@ -291,7 +291,7 @@ impl Cluster {
         }
     }
 
-    /// Tells members that were away, that came later, or that started anew. Runs until it is cancelled.
+    /// Announces this start to members that were away, joined later or restarted. Runs until it is cancelled.
     async fn keep_announcing(&self) {
         let mut announced = BTreeSet::new();
         let mut lags_since = None;
@@ -324,7 +324,7 @@ impl Cluster {
     }
 
     /// Whoever held what this node must reach may be gone for good, and nobody left can lead: then it goes on as if nobody
-    /// had known. Answers since when that is so.
+    /// had known. Returns since when that is so.
     async fn look_at_reach(&self, since: Option<Instant>) -> Option<Instant> {
         if self.rejoin.guard.reaches(self.consensus.wal.last()) {
             self.entered();
@@ -351,7 +351,7 @@ impl Cluster {
         Some(since)
     }
 
-    /// The gate is open.
+    /// The rejoin guard is open.
     pub(super) fn entered(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
         if self.liveness.timing.election == Election::Builtin && !self.rejoin.guard.lags(self.consensus.wal.last()) {
@@ -362,7 +362,7 @@ impl Cluster {
     /// Lets this node take part although too few members answer to vouch for its disk: the operator vouches. To be
     /// audited. Members that come back later still judge it, and stop it if its disk went back.
     ///
-    /// Answers the members, by node id, that gave no answer, and whom this node follows to a newer membership.
+    /// Returns the members, by node id, that gave no answer, and whom this node follows to a newer membership.
     ///
     /// # Errors
     /// [`AcceptRestartError`]; what a member that answers has refused is not overridden.

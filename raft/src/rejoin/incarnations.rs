@@ -1,7 +1,4 @@
-//! The newest start of each peer that this node has let in, and the judgement of any other.
-//!
-//! In: the start that a caller, or an answer, names. Out: it is the one that was let in, or it may ask to be, or why not.
-//! Deliberately absent: positions ([`super::acked`]): this tells disks and processes apart, not how old they are.
+//! Remembers the newest admitted start of each peer, and refuses other disks, older starts and copies.
 
 use consigner_storage::{Boot, PeerBook};
 use std::collections::BTreeMap;
@@ -128,9 +125,6 @@ impl PeerIncarnations {
     }
 
     /// Whether a start may call and be listened to. The first of a node that nothing is known of is remembered.
-    ///
-    /// # Errors
-    /// [`BootRefusal`].
     pub fn check(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         match self.judge(node, claimed, admitted)? {
             BootOrder::Same => Ok(()),
@@ -213,7 +207,7 @@ pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S
     seen >= next && seen_start == start
 }
 
-/// What to do with a node that must not go on as who it was.
+/// How to replace a node that must not continue under its old id.
 pub fn replacement_advice(node: u64) -> String {
     format!(
         "keep its data directory aside, give it a new one, a new id and a join token (`consigner cluster join-token --id \

@@ -1,8 +1,6 @@
-//! The leader notes, every few seconds of activity, how far each member's disk has come, so that every caught-up peer
-//! durably knows a floor for every other.
+//! The leader records every member's acknowledged position in the replicated state, so that all peers know it durably.
 //!
-//! In: what the members acknowledged. Out: one command now and then. Deliberately absent: anything when nothing but the
-//! last note moved: an idle cluster writes nothing.
+//! An idle cluster writes nothing.
 
 use super::acked;
 use crate::clock;

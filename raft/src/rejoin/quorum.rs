@@ -1,6 +1,4 @@
-//! How many must let a node in: so many voters that they form a quorum with it, in every set of voters that decides.
-//!
-//! In: a membership, and the log behind it. Out: whom to ask, and whether those who agreed are enough. Pure.
+//! The members that a starting node asks, and how many of them must admit it.
 
 use crate::consensus::raft_types::{self, StoredMembership};
 use crate::rejoin::admission::is_quorum_with;

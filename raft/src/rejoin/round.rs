@@ -1,4 +1,4 @@
-//! One round of asking to be let in, and how it is told to people.
+//! Evaluates one round of the join handshake, and describes it to the operator.
 
 use super::admission::Holdings;
 use crate::clock;

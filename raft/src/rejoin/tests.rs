@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::acked::{AckedPositions, Behind, noted};
 use super::guard::{AcceptRestartError, RejoinGuard};
 use super::quorum::RejoinQuorum;

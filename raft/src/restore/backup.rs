@@ -1,8 +1,4 @@
-//! A consistent copy of everything that the cluster has agreed on, from any node, while it signs.
-//!
-//! In: the applied state, after a barrier, so that what was acknowledged before the backup was asked for is in it. Out:
-//! the content of a backup (form: [`consigner_storage::backup`]), and back with every check that it allows. Deliberately
-//! absent: encryption and files, which are the operator's side of the call.
+//! The summary inside a backup, and reading a backup with every check that it allows.
 
 use consigner_rules::codec::{self, DecodeError};
 use consigner_rules::command::ClusterIdentity;

@@ -22,9 +22,6 @@ pub struct ClockBehind {
 }
 
 /// Compares the clock with the newest time that any source shows.
-///
-/// # Errors
-/// [`ClockBehind`].
 pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), ClockBehind> {
     let Restored { newest_ms, newest_of, .. } = restored;
     if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {

@@ -1,10 +1,7 @@
-//! Several sources, one state: the most advanced one as the base, the histories of all by maxima.
+//! Merges several sources into one state: the most advanced is the base, and every source raises the histories.
 //!
-//! In: sources of one cluster, histories of interchange files and of its archive. Out: the state, and what each source
-//! brought. No watermark is below that of any source (S3); what two sources know differently at one slot or target cannot
-//! be repeated.
-//! Deliberately absent: keys, policy and tokens of any source but the base. A key that was deleted stays deleted, by every
-//! source that saw it.
+//! No watermark ends below that of any source (S3), and what two sources know differently at one slot or target cannot
+//! be repeated. Keys, policy and tokens come from the base alone. A key that any source saw deleted stays deleted.
 
 use super::source::{Source, SourceKind};
 use crate::restore::backup::Maxima;
@@ -268,7 +265,7 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
     state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
 }
 
-/// Merges by the very rule by which an import is merged. Answers how many histories rose.
+/// Merges by the very rule by which an import is merged. Returns how many histories rose.
 fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result<u64, MergeError> {
     let commands: Vec<Command> = histories.into_iter().map(Command::ImportHistory).collect();
     let applied = state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });

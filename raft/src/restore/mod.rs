@@ -1,12 +1,11 @@
-//! A new cluster out of what is left of a lost one (DESIGN 9).
+//! Backups, and a new cluster from what is left of a lost one.
 //!
 //! ```text
 //! backups, survivors' disks -> sources -> combine -> State (reborn by the caller) -> write -> a data directory of one
 //! interchange files, the archive ------------^            ^-- a floor from the clock
 //! ```
-//! In: sources, each checked by itself. Out: a state in which every watermark is the greatest of all sources (S3), and a
-//! data directory in which a cluster of one node starts with it. Deliberately absent: keys (sealed anew by `keys`),
-//! any belief that the sources know everything: that is what the floor is for.
+//! Every watermark is the greatest of all sources (S3). The sources are never assumed to be complete: the floor covers
+//! what they miss.
 
 pub(crate) mod backup;
 mod clock;

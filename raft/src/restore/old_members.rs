@@ -70,9 +70,6 @@ enum Found {
 
 /// Asks at the address of every old member, all at once, who is there. `new` is the cluster that asks: its own nodes may
 /// have taken the old addresses.
-///
-/// # Errors
-/// [`NotYet::OldCluster`], [`NotYet::Unclear`].
 pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
     new: ClusterId,
@@ -131,9 +128,6 @@ async fn connect(address: &str) -> Option<TcpStream> {
 
 impl Cluster {
     /// Whether anything that the restore knew speaks against signing again; to be asked before the floor is proposed.
-    ///
-    /// # Errors
-    /// [`NotYet`].
     pub async fn may_resume(&self, now_ms: u64) -> Result<(), NotYet> {
         // A cluster that an older binary restored has no note.
         let Some(restored) = self.restored().await? else { return Ok(()) };
@@ -144,9 +138,6 @@ impl Cluster {
 
     /// Whether every member takes a floor that lies below a history. Versions that do not tell their network refuse one, and
     /// their state would part from the others'.
-    ///
-    /// # Errors
-    /// [`NotYet::OldVersion`].
     pub async fn may_resume_below_histories(&self) -> Result<(), NotYet> {
         let mut members = self.cluster_status().await.into_iter();
         let old = members.find(|(_, status)| !status.as_ref().is_ok_and(|status| status.description.network.is_some()));

@@ -1,8 +1,7 @@
-//! One source of a restore: a backup, or the disk of a node that is left.
+//! Reads one source of a restore, a backup or a surviving node's disk, without writing to it.
 //!
-//! In: the content of a backup; a data directory. Out: the state that it leads to. Of a survivor that is its newest
-//! snapshot and **every** entry of its log behind it, agreed or not: the others may have known that the last ones were
-//! agreed, and signed. Deliberately absent: the state store, which is a copy of this, and any write to the source.
+//! Of a survivor the newest snapshot counts, and **every** log entry after it, committed or not: the others may have known
+//! that the last ones were committed, and signed.
 
 use crate::consensus::raft_types::{self, SnapshotMeta};
 use crate::consensus::snapshot_body::{self, Truncated};
@@ -122,9 +121,6 @@ pub enum SourceError {
 
 impl Source {
     /// The content of a backup, decrypted.
-    ///
-    /// # Errors
-    /// [`SourceError::Backup`].
     pub fn from_backup(name: &str, content: &[u8]) -> Result<(Self, BackupSummary), SourceError> {
         let (summary, state) = read_backup(content)?;
         let identity = summary.identity.clone();
@@ -137,18 +133,12 @@ impl Source {
     }
 
     /// The data directory of a node that is stopped. Reads only.
-    ///
-    /// # Errors
-    /// [`SourceError`].
     pub fn from_survivor(dir: &Path) -> Result<Self, SourceError> {
         let source = Self::from_diverged_survivor(dir)?;
         source.diverged.map_or(Ok(source), |diverged| Err(SourceError::Diverged(diverged)))
     }
 
     /// As [`Source::from_survivor`], but one whose log carries another digest counts, too.
-    ///
-    /// # Errors
-    /// [`SourceError`].
     pub fn from_diverged_survivor(dir: &Path) -> Result<Self, SourceError> {
         let survivor = Survivor::open(dir)?;
         let Replayed { state, position, members, newest_ms, diverged } = replay(&survivor)?;

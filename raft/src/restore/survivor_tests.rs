@@ -1,5 +1,4 @@
 //! What a survivor's disk leads to: snapshot, the whole log behind it, and nothing that does not fit.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::{Divergence, Source, SourceError};
 use crate::consensus::raft_types::{self, Entry, Proposal, SnapshotMeta};

@@ -24,9 +24,6 @@ pub enum BackupError {
 
 impl Cluster {
     /// The content of a backup that covers everything acknowledged before the call. `now_ms` is written into it.
-    ///
-    /// # Errors
-    /// [`BackupError`].
     pub async fn backup(&self, now_ms: u64, deadline: Duration) -> Result<(BackupSummary, Vec<u8>), BackupError> {
         self.barrier(deadline).await?;
         let (state, applied_meta) =

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::*;
 use crate::restore::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
 use crate::types::Member;

@@ -1,8 +1,7 @@
-//! The data directory of the first node of a restored cluster.
+//! Writes the data directory of the first node of a restored cluster.
 //!
-//! In: a state that was reborn. Out: a directory in which a cluster of one node starts as from a snapshot: snapshot, a
-//! log that was purged up to it, a vote for nobody. It is made in `DIR/restoring` and moved up, the `initialized` marker
-//! last: what is interrupted starts nowhere. Deliberately absent: anything of the old disks but the state.
+//! It holds a snapshot, a log purged up to it, and a vote for nobody. It is built in `DIR/restoring` and moved up, the
+//! `initialized` marker last, so that no node starts from an interrupted restore.
 
 use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
 use crate::consensus::snapshot_body;
@@ -78,9 +77,6 @@ const LOCK: &str = "lock";
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Whether a restore may write here; to be asked before anything else is done.
-///
-/// # Errors
-/// [`WriteError::InUse`], [`WriteError::NotEmpty`].
 pub fn check_vacant(dir: &Path) -> Result<(), WriteError> {
     let io = |action| move |source| WriteError::Io { dir: dir.to_path_buf(), action, source };
     if !RealDisk.exists(dir).map_err(io("looking for it"))? {
@@ -100,9 +96,6 @@ pub fn check_vacant(dir: &Path) -> Result<(), WriteError> {
 }
 
 /// Makes the data directory: all of it, durably, or nothing that starts. `restored` is noted in it for the resume.
-///
-/// # Errors
-/// [`WriteError`].
 pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), WriteError> {
     let dir = &node.data_dir;
     check_vacant(dir)?;

@@ -36,9 +36,6 @@ pub enum WrongNetwork {
 
 /// Compares a network with what a data directory has noted, and answers whether the note says exactly that. A note that
 /// cannot be read counts as none: state and members are still compared.
-///
-/// # Errors
-/// [`WrongNetwork::Disk`].
 pub fn check_noted_network(dir: &Path, network: &NetworkSpec) -> Result<bool, WrongNetwork> {
     let Ok(Some(noted)) = note::read(dir) else { return Ok(false) };
     let wrong = |other| WrongNetwork::Disk { dir: dir.to_owned(), other: Box::new(other) };
@@ -59,9 +56,6 @@ pub struct SameNetwork {
 
 impl SameNetwork {
     /// Compares a starting node's network with its disk.
-    ///
-    /// # Errors
-    /// [`WrongNetwork`].
     pub fn open(own: Option<NetworkSpec>, dir: &Path, state: &State) -> Result<Self, WrongNetwork> {
         let mut same = Self { own, dir: dir.to_owned(), is_noted: AtomicBool::new(false), differing: Mutex::default() };
         same.check_state(state)?;

@@ -1,7 +1,4 @@
-//! What the process around a node's part in the cluster knows about itself, for `cluster status`.
-//!
-//! In: the answers of whoever assembled the node ([`crate::ClusterOptions::describe`]). Out: plain values that travel
-//! between nodes. Deliberately absent: anything secret, and waiting: it is asked for every status.
+//! What the process around the cluster reports for `cluster status`. It is sent to other nodes and holds no secret.
 
 use consigner_rules::network::NetworkSpec;
 use serde::{Deserialize, Serialize};
@@ -110,7 +107,7 @@ impl Sealing {
 /// When a certificate ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateEnd {
-    /// Which: the door and the file.
+    /// Which: the listener and the file.
     pub what: String,
     /// Seconds since the Unix epoch.
     pub not_after: i64,
@@ -133,7 +130,6 @@ pub type JoinTokenHash = Arc<dyn Fn() -> Option<[u8; 32]> + Send + Sync>;
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
     use consigner_rules::codec::{decode, encode, encode_named};

@@ -1,6 +1,4 @@
-//! What a node tells about itself and its cluster.
-//!
-//! In: the applied state and openraft's metrics. Out: [`NodeStatus`]es. Deliberately absent: anything secret.
+//! The status of this node and of the other members.
 
 pub mod description;
 mod readiness;

@@ -8,9 +8,6 @@ use consigner_rules::State;
 
 impl Cluster {
     /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not stopping.
-    ///
-    /// # Errors
-    /// [`Unavailable`] with the reason.
     pub fn ready(&self) -> Result<(), Unavailable> {
         if self.liveness.is_stopping() {
             return Err(Unavailable::because("the node is stopping"));

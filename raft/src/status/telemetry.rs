@@ -1,4 +1,4 @@
-//! What the outside sees of changes and of Raft: counters and gauges.
+//! Counters and gauges of applied changes, Raft and the links.
 
 use crate::peer::probe::Quality;
 use crate::types::{NodeStatus, Role};

@@ -25,7 +25,7 @@ pub struct Greeting {
     holdings: Holdings,
 }
 
-/// A round of hellos before the gate opens.
+/// A round of hellos before the rejoin guard opens.
 struct Asking {
     asked: Now,
     register: bool,
@@ -40,7 +40,7 @@ pub struct Rejoin {
     said: ReportedHoldings,
     /// Who gave no answer in the last round.
     silent: BTreeSet<u64>,
-    /// Who has welcomed this start since the gate opened.
+    /// Who has welcomed this start since the rejoin guard opened.
     told: BTreeSet<u64>,
     /// When the running look of the witness began, and what it has shown.
     watched: Option<Instant>,
