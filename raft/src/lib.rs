@@ -51,7 +51,6 @@ pub use archive::{
 };
 pub use cluster::Cluster;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
-pub use disk::recover::OpenError;
 pub use due_floor::FloorAt;
 pub use election::transfer::HandOverError;
 pub use keyring::OnSettle;
@@ -67,8 +66,8 @@ pub use peer::service::PeerService;
 pub use proposals::authorization::{Admit, AuthorizeError, Release, Routing};
 pub use proposals::propose::ProposeError;
 pub use rejoin::guard::{AcceptRestartError, Claim};
-pub use restore::backup::{BackupMember, BackupSummary, Maxima, ReadBackupError, read_backup};
-pub use restore::old_members::{NotYet, ask_old_members};
+pub use restore::backup::{BackupMember, BackupSummary, Maxima, read_backup};
+pub use restore::old_members::ask_old_members;
 pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::description::{

@@ -7,8 +7,7 @@ use consigner_net::tls::{ALPN_PEER, client_config};
 use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
 use consigner_raft::restore::{NewNode, Source, combine, write};
 use consigner_raft::{
-    AuthorizeError, Cluster, ClusterOptions, Leadership, Member, NotYet, PeerService, Timing, ask_old_members,
-    read_backup,
+    AuthorizeError, Cluster, ClusterOptions, Leadership, Member, PeerService, Timing, ask_old_members, read_backup,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey, Floor};
 use consigner_rules::primitives::ClusterId;
@@ -207,21 +206,23 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     until("leadership of the new cluster", || cluster.leadership() == Leadership::This).await;
     let refused = cluster.may_resume(now_ms()).await.unwrap_err();
     let said = refused.to_string();
-    assert!(matches!(refused, NotYet::OldCluster(_)) && said.contains("stop it"), "{said}");
+    assert!(said.starts_with("the old cluster still runs") && said.contains("stop it"), "{said}");
     assert!(said.contains("node 1") && said.contains(&addresses[0]), "{said}");
     assert!(!said.contains(&addresses[1]) && !said.contains(&addresses[2]), "{said}");
     // As `cluster restore --resume-at-epoch` asks, without a node.
     let config = client_config(&tls(&lab), ALPN_PEER).unwrap();
     let asked = ask_old_members(&restored.old_members, NEW, &config).await;
-    assert!(matches!(asked, Err(NotYet::OldCluster(_))), "{asked:?}");
-    assert!(matches!(cluster.may_resume(now_ms() - 3_600_000).await, Err(NotYet::Clock(_))));
+    assert!(asked.unwrap_err().to_string().starts_with("the old cluster still runs"));
+    let behind = cluster.may_resume(now_ms() - 3_600_000).await.unwrap_err();
+    assert!(behind.to_string().starts_with("the clock of this machine is behind"), "{behind}");
 
     // Somebody who takes the connection and says nothing of himself may be one of them.
     lab.stop(1).await;
     let stranger = tokio::net::TcpListener::bind(&addresses[0]).await.unwrap();
     let hangs_up = tokio::spawn(async move { while stranger.accept().await.is_ok() {} });
     let refused = cluster.may_resume(now_ms()).await.unwrap_err();
-    assert!(matches!(refused, NotYet::Unclear(_)) && refused.to_string().contains(&addresses[0]), "{refused}");
+    assert!(refused.to_string().starts_with("somebody answers where the old cluster was"), "{refused}");
+    assert!(refused.to_string().contains(&addresses[0]), "{refused}");
     hangs_up.abort();
     assert!(hangs_up.await.unwrap_err().is_cancelled());
     cluster.may_resume(now_ms()).await.unwrap();
@@ -241,5 +242,5 @@ async fn every_member_knows_what_one_disk_notes_of_the_restore() {
     }
     lab.stop(1).await;
     let refused = lab.cluster(2).may_resume(now_ms()).await.unwrap_err();
-    assert!(matches!(refused, NotYet::Silent { node: 1, .. }), "{refused}");
+    assert!(refused.to_string().contains("and node 1 does not answer"), "{refused}");
 }

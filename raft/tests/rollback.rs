@@ -4,7 +4,7 @@
 
 mod support;
 
-use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, OpenError, Role};
+use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, Role};
 use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -365,7 +365,10 @@ async fn a_disk_that_lost_what_names_it_does_not_start() {
         let (path, kept) = (lab.data_dir(one).join(file), lab.dir.path().join("kept"));
         std::fs::rename(&path, &kept).unwrap();
         let Err(error) = lab.try_start(one).await else { panic!("started without {file}") };
-        assert!(matches!(error, OpenError::DataDir(_)) && format!("{error:?}").contains(file), "{error:?}");
+        assert!(
+            error.to_string().starts_with("data directory refused") && error.to_string().contains(file),
+            "{error:?}"
+        );
         std::fs::rename(&kept, &path).unwrap();
     }
     // All three gone, as if the directory were from before: it gets a new name, which the membership does not know.
@@ -373,7 +376,7 @@ async fn a_disk_that_lost_what_names_it_does_not_start() {
         std::fs::remove_file(lab.data_dir(one).join(file)).unwrap();
     }
     let Err(error) = lab.try_start(one).await else { panic!("started under another name") };
-    assert!(matches!(error, OpenError::OtherDisk { .. }), "{error:?}");
+    assert!(error.to_string().contains("it is not the disk it was"), "{error:?}");
     assert!(error.to_string().contains("consigner cluster replace"), "{error}");
 }
 

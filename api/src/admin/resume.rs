@@ -42,7 +42,7 @@ pub(crate) async fn post(
         if !app.cluster.read(consigner_rules::State::awaiting_floor) {
             return Err(ApiError::Conflict("the cluster does not wait for a floor: its keys sign".to_owned()));
         }
-        app.cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(one_line(&why)))?;
+        app.cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(why.to_string()))?;
         let clock = app.key_floor.clock.as_deref();
         let resumption = app.cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
         let Resumption { epoch, floor, wait, ahead } =

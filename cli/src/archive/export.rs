@@ -270,7 +270,7 @@ fn of_segments(
     only: Option<BTreeSet<PublicKey>>,
 ) -> Result<Exported, ExportError> {
     let disk = match &place.data_dir {
-        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| one_line(&error)),
+        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string()),
         None => Err("a copy of segments alone has none".to_owned()),
     };
     let known = disk.as_ref().ok().map(|disk| disk.identity.genesis_validators_root);

@@ -13,7 +13,7 @@ use consigner_api::wire::path;
 use consigner_keys::backup::{BackupFileError, BackupPassphrase, decrypt, encrypt};
 use consigner_keys::secret_file::{Reading, SecretFile};
 use consigner_node::files::{self, PrivateFileError};
-use consigner_raft::{BackupSummary, Maxima, ReadBackupError, read_backup};
+use consigner_raft::{BackupSummary, Maxima, read_backup};
 use consigner_rules::State;
 use http::Method;
 use std::path::{Path, PathBuf};
@@ -102,12 +102,12 @@ pub(super) enum BackupFault {
         source: BackupFileError,
     },
     /// What is in it.
-    #[error("{}", path.display())]
+    #[error("{}: {reason}", path.display())]
     Content {
         /// The file, or who sent it.
         path: PathBuf,
         /// What is wrong with it.
-        source: ReadBackupError,
+        reason: consigner_base::error::Error,
     },
     /// The cluster.
     #[error(transparent)]
@@ -142,7 +142,7 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
     let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), OPERATE).await?.ok()?;
     let content = answer.response.body;
     let (summary, _) =
-        read_backup(&content).map_err(|source| BackupFault::Content { path: answer.url.into(), source })?;
+        read_backup(&content).map_err(|reason| BackupFault::Content { path: answer.url.into(), reason })?;
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
     let file = encrypted
         .map_err(|_| BackupFault::Panicked)?
@@ -160,7 +160,7 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
 fn verify(args: &VerifyArgs) -> Result<BackupSummary, BackupFault> {
     let content = open(&args.file, &read_passphrase(&args.passphrase_file)?)?;
     let (summary, _state): (_, State) =
-        read_backup(&content).map_err(|source| BackupFault::Content { path: args.file.clone(), source })?;
+        read_backup(&content).map_err(|reason| BackupFault::Content { path: args.file.clone(), reason })?;
     Ok(summary)
 }
 

@@ -37,7 +37,7 @@ use audit::NodeAudit;
 use consigner_api::App;
 use consigner_keys::Keyring;
 use consigner_net::DoorError;
-use consigner_raft::{Cluster, OpenError, PeerService};
+use consigner_raft::{Cluster, PeerService};
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::AuditError;
 use doors::{Behind, Doors, Serving, open_doors};
@@ -79,8 +79,8 @@ pub enum ServeError {
     #[error("the TLS files of the {0} door were not loaded")]
     NoTls(&'static str),
     /// The data must not be used, or Raft does not start.
-    #[error("the node's data")]
-    Open(#[from] OpenError),
+    #[error("the node's data: {0}")]
+    Open(consigner_base::error::Error),
     /// The audit cannot be written.
     #[error("the audit of this node")]
     Audit(#[from] AuditError),
@@ -128,7 +128,7 @@ impl Node {
         let parts = Parts::new(&config, secrets).await?;
         let readiness = Readiness::default();
         let options = cluster_options(&config, &parts, &readiness, &chain, on_fatal.clone());
-        let (cluster, peers) = Cluster::open(options).await?;
+        let (cluster, peers) = Cluster::open(options).await.map_err(ServeError::Open)?;
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
         let key_floor = key_floor(&config, &chain, archive);

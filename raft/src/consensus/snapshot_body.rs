@@ -2,12 +2,8 @@
 //!
 //! Version, checksum and total length are the snapshot file's; see [`consigner_storage::SnapshotStore`].
 
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::state::Record;
-
-/// The body ends inside a record.
-#[derive(Debug, thiserror::Error)]
-#[error("the snapshot body ends inside a record, at byte {0}")]
-pub struct Truncated(usize);
 
 /// Encodes records.
 pub fn encode(records: impl Iterator<Item = Record>) -> Vec<u8> {
@@ -26,16 +22,14 @@ pub fn encode(records: impl Iterator<Item = Record>) -> Vec<u8> {
 pub type KeyValue = (Vec<u8>, Vec<u8>);
 
 /// Decodes all records, or none.
-///
-/// # Errors
-/// [`Truncated`] when the body ends early.
-pub fn decode(body: &[u8]) -> Result<Vec<KeyValue>, Truncated> {
+pub fn decode(body: &[u8]) -> Result<Vec<KeyValue>, Error> {
     let mut rest = body;
     let mut records = Vec::new();
     while !rest.is_empty() {
         let at = body.len() - rest.len();
-        let (key, after) = field(rest).ok_or(Truncated(at))?;
-        let (value, after) = field(after).ok_or(Truncated(at))?;
+        let truncated = || format!("the snapshot body ends inside a record, at byte {at}");
+        let (key, after) = field(rest).with_context(truncated)?;
+        let (value, after) = field(after).with_context(truncated)?;
         records.push((key.to_vec(), value.to_vec()));
         rest = after;
     }

@@ -3,7 +3,7 @@
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{self, Entry, LogId, Proposal, TypeConfig};
 use crate::consensus::state_machine::{AppliedMeta, MachineParts, SharedState, StateMachine};
-use crate::disk::recover::{OpenError, recover};
+use crate::disk::recover::recover;
 use crate::types::{Member, OnFatal};
 use consigner_base::error::one_line;
 use consigner_rules::command::{Checkpoint, ClusterIdentity};
@@ -184,9 +184,9 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
     let before = names();
     for _ in 0..2 {
         let Err(error) = open() else { panic!("a state of unknown rules was used") };
-        let found = RULES_VERSION + 1;
-        assert!(matches!(error, OpenError::Record(CorruptRecord::NewerRules { found: is }) if is == found), "{error}");
-        assert!(one_line(&error).contains("run a newer binary"), "{}", one_line(&error));
+        let newer = CorruptRecord::NewerRules { found: RULES_VERSION + 1 };
+        assert_eq!(error.to_string(), format!("stored state cannot be read by this version: {newer}"));
+        assert!(error.to_string().contains("run a newer binary"), "{error}");
     }
     assert_eq!(names(), before, "nothing was set aside or rebuilt");
 }

@@ -2,84 +2,34 @@
 //!
 //! Nothing is repaired: what cannot be trusted is rebuilt from what can, or the start is refused.
 
-use crate::consensus::log_store;
 use crate::consensus::raft_types::{self, NOBODY, Vote};
-use crate::consensus::snapshot_body::{self, Truncated};
 use crate::consensus::state_machine::AppliedMeta;
+use crate::consensus::{log_store, snapshot_body};
 use crate::rejoin::incarnations::{PeerIncarnations, replacement_advice};
 use crate::rejoin::quorum::RejoinQuorum;
-use consigner_base::error::one_line;
-use consigner_rules::State;
-use consigner_rules::codec::{self, DecodeError};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::CorruptRecord;
-use consigner_storage::log::{Wal, WalError, WalOptions};
+use consigner_rules::{State, codec};
+use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::{
-    Boot, DataDir, DataDirError, NodeIdentity, Opened, Outbox, OutboxError, PastMarker, RealDisk, SnapshotError,
-    SnapshotStore, StartFacts, StartRefusal, StateError, StateStore, check_start,
+    Boot, DataDir, NodeIdentity, Opened, Outbox, PastMarker, RealDisk, SnapshotStore, StartFacts, StateStore,
+    check_start,
 };
 use std::path::Path;
 use std::sync::Arc;
 
-/// Why a node cannot take part.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The data directory is not this node's, or in use.
-    #[error("data directory refused")]
-    DataDir(#[from] DataDirError),
-    /// The log cannot be trusted.
-    #[error("log refused")]
-    Log(#[from] WalError),
-    /// The snapshots cannot be read.
-    #[error("snapshots refused")]
-    Snapshot(#[from] SnapshotError),
-    /// The state store cannot be used.
-    #[error("state store refused")]
-    State(#[from] StateError),
-    /// The directory of the outbox cannot be used. What is wrong with its files is no reason not to start.
-    #[error("outbox refused")]
-    Outbox(#[from] OutboxError),
-    /// Log, snapshot and state do not fit together.
-    #[error("this node must not start as who it was; replace it")]
-    Inconsistent(#[from] StartRefusal),
-    /// A state or snapshot, but no vote (nothing is ever applied without one), or an empty log that was not empty.
-    #[error("this node has a past but no vote in its log: the log was lost; replace this node")]
-    VoteMissing,
-    /// The first record of the log could not be prepared.
-    #[error("the marker of a past cannot be written")]
-    Past(#[source] std::io::Error),
-    /// Whether histories are still to be raised is not known.
-    #[error("the file floor-due of the data directory cannot be read")]
-    DueFloor(#[source] std::io::Error),
-    /// Something stored cannot be decoded by this binary.
-    #[error("stored data cannot be read by this version")]
-    Decode(#[from] DecodeError),
-    /// A stored record cannot be read.
-    #[error("stored state cannot be read by this version")]
-    Record(#[from] CorruptRecord),
-    /// The snapshot's body is damaged inside a valid checksum.
-    #[error("the snapshot cannot be read")]
-    SnapshotBody(#[from] Truncated),
-    /// The data are those of another network.
-    #[error(transparent)]
-    Network(#[from] crate::WrongNetwork),
-    /// The timers do not fit together.
-    #[error("raft timers: {0}")]
-    Timing(String),
-    /// The membership names another disk for this node.
-    #[error("node {node} was admitted with disk {admitted}, this is disk {found}: it is not the disk it was; {}", replacement_advice(*node))]
-    OtherDisk {
-        /// This node.
-        node: u64,
-        /// The incarnation in the membership.
-        admitted: String,
-        /// The directory's.
-        found: String,
-    },
-    /// openraft could not start.
-    #[error("raft could not start: {0}")]
-    Raft(String),
-}
+// What could not be used; the cause follows.
+const DATA_DIR: &str = "data directory refused";
+const LOG: &str = "log refused";
+const SNAPSHOTS: &str = "snapshots refused";
+const STORE: &str = "state store refused";
+const UNREADABLE_DATA: &str = "stored data cannot be read by this version";
+const UNREADABLE_STATE: &str = "stored state cannot be read by this version";
+
+/// Nothing is ever applied without a vote, and a log never becomes empty again.
+const VOTE_MISSING: &str = "this node has a past but no vote in its log: the log was lost; replace this node";
 
 /// Where segments lie in the data directory.
 const OUTBOX_DIR: &str = "archive";
@@ -111,64 +61,45 @@ pub struct Recovered {
 }
 
 /// Opens everything below `path` and checks it. Blocking: called before the node serves anything.
-pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOptions) -> Result<Recovered, OpenError> {
+pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOptions) -> Result<Recovered, Error> {
     let identity = NodeIdentity { node_id, cluster_id: cluster_id.0 };
-    let dir = DataDir::open(Arc::new(RealDisk), path, identity)?;
-    let wal = dir.open_wal(options)?;
-    let past = dir.past()?;
+    let dir = DataDir::open(Arc::new(RealDisk), path, identity).context(DATA_DIR)?;
+    let wal = dir.open_wal(options).context(LOG)?;
+    let past = dir.past().context(DATA_DIR)?;
     let empty = wal.vote().is_none() && wal.last().is_none();
     if past.is_written() && empty {
-        return Err(OpenError::VoteMissing);
+        bail!("{VOTE_MISSING}");
     }
     if !empty {
-        past.write().map_err(OpenError::Past)?;
+        past.write().context("the marker of a past cannot be written")?;
     }
-    let snapshots = dir.open_snapshots()?;
+    let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
     for damaged in snapshots.damaged() {
         tracing::error!(name = damaged.name, why = damaged.why, "damaged snapshot left aside");
     }
-    let (store, opened) = StateStore::open(&dir.state_dir())?;
-    let (store, base) = match opened {
-        Opened::Clean(loaded) => match verified(&loaded) {
-            // An empty store beside a log with a past is not clean but lost, between two steps of an earlier rebuild.
-            Ok((_, applied_meta)) if applied_meta.applied.is_none() && has_past(&wal, &snapshots) => {
-                tracing::warn!("the state store is empty; rebuilding from snapshot and log");
-                (store, None)
-            }
-            Ok(base) => (store, Some(base)),
-            Err(Unverified::Newer(newer)) => {
-                // As clean as it was found: a newer binary goes on from here.
-                store.close()?;
-                return Err(OpenError::Record(newer));
-            }
-            Err(Unverified::Damaged(reason)) => set_aside(store, reason)?,
-        },
-        Opened::Rebuild { reason, outbox_rows } => {
-            tracing::warn!(reason, outbox_rows, "state store set aside; rebuilding from snapshot and log");
-            (store, None)
-        }
-    };
+    let (store, base) = open_store(&dir, &wal, &snapshots)?;
     let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));
-    check_start(&facts)?;
+    check_start(&facts).context("this node must not start as who it was; replace it")?;
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
-        return Err(OpenError::VoteMissing);
+        bail!("{VOTE_MISSING}");
     }
-    let rebuilt = base.is_none();
     let (state, applied_meta) = match base {
         Some(base) => base,
-        None => rebuild(&store, &snapshots)?,
+        None => {
+            let rebuilt = rebuild(&store, &snapshots)?;
+            metrics::counter!("consigner_state_rebuilds_total").increment(1);
+            rebuilt
+        }
     };
-    if rebuilt {
-        metrics::counter!("consigner_state_rebuilds_total").increment(1);
-    }
     let wal = Arc::new(wal);
     let snapshots = Arc::new(snapshots);
     let store = Arc::new(store);
-    let outbox = Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(OUTBOX_DIR), cluster_id)?);
+    let outbox =
+        Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(OUTBOX_DIR), cluster_id).context("outbox refused")?);
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
     // Counted only once everything is found good: a start that is refused uses up no number.
-    let incarnations = Arc::new(PeerIncarnations::new(dir.peers()?));
-    let boot = dir.next_boot()?;
+    let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
+    let boot = dir.next_boot().context(DATA_DIR)?;
     let past = Arc::new(past);
     Ok(Recovered { dir, wal, past, snapshots, store, outbox, state, applied_meta, boot, incarnations, rejoin_quorum })
 }
@@ -179,14 +110,42 @@ fn rejoin_quorum(
     applied_meta: &AppliedMeta,
     wal: &Wal,
     incarnation: [u8; 16],
-) -> Result<RejoinQuorum, OpenError> {
-    let rejoin_quorum = RejoinQuorum::of(node, &applied_meta.membership, wal)?;
+) -> Result<RejoinQuorum, Error> {
+    let rejoin_quorum = RejoinQuorum::of(node, &applied_meta.membership, wal).context(LOG)?;
     let admitted = rejoin_quorum.incarnation(node).unwrap_or_default();
     let found = hex::encode(incarnation);
     if !admitted.is_empty() && admitted != found {
-        return Err(OpenError::OtherDisk { node, admitted: admitted.to_owned(), found });
+        let advice = replacement_advice(node);
+        bail!(
+            "node {node} was admitted with disk {admitted}, this is disk {found}: it is not the disk it was; {advice}"
+        );
     }
     Ok(rejoin_quorum)
+}
+
+/// The state store, and its state unless that must be rebuilt.
+fn open_store(dir: &DataDir, wal: &Wal, snapshots: &SnapshotStore) -> Result<(StateStore, Option<Base>), Error> {
+    let (store, opened) = StateStore::open(&dir.state_dir()).context(STORE)?;
+    Ok(match opened {
+        Opened::Clean(loaded) => match verified(&loaded) {
+            // An empty store beside a log with a past is not clean but lost, between two steps of an earlier rebuild.
+            Ok((_, applied_meta)) if applied_meta.applied.is_none() && has_past(wal, snapshots) => {
+                tracing::warn!("the state store is empty; rebuilding from snapshot and log");
+                (store, None)
+            }
+            Ok(base) => (store, Some(base)),
+            Err(Unverified::Newer(newer)) => {
+                // As clean as it was found: a newer binary goes on from here.
+                store.close().context(STORE)?;
+                return Err(newer).context(UNREADABLE_STATE);
+            }
+            Err(Unverified::Damaged(reason)) => set_aside(store, reason)?,
+        },
+        Opened::Rebuild { reason, outbox_rows } => {
+            tracing::warn!(reason, outbox_rows, "state store set aside; rebuilding from snapshot and log");
+            (store, None)
+        }
+    })
 }
 
 type Base = (State, AppliedMeta);
@@ -227,10 +186,41 @@ fn has_past(wal: &Wal, snapshots: &SnapshotStore) -> bool {
     wal.purged().is_some() || snapshots.latest_info().is_some_and(|info| info.position.is_some())
 }
 
-fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Base>), OpenError> {
+fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Base>), Error> {
     tracing::error!(reason, "state store set aside; rebuilding from snapshot and log");
-    let (store, _) = store.set_aside(reason)?;
+    let (store, _) = store.set_aside(reason).context(STORE)?;
     Ok((store, None))
+}
+
+/// Starts from the newest snapshot; openraft then applies the log behind it.
+fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, Error> {
+    let Some(snapshot) = snapshots.latest().context(SNAPSHOTS)? else { return Ok(Base::default()) };
+    let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_DATA)?;
+    let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be read")?;
+    let state = State::from_records(records.iter().map(|(key, value)| (key, value))).context(UNREADABLE_STATE)?;
+    let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership };
+    store.replace_all(records, codec::encode(&applied_meta), state.digest().0, []).context(STORE)?;
+    Ok((state, applied_meta))
+}
+
+/// Replaces, durably, the vote under which this node led by one for nobody in the next term.
+///
+/// openraft 0.9 would make it a leader again at once, in the old term, if the vote says that a quorum agreed.
+/// After a disk rollback it would propose new entries at old indexes, which followers skip by log id and acknowledge: a
+/// "quorum" without the record. An election compares logs first. The vote is for node 0, which no node is,
+/// so that it ranks below every real vote of that term: a successor elected meanwhile is not deposed by our return.
+pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
+    let Some(vote) = log_store::read_vote(wal).context(UNREADABLE_DATA)? else { return Ok(()) };
+    let leader = vote.leader_id();
+    // A candidate that lost has written no entry, and must not depose the winner.
+    let has_led =
+        vote.is_committed() || wal.last().is_some_and(|last| (last.term, last.node) == (leader.term, node_id));
+    if leader.node_id == node_id && has_led {
+        let nobody = Vote::new(leader.term + 1, NOBODY);
+        tracing::info!(old = %vote, new = %nobody, "this node led when it stopped; leading again needs an election");
+        log_store::save_vote(wal, &nobody).await.context(LOG)?;
+    }
+    Ok(())
 }
 
 fn facts(wal: &Wal, snapshots: &SnapshotStore, applied: Option<&raft_types::LogId>) -> StartFacts {
@@ -242,38 +232,4 @@ fn facts(wal: &Wal, snapshots: &SnapshotStore, applied: Option<&raft_types::LogI
         snapshot: snapshots.latest_info().and_then(|info| info.position),
         state: applied.map(raft_types::position),
     }
-}
-
-/// Starts from the newest snapshot; openraft then applies the log behind it.
-fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, OpenError> {
-    let Some(snapshot) = snapshots.latest()? else { return Ok(Base::default()) };
-    let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta)?;
-    let records = snapshot_body::decode(&snapshot.body)?;
-    let state = State::from_records(records.iter().map(|(key, value)| (key, value)))?;
-    let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership };
-    store.replace_all(records, codec::encode(&applied_meta), state.digest().0, [])?;
-    Ok((state, applied_meta))
-}
-
-/// Replaces, durably, the vote under which this node led by one for nobody in the next term.
-///
-/// openraft 0.9 would make it a leader again at once, in the old term, if the vote says that a quorum agreed.
-/// After a disk rollback it would propose new entries at old indexes, which followers skip by log id and acknowledge: a
-/// "quorum" without the record. An election compares logs first. The vote is for node 0, which no node is,
-/// so that it ranks below every real vote of that term: a successor elected meanwhile is not deposed by our return.
-///
-/// # Errors
-/// [`OpenError`] when the log fails.
-pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), OpenError> {
-    let Some(vote) = log_store::read_vote(wal)? else { return Ok(()) };
-    let leader = vote.leader_id();
-    // A candidate that lost has written no entry, and must not depose the winner.
-    let has_led =
-        vote.is_committed() || wal.last().is_some_and(|last| (last.term, last.node) == (leader.term, node_id));
-    if leader.node_id == node_id && has_led {
-        let nobody = Vote::new(leader.term + 1, NOBODY);
-        tracing::info!(old = %vote, new = %nobody, "this node led when it stopped; leading again needs an election");
-        log_store::save_vote(wal, &nobody).await?;
-    }
-    Ok(())
 }

@@ -8,7 +8,7 @@ use crate::consensus::log_store::{APPEND_BYTES_MAX, LogStore};
 use crate::consensus::raft_types::Raft;
 use crate::consensus::state_machine::{MachineParts, SharedState, StateMachine};
 use crate::disk::guard::DiskGuard;
-use crate::disk::recover::{self, OpenError, Recovered};
+use crate::disk::recover::{self, Recovered};
 use crate::due_floor::raise::raise_due_floor;
 use crate::due_floor::{DueFloor, FLOOR_DUE};
 use crate::election::placement;
@@ -28,16 +28,13 @@ use crate::peer::relay::lend_tunnels;
 use crate::peer::service::PeerService;
 use crate::peer::{Peers, wire};
 use crate::proposals::{Proposals, rules_version};
-use crate::rejoin::acked::AckedPositions;
-use crate::rejoin::completeness::Completeness;
-use crate::rejoin::guard::RejoinGuard;
 use crate::rejoin::quorum::RejoinQuorum;
 use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
 use crate::same_network::SameNetwork;
 use crate::tasks::Tasks;
 use crate::types::{Election, Member, Timing};
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, Error};
 use consigner_storage::LogPosition;
 use consigner_storage::log::WalOptions;
 use futures::FutureExt as _;
@@ -59,16 +56,13 @@ const SNAPSHOT_CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 const _: () = assert!(APPEND_BYTES_MAX < wire::BODY_BYTES_MAX / 2, "an append must fit a body with room to spare");
 
 impl Cluster {
-    /// Opens the node's data, checks it, starts Raft.
-    ///
-    /// # Errors
-    /// [`OpenError`] with the reason why this node must not take part.
-    pub fn open(options: ClusterOptions) -> BoxFuture<'static, Result<(Self, PeerService), OpenError>> {
+    /// Opens and checks the data directory, and starts Raft. An error says why this node must not take part.
+    pub fn open(options: ClusterOptions) -> BoxFuture<'static, Result<(Self, PeerService), Error>> {
         // Boxed here: otherwise each crate that opens a cluster, every test too, compiles openraft anew.
         Self::open_parts(options).boxed()
     }
 
-    async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), OpenError> {
+    async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), Error> {
         let config = Arc::new(raft_config(&options.timing, options.snapshot_every)?);
         let (mut recovered, same_network) = recover_checked(&options).await?;
         let shared = Arc::new(SharedState::new(std::mem::take(&mut recovered.state), recovered.applied_meta.clone()));
@@ -82,32 +76,19 @@ impl Cluster {
             boot: recovered.boot,
             lease: options.timing.lease,
         };
-        let incarnations = Arc::clone(&recovered.incarnations);
-        let acked = Arc::new(AckedPositions::new(recovered.rejoin_quorum.noted().clone()));
-        let rejoin_guard = Arc::new(RejoinGuard::new(recovered.rejoin_quorum.is_empty()));
-        let links = Links::new(
-            me.clone(),
-            options.peer_tls,
-            Arc::clone(&incarnations),
-            Arc::clone(&rejoin_guard),
-            &options.on_fatal,
-        );
-        let log = LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past));
-        let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&acked), log.flushed());
-        let raft = Raft::new(options.node_id, config, network, log, machine)
-            .await
-            .map_err(|error| OpenError::Raft(one_line(&error)))?;
-        // Closed, the rejoin guard keeps openraft's own timers from standing, too.
-        raft.runtime_config().elect(rejoin_guard.is_open() && options.timing.election == Election::Builtin);
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
-        let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at).map_err(OpenError::DueFloor)?;
-        let guard = PeerGuard::new(
-            me,
-            Arc::clone(&wal),
-            Arc::clone(&shared),
-            Arc::clone(&incarnations),
-            Arc::clone(&links.moved),
-        );
+        let rejoin = Rejoin::new(Arc::clone(&recovered.incarnations), &rejoin_quorum, options.timing.lease);
+        let incarnations = || Arc::clone(&rejoin.incarnations);
+        let links =
+            Links::new(me.clone(), options.peer_tls, incarnations(), Arc::clone(&rejoin.guard), &options.on_fatal);
+        let log = LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past));
+        let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&rejoin.acked), log.flushed());
+        let raft = Raft::new(options.node_id, config, network, log, machine).await.context("raft could not start")?;
+        // Closed, the rejoin guard keeps openraft's own timers from standing, too.
+        raft.runtime_config().elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
+        let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
+            .context("the file floor-due of the data directory cannot be read")?;
+        let guard = PeerGuard::new(me, Arc::clone(&wal), Arc::clone(&shared), incarnations(), Arc::clone(&links.moved));
         let consensus = Consensus { raft, wal, applied: shared };
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
@@ -119,12 +100,7 @@ impl Cluster {
             proposals: Proposals::start(&consensus, &links, &options.on_fatal),
             consensus,
             peers: Peers { links, guard },
-            rejoin: Rejoin {
-                guard: rejoin_guard,
-                incarnations,
-                acked,
-                completeness: Completeness::new(options.timing.lease),
-            },
+            rejoin,
             liveness: Liveness::new(options.node_id, options.timing),
             keyring: KeyringSync::new(options.on_settle),
             floor,
@@ -162,7 +138,7 @@ impl Cluster {
 }
 
 /// The node's past, if it is of this network, without a claim to lead.
-async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNetwork), OpenError> {
+async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNetwork), Error> {
     let recovered = recover_blocking(options).await?;
     match SameNetwork::open(options.network.clone(), &options.data_dir, &recovered.state) {
         Ok(network) => {
@@ -176,13 +152,13 @@ async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNet
     }
 }
 
-async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, OpenError> {
+async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, Error> {
     let path = options.data_dir.clone();
     let node_id = options.node_id;
     let cluster_id = options.cluster_id;
     let wal = WalOptions { on_fatal: Arc::clone(&options.on_fatal), ..WalOptions::default() };
     let recovered = tokio::task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal)).await;
-    recovered.unwrap_or_else(|error| Err(OpenError::Raft(format!("recovery panicked: {error}"))))
+    recovered.context("raft could not start: recovery panicked")?
 }
 
 fn machine_parts(
@@ -201,7 +177,7 @@ fn machine_parts(
     }
 }
 
-fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, OpenError> {
+fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
     let config = Config {
         cluster_name: "consigner".to_owned(),
         heartbeat_interval: millis(timing.heartbeat),
@@ -217,5 +193,5 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, OpenError
         purge_batch_size: 256,
         ..Config::default()
     };
-    config.validate().map_err(|error| OpenError::Timing(error.to_string()))
+    config.validate().context("raft timers")
 }

@@ -31,7 +31,9 @@ use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::completeness::Completeness;
 use crate::rejoin::guard::RejoinGuard;
 use crate::rejoin::incarnations::PeerIncarnations;
+use crate::rejoin::quorum::RejoinQuorum;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What decides whether this node and its peers may vote after a start.
 pub struct Rejoin {
@@ -39,6 +41,18 @@ pub struct Rejoin {
     pub incarnations: Arc<PeerIncarnations>,
     pub acked: Arc<AckedPositions>,
     pub completeness: Completeness,
+}
+
+impl Rejoin {
+    /// The guard starts closed, unless the disk knows no members to ask.
+    pub fn new(incarnations: Arc<PeerIncarnations>, quorum: &RejoinQuorum, lease: Duration) -> Self {
+        Self {
+            guard: Arc::new(RejoinGuard::new(quorum.is_empty())),
+            incarnations,
+            acked: Arc::new(AckedPositions::new(quorum.noted().clone())),
+            completeness: Completeness::new(lease),
+        }
+    }
 }
 
 #[cfg(test)]

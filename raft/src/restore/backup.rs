@@ -1,13 +1,14 @@
 //! The summary inside a backup, and reading a backup with every check that it allows.
 
-use consigner_rules::codec::{self, DecodeError};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::ClusterIdentity;
-use consigner_rules::state::CorruptRecord;
-use consigner_rules::{Epoch, Root, Slot, State};
-use consigner_storage::LogPosition;
-use consigner_storage::backup::{self, ContentError};
+use consigner_rules::{Epoch, Root, Slot, State, codec};
+use consigner_storage::{LogPosition, backup};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+const MISMATCH: &str = "the backup does not hold what it says about itself";
 
 /// What a backup says about itself; written into it, and compared with it when it is read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,43 +79,24 @@ impl Maxima {
     }
 }
 
-/// Why the content of a backup is not used.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadBackupError {
-    /// Damaged, or another form.
-    #[error(transparent)]
-    Content(#[from] ContentError),
-    /// The description cannot be decoded.
-    #[error("the description in the backup cannot be read by this version")]
-    Summary(#[from] DecodeError),
-    /// A record cannot be decoded, or asks for a newer binary.
-    #[error("a record in the backup cannot be read by this version")]
-    Record(#[from] CorruptRecord),
-    /// The parts do not belong together.
-    #[error("the backup does not hold what it says about itself: {0}")]
-    Mismatch(String),
-}
-
 /// Reads the content of a backup and compares it with what it says about itself.
-///
-/// # Errors
-/// [`ReadBackupError`]; nothing of a refused backup is used.
-pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), ReadBackupError> {
+pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
     let content = backup::decode(content)?;
-    let summary: BackupSummary = codec::decode(&content.meta)?;
-    let mismatch = |what: String| Err(ReadBackupError::Mismatch(what));
+    let summary: BackupSummary =
+        codec::decode(&content.meta).context("the description in the backup cannot be read by this version")?;
     if content.records.len() as u64 != summary.records {
-        return mismatch(format!("{} records instead of {}", content.records.len(), summary.records));
+        bail!("{MISMATCH}: {} records instead of {}", content.records.len(), summary.records);
     }
-    let state = State::from_records(content.records)?;
+    let state =
+        State::from_records(content.records).context("a record in the backup cannot be read by this version")?;
     if state.digest() != summary.digest {
-        return mismatch(format!("its records have digest {}, not {}", state.digest(), summary.digest));
+        bail!("{MISMATCH}: its records have digest {}, not {}", state.digest(), summary.digest);
     }
     if state.identity() != Some(&summary.identity) {
-        return mismatch("its records belong to another cluster".to_owned());
+        bail!("{MISMATCH}: its records belong to another cluster");
     }
     if Maxima::of(&state) != summary.maxima {
-        return mismatch("its greatest slots and epochs are others".to_owned());
+        bail!("{MISMATCH}: its greatest slots and epochs are others");
     }
     Ok((summary, state))
 }

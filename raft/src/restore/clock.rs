@@ -1,31 +1,23 @@
 //! Whether this machine's clock is behind what the old cluster has left: a floor that is reckoned from it is too low then.
 
+use consigner_base::bail;
+use consigner_base::error::Error;
 use consigner_base::time::format_ms;
 use consigner_storage::backup::Restored;
 
 /// Two machines' clocks may differ by this much, an Ethereum slot: far less than the margin of a floor.
 const CLOCKS_APART_MS: u64 = 12_000;
 
-/// The clock is behind.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the clock of this machine is behind: it shows {now}, but {newest_of} is of {newest}; set the clock and repeat (if it is \
-     right and the other one was ahead, wait until then)"
-)]
-pub struct ClockBehind {
-    /// By this machine's clock.
-    now: String,
-    /// The newest time that is known.
-    newest: String,
-    /// What shows it.
-    newest_of: String,
-}
-
 /// Compares the clock with the newest time that any source shows.
-pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), ClockBehind> {
+pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
     let Restored { newest_ms, newest_of, .. } = restored;
     if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {
         return Ok(());
     }
-    Err(ClockBehind { now: format_ms(now_ms), newest: format_ms(*newest_ms), newest_of: newest_of.clone() })
+    bail!(
+        "the clock of this machine is behind: it shows {}, but {newest_of} is of {}; set the clock and repeat (if it is \
+         right and the other one was ahead, wait until then)",
+        format_ms(now_ms),
+        format_ms(*newest_ms)
+    )
 }

@@ -5,6 +5,8 @@
 
 use super::source::{Source, SourceKind};
 use crate::restore::backup::Maxima;
+use consigner_base::bail;
+use consigner_base::error::Error;
 use consigner_rules::command::{ClusterIdentity, DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, CommandBatch, HistoryImport, Outcome, PublicKey, Root, State};
@@ -91,53 +93,8 @@ pub struct SourceReport {
     pub raised: u64,
 }
 
-/// Why sources are not put together.
-#[derive(Debug, thiserror::Error)]
-pub enum MergeError {
-    /// Nothing at all.
-    #[error(
-        "there is neither a backup nor a survivor, an archive or an interchange file: name everything that is left"
-    )]
-    NoSource,
-    /// Sources of two clusters.
-    #[error("{other} belongs to cluster {found}, {first} to cluster {expected}; restore one cluster at a time")]
-    OtherCluster {
-        /// The first source.
-        first: String,
-        /// Its cluster.
-        expected: ClusterId,
-        /// The one that does not fit.
-        other: String,
-        /// Its cluster.
-        found: ClusterId,
-    },
-    /// Sources of two chains.
-    #[error("{other} signs for the chain {found}, {first} for {expected}")]
-    OtherChain {
-        /// The first source.
-        first: String,
-        /// Its genesis validators root.
-        expected: Root,
-        /// The one that does not fit.
-        other: String,
-        /// Its genesis validators root.
-        found: Root,
-    },
-    /// A bug: said rather than restored from.
-    #[error("the history of {name} was not merged: {why}")]
-    NotMerged {
-        /// The source.
-        name: String,
-        /// What the state answered.
-        why: String,
-    },
-}
-
 /// Puts all sources together. Without a backup or a survivor there are histories, and no keys.
-///
-/// # Errors
-/// [`MergeError`]; nothing is used in part.
-pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, MergeError> {
+pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, Error> {
     check_alike(&sources)?;
     // In the order of the log; one that carries another digest comes last, a survivor before a backup of its position.
     sources.sort_by_key(|source| {
@@ -152,7 +109,11 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
             restored.merge(base.restored);
             (base.state, Some(base.identity), vec![report])
         }
-        None if records.is_empty() => return Err(MergeError::NoSource),
+        None if records.is_empty() => {
+            bail!(
+                "there is neither a backup nor a survivor, an archive or an interchange file: name everything that is left"
+            )
+        }
         None => {
             let identity = records.iter().find_map(|records| records.identity.clone());
             (without_keys(identity.clone()), identity, Vec::new())
@@ -209,22 +170,23 @@ fn without_keys(identity: Option<ClusterIdentity>) -> State {
     state
 }
 
-fn check_alike(sources: &[Source]) -> Result<(), MergeError> {
+fn check_alike(sources: &[Source]) -> Result<(), Error> {
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
-    for other in others {
-        let expected = &first.identity;
-        let found = &other.identity;
-        let first = first.name.clone();
-        let other = other.name.clone();
+    let Source { name: first, identity: expected, .. } = first;
+    for Source { name: other, identity: found, .. } in others {
         if found.cluster_id != expected.cluster_id {
-            let expected = expected.cluster_id;
-            let found = found.cluster_id;
-            return Err(MergeError::OtherCluster { first, expected, other, found });
+            bail!(
+                "{other} belongs to cluster {}, {first} to cluster {}; restore one cluster at a time",
+                found.cluster_id,
+                expected.cluster_id
+            );
         }
         if found.genesis_validators_root != expected.genesis_validators_root {
-            let expected = expected.genesis_validators_root;
-            let found = found.genesis_validators_root;
-            return Err(MergeError::OtherChain { first, expected, other, found });
+            bail!(
+                "{other} signs for the chain {}, {first} for {}",
+                found.genesis_validators_root,
+                expected.genesis_validators_root
+            );
         }
     }
     Ok(())
@@ -266,13 +228,13 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
 }
 
 /// Merges by the very rule by which an import is merged. Returns how many histories rose.
-fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result<u64, MergeError> {
+fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result<u64, Error> {
     let commands: Vec<Command> = histories.into_iter().map(Command::ImportHistory).collect();
     let applied = state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
     let mut raised = 0;
     for outcome in &applied.outcomes {
         let Outcome::HistoryMerged { raised: rose, .. } = outcome else {
-            return Err(MergeError::NotMerged { name: name.to_owned(), why: format!("{outcome:?}") });
+            bail!("the history of {name} was not merged: {outcome:?}");
         };
         raised += u64::from(*rose);
     }
@@ -284,18 +246,14 @@ fn report(source: &Source, base: bool, raised: u64) -> SourceReport {
         SourceKind::Backup => "backup",
         SourceKind::Survivor => "survivor",
     };
-    let Source { name, position, uncommitted, .. } = source;
-    let name = name.clone();
-    let position = *position;
-    let uncommitted = *uncommitted;
     SourceReport {
-        name,
+        name: source.name.clone(),
         kind,
         base,
         diverged: source.diverged.is_some(),
-        position,
+        position: source.position,
         newest_ms: source.restored.newest_ms,
-        uncommitted,
+        uncommitted: source.uncommitted,
         maxima: source.maxima(),
         raised,
     }

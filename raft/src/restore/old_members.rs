@@ -5,9 +5,10 @@ use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::link::channel_to;
 use crate::peer::wire;
-use crate::restore::{ClockBehind, check_clock};
+use crate::restore::check_clock;
 use bytes::Bytes;
-use consigner_base::error::one_line;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
@@ -21,44 +22,6 @@ use tokio::net::TcpStream;
 
 /// How long one node may take to answer, the connection included.
 const DEADLINE: Duration = Duration::from_secs(3);
-
-/// Why a restored cluster must not sign yet.
-#[derive(Debug, thiserror::Error)]
-pub enum NotYet {
-    /// A floor would be too low.
-    #[error(transparent)]
-    Clock(#[from] ClockBehind),
-    /// Its nodes hold the same keys.
-    #[error(
-        "the old cluster still runs: {0}. It holds the same keys: stop it for good, revoke its access to the sealer, and \
-         repeat"
-    )]
-    OldCluster(String),
-    /// It may be a node of the old cluster.
-    #[error(
-        "somebody answers where the old cluster was, and it cannot be told who: {0}. Stop a node of the old cluster for good; \
-         if it is none, keep this machine from reaching that address; then repeat"
-    )]
-    Unclear(String),
-    /// It may know what the restore knew.
-    #[error("the restore left a note on one node, and node {node} does not answer: start it and repeat")]
-    Silent {
-        /// The member.
-        node: u64,
-        /// Why it does not.
-        #[source]
-        source: CallError,
-    },
-    /// It would refuse the floor that the others take.
-    #[error(
-        "some validators have records above the floor, and node {0} does not answer or runs a version that cannot resume \
-         then: start it, upgrade it or remove it, and repeat"
-    )]
-    OldVersion(u64),
-    /// The note is there and no help.
-    #[error("what the restore noted in the data directory (`restored`) cannot be read")]
-    Note(#[from] io::Error),
-}
 
 /// What is at the address of an old member.
 enum Found {
@@ -74,7 +37,7 @@ pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
     new: ClusterId,
     tls: &Arc<ClientConfig>,
-) -> Result<(), NotYet> {
+) -> Result<(), Error> {
     let asked = members.iter().map(|member| ask(member, new, tls));
     let mut old = Vec::new();
     let mut unclear = Vec::new();
@@ -86,9 +49,20 @@ pub async fn ask_old_members(
         }
     }
     if !old.is_empty() {
-        return Err(NotYet::OldCluster(old.join(", ")));
+        bail!(
+            "the old cluster still runs: {}. It holds the same keys: stop it for good, revoke its access to the sealer, and \
+             repeat",
+            old.join(", ")
+        );
     }
-    if unclear.is_empty() { Ok(()) } else { Err(NotYet::Unclear(unclear.join(", "))) }
+    if !unclear.is_empty() {
+        bail!(
+            "somebody answers where the old cluster was, and it cannot be told who: {}. Stop a node of the old cluster for \
+             good; if it is none, keep this machine from reaching that address; then repeat",
+            unclear.join(", ")
+        );
+    }
+    Ok(())
 }
 
 async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Found {
@@ -128,7 +102,7 @@ async fn connect(address: &str) -> Option<TcpStream> {
 
 impl Cluster {
     /// Whether anything that the restore knew speaks against signing again; to be asked before the floor is proposed.
-    pub async fn may_resume(&self, now_ms: u64) -> Result<(), NotYet> {
+    pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
         // A cluster that an older binary restored has no note.
         let Some(restored) = self.restored().await? else { return Ok(()) };
         check_clock(&restored, now_ms)?;
@@ -138,10 +112,14 @@ impl Cluster {
 
     /// Whether every member takes a floor that lies below a history. Versions that do not tell their network refuse one, and
     /// their state would part from the others'.
-    pub async fn may_resume_below_histories(&self) -> Result<(), NotYet> {
+    pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
         let mut members = self.cluster_status().await.into_iter();
         let old = members.find(|(_, status)| !status.as_ref().is_ok_and(|status| status.description.network.is_some()));
-        old.map_or(Ok(()), |(node, _)| Err(NotYet::OldVersion(node)))
+        let Some((node, _)) = old else { return Ok(()) };
+        bail!(
+            "some validators have records above the floor, and node {node} does not answer or runs a version that cannot \
+             resume then: start it, upgrade it or remove it, and repeat"
+        )
     }
 
     /// What this node's disk says of the restore.
@@ -153,8 +131,11 @@ impl Cluster {
     }
 
     /// The note lies on the node that the restore made: this one, or another that is asked.
-    async fn restored(&self) -> Result<Option<Restored>, NotYet> {
-        if let Some(restored) = self.restored_here().await? {
+    async fn restored(&self) -> Result<Option<Restored>, Error> {
+        let here = self.restored_here().await;
+        if let Some(restored) =
+            here.context("what the restore noted in the data directory (`restored`) cannot be read")?
+        {
             return Ok(Some(restored));
         }
         let mut members = self.consensus.applied_members();
@@ -168,9 +149,12 @@ impl Cluster {
                 Ok(Some(restored)) => return Ok(Some(restored)),
                 // An older binary does not know the call, and has no note.
                 Ok(None) | Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => {}
-                Err(source) => silent = Some(NotYet::Silent { node, source }),
+                Err(error) => silent = Some((node, error)),
             }
         }
-        silent.map_or(Ok(None), Err)
+        let Some((node, error)) = silent else { return Ok(None) };
+        Err(error).with_context(|| {
+            format!("the restore left a note on one node, and node {node} does not answer: start it and repeat")
+        })
     }
 }

@@ -4,17 +4,16 @@
 //! that the last ones were committed, and signed.
 
 use crate::consensus::raft_types::{self, SnapshotMeta};
-use crate::consensus::snapshot_body::{self, Truncated};
-use crate::restore::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
+use crate::consensus::snapshot_body;
+use crate::restore::backup::{BackupSummary, Maxima, read_backup};
 use crate::types::Member;
-use consigner_rules::codec::{self, DecodeError};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::{Checkpoint, ClusterIdentity};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::state::CorruptRecord;
-use consigner_rules::{CommandBatch, Root, State};
-use consigner_storage::backup::{OldMember, Restored, Survivor, SurvivorError};
-use consigner_storage::log::WalError;
-use consigner_storage::{LogPosition, SnapshotError};
+use consigner_rules::{CommandBatch, Root, State, codec};
+use consigner_storage::LogPosition;
+use consigner_storage::backup::{OldMember, Restored, Survivor};
 use openraft::{EntryPayload, Membership};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -62,66 +61,9 @@ pub struct Divergence {
     pub there: Root,
 }
 
-/// Why a source is not used. None of them is, then: nothing is restored from what is left over.
-#[derive(Debug, thiserror::Error)]
-pub enum SourceError {
-    /// The backup.
-    #[error(transparent)]
-    Backup(#[from] ReadBackupError),
-    /// The directory.
-    #[error(transparent)]
-    Survivor(#[from] SurvivorError),
-    /// The log cannot be read back.
-    #[error("the log cannot be read")]
-    Log(#[from] WalError),
-    /// The snapshot cannot be read back.
-    #[error("the snapshot cannot be read")]
-    Snapshot(#[from] SnapshotError),
-    /// The snapshot's body is damaged inside a valid checksum.
-    #[error("the snapshot cannot be decoded")]
-    Body(#[from] Truncated),
-    /// A record of the snapshot.
-    #[error("the snapshot holds a record that this version cannot read")]
-    Record(#[from] CorruptRecord),
-    /// An entry of the log.
-    #[error("the log holds an entry that this version cannot read")]
-    Entry(#[from] DecodeError),
-    /// An entry that a newer binary wrote.
-    #[error("the log asks for a newer version")]
-    TooNew(#[from] consigner_rules::state::TooNew),
-    /// Damaged snapshots, or a lost front of the log.
-    #[error("the log begins at index {first}, and no sound snapshot leads there (the newest ends at {snapshot:?})")]
-    Gap {
-        /// Index of the first entry.
-        first: u64,
-        /// Where the newest sound snapshot ends.
-        snapshot: Option<u64>,
-    },
-    /// The log and the state that it makes do not fit.
-    #[error(
-        "{0}: snapshot or log was altered, or that leader was wrong. If its last records are nowhere else, name it with \
-         --accept-digest-of, too: its histories count then"
-    )]
-    Diverged(Divergence),
-    /// It was restored itself.
-    #[error("its note of that restore (`restored`) cannot be read")]
-    Note(#[source] std::io::Error),
-    /// It never was part of a cluster.
-    #[error("it holds no cluster: its node was never initialised, or its log is empty")]
-    Empty,
-    /// Its marker names one cluster and its state another.
-    #[error("its marker names cluster {marker}, its state cluster {state}")]
-    TwoClusters {
-        /// By the marker.
-        marker: ClusterId,
-        /// By the state.
-        state: ClusterId,
-    },
-}
-
 impl Source {
     /// The content of a backup, decrypted.
-    pub fn from_backup(name: &str, content: &[u8]) -> Result<(Self, BackupSummary), SourceError> {
+    pub fn from_backup(name: &str, content: &[u8]) -> Result<(Self, BackupSummary), Error> {
         let (summary, state) = read_backup(content)?;
         let identity = summary.identity.clone();
         let name = name.to_owned();
@@ -133,19 +75,26 @@ impl Source {
     }
 
     /// The data directory of a node that is stopped. Reads only.
-    pub fn from_survivor(dir: &Path) -> Result<Self, SourceError> {
+    pub fn from_survivor(dir: &Path) -> Result<Self, Error> {
         let source = Self::from_diverged_survivor(dir)?;
-        source.diverged.map_or(Ok(source), |diverged| Err(SourceError::Diverged(diverged)))
+        let Some(diverged) = source.diverged else { return Ok(source) };
+        bail!(
+            "{diverged}: snapshot or log was altered, or that leader was wrong. If its last records are nowhere else, name \
+             it with --accept-digest-of, too: its histories count then"
+        )
     }
 
     /// As [`Source::from_survivor`], but one whose log carries another digest counts, too.
-    pub fn from_diverged_survivor(dir: &Path) -> Result<Self, SourceError> {
+    pub fn from_diverged_survivor(dir: &Path) -> Result<Self, Error> {
         let survivor = Survivor::open(dir)?;
         let Replayed { state, position, members, newest_ms, diverged } = replay(&survivor)?;
-        let identity = state.identity().cloned().ok_or(SourceError::Empty)?;
+        let identity = state
+            .identity()
+            .cloned()
+            .context("it holds no cluster: its node was never initialised, or its log is empty")?;
         let marker = ClusterId(survivor.identity.cluster_id);
         if identity.cluster_id != marker {
-            return Err(SourceError::TwoClusters { marker, state: identity.cluster_id });
+            bail!("its marker names cluster {marker}, its state cluster {}", identity.cluster_id);
         }
         let committed = survivor.wal.committed().map_or(0, |committed| committed.index);
         let uncommitted = position.map_or(0, |last| last.index.saturating_sub(committed));
@@ -155,7 +104,8 @@ impl Source {
         let mut restored = note(&name, marker, newest_ms, members);
         if state.awaiting_floor() {
             // It was restored and never signed: nobody has asked yet whether the cluster before it is gone.
-            restored.merge(Restored::read(dir).map_err(SourceError::Note)?.unwrap_or_default());
+            let earlier = Restored::read(dir).context("its note of that restore (`restored`) cannot be read")?;
+            restored.merge(earlier.unwrap_or_default());
         }
         Ok(Self { name, kind: SourceKind::Survivor, identity, position, uncommitted, state, restored, diverged })
     }
@@ -169,6 +119,8 @@ impl Source {
 
 /// Digests of past indexes, to compare with those that proposers wrote: far more than entries are in flight.
 const DIGESTS_KEPT: usize = 4_096;
+
+const UNREADABLE_ENTRY: &str = "the log holds an entry that this version cannot read";
 
 /// Payload bytes read from the log at one time.
 const READ_BYTES: usize = 8 << 20;
@@ -186,16 +138,20 @@ struct Replayed {
 }
 
 impl Replayed {
-    fn of_snapshot(survivor: &Survivor) -> Result<Self, SourceError> {
-        let Some(snapshot) = survivor.snapshots.latest()? else { return Ok(Self::default()) };
-        let state = State::from_records(snapshot_body::decode(&snapshot.body)?)?;
-        let meta: SnapshotMeta = codec::decode(&snapshot.meta)?;
+    fn of_snapshot(survivor: &Survivor) -> Result<Self, Error> {
+        let Some(snapshot) = survivor.snapshots.latest().context("the snapshot cannot be read")? else {
+            return Ok(Self::default());
+        };
+        let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be decoded")?;
+        let state =
+            State::from_records(records).context("the snapshot holds a record that this version cannot read")?;
+        let meta: SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_ENTRY)?;
         let members = addresses(meta.last_membership.membership());
         Ok(Self { state, position: snapshot.info.position, members, ..Self::default() })
     }
 
-    fn apply(&mut self, batch: &CommandBatch, digests: &BTreeMap<u64, Root>) -> Result<(), SourceError> {
-        State::knows(batch)?;
+    fn apply(&mut self, batch: &CommandBatch, digests: &BTreeMap<u64, Root>) -> Result<(), Error> {
+        State::knows(batch).context("the log asks for a newer version")?;
         self.diverged = self.diverged.or_else(|| compare(digests, batch));
         self.newest_ms = self.newest_ms.max(batch.proposed_at_ms);
         self.state.apply(batch);
@@ -204,31 +160,36 @@ impl Replayed {
 }
 
 /// Snapshot, then the whole log.
-fn replay(survivor: &Survivor) -> Result<Replayed, SourceError> {
+fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     let mut replayed = Replayed::of_snapshot(survivor)?;
     let covered = replayed.position;
     let snapshot = covered.map(|position| position.index);
+    let gap = |first: u64| {
+        Error::new(format!(
+            "the log begins at index {first}, and no sound snapshot leads there (the newest ends at {snapshot:?})"
+        ))
+    };
     if let Some(first) = survivor.wal.first().map(|first| first.index)
         && first > snapshot.map_or(0, |snapshot| snapshot.saturating_add(1))
     {
-        return Err(SourceError::Gap { first, snapshot });
+        return Err(gap(first));
     }
     if survivor.wal.first().is_none()
         && let Some(purged) = survivor.wal.purged().filter(|purged| Some(purged.index) > snapshot)
     {
-        return Err(SourceError::Gap { first: purged.index.saturating_add(1), snapshot });
+        return Err(gap(purged.index.saturating_add(1)));
     }
     let mut digests = BTreeMap::new();
     let mut next = snapshot.map_or(0, |snapshot| snapshot.saturating_add(1));
     loop {
-        let entries = survivor.wal.read(next.., READ_BYTES)?;
+        let entries = survivor.wal.read(next.., READ_BYTES).context("the log cannot be read")?;
         let Some((last, _)) = entries.last() else { return Ok(replayed) };
         next = last.index.saturating_add(1);
         // Behind an installed snapshot, entries may be left that lost an election: of an older leader than what is known
         // to be agreed, they never were and never will be.
         let lost = |at: &LogPosition| covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node));
         for (at, bytes) in entries.iter().filter(|(at, _)| !lost(at)) {
-            match raft_types::decode_entry(at, bytes)?.payload {
+            match raft_types::decode_entry(at, bytes).context(UNREADABLE_ENTRY)?.payload {
                 EntryPayload::Normal(proposal) => replayed.apply(&proposal.0, &digests)?,
                 EntryPayload::Membership(membership) => replayed.members = addresses(&membership),
                 EntryPayload::Blank => {}

@@ -1,6 +1,6 @@
 //! What a survivor's disk leads to: snapshot, the whole log behind it, and nothing that does not fit.
 
-use super::{Divergence, Source, SourceError};
+use super::Source;
 use crate::consensus::raft_types::{self, Entry, Proposal, SnapshotMeta};
 use crate::consensus::snapshot_body;
 use consigner_rules::command::{Checkpoint, ClusterIdentity, HistoryImport, ImportedBlock};
@@ -70,6 +70,10 @@ fn slot(source: &Source) -> Option<u64> {
     source.maxima().slot
 }
 
+fn refusal(dir: &std::path::Path) -> String {
+    Source::from_survivor(dir).unwrap_err().to_string()
+}
+
 #[test]
 fn the_whole_log_counts_agreed_or_not() {
     let dir = tempfile::tempdir().unwrap();
@@ -118,8 +122,8 @@ fn a_log_that_no_snapshot_leads_to_is_refused() {
         let wal = data.open_wal(WalOptions::default()).unwrap();
         written(|done| wal.purge(at(purged), done));
         drop((wal, data));
-        let refused = Source::from_survivor(dir.path());
-        assert!(matches!(refused, Err(SourceError::Gap { .. })), "{snapshot:?} {purged}: {refused:?}");
+        let refused = refusal(dir.path());
+        assert!(refused.contains("no sound snapshot leads there"), "{snapshot:?} {purged}: {refused:?}");
     }
 }
 
@@ -138,9 +142,9 @@ fn a_state_that_is_not_the_proposers_is_refused() {
     batches[6].checkpoint = Some(Checkpoint { index: 5, digest: Root([1; 32]) });
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &batches, 6, None));
-    let refused = Source::from_survivor(dir.path());
-    assert!(matches!(refused, Err(SourceError::Diverged(Divergence { index: 5, .. }))), "{refused:?}");
-    assert!(refused.unwrap_err().to_string().contains("--accept-digest-of"));
+    let refused = refusal(dir.path());
+    assert!(refused.starts_with("after index 5 the state has digest"), "{refused:?}");
+    assert!(refused.contains("--accept-digest-of"));
     // By the operator's word its histories count, to the last entry.
     let source = Source::from_diverged_survivor(dir.path()).unwrap();
     assert_eq!((source.diverged.unwrap().index, slot(&source), source.position), (5, Some(50), Some(at(6))));
@@ -150,12 +154,12 @@ fn a_state_that_is_not_the_proposers_is_refused() {
 fn a_disk_without_a_cluster_of_another_or_of_the_future_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &[], 0, None));
-    assert!(matches!(Source::from_survivor(dir.path()), Err(SourceError::Empty)));
+    assert!(refusal(dir.path()).starts_with("it holds no cluster"));
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &[born(ClusterId([2; 16]))], 0, None));
-    assert!(matches!(Source::from_survivor(dir.path()), Err(SourceError::TwoClusters { .. })));
+    assert!(refusal(dir.path()).starts_with("its marker names cluster"));
     let dir = tempfile::tempdir().unwrap();
     let future = batch(vec![Command::RaiseRules { version: u32::MAX }]);
     drop(disk(dir.path(), &[born(CLUSTER), future], 1, None));
-    assert!(matches!(Source::from_survivor(dir.path()), Err(SourceError::TooNew(_))));
+    assert!(refusal(dir.path()).starts_with("the log asks for a newer version"));
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::restore::backup::{BackupSummary, Maxima, ReadBackupError, read_backup};
+use crate::restore::backup::{BackupSummary, Maxima, read_backup};
 use crate::types::Member;
 use consigner_rules::command::{
     ClusterIdentity, DataKey, Floor, HistoryImport, ImportedAttestation, ImportedBlock, SignIntent,
@@ -100,6 +100,12 @@ fn content(summary: &BackupSummary, state: &State) -> Vec<u8> {
     encode(&codec::encode(summary), state.records().map(|record| (record.key, record.value)))
 }
 
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: consigner_base::error::Result<T>, reason: &str) {
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains(reason), "{error}");
+}
+
 #[test]
 fn a_backup_that_is_not_what_it_says_is_refused() {
     let mut state = born();
@@ -107,9 +113,9 @@ fn a_backup_that_is_not_what_it_says_is_refused() {
     let good = summary(&state);
     let (read, found) = read_backup(&content(&good, &state)).unwrap();
     assert_eq!((read, found.digest()), (good.clone(), state.digest()));
-    let refused = |summary: BackupSummary, state: &State| match read_backup(&content(&summary, state)) {
-        Err(ReadBackupError::Mismatch(why)) => why,
-        other => panic!("{other:?}"),
+    let refused = |summary: BackupSummary, state: &State| {
+        let error = read_backup(&content(&summary, state)).unwrap_err().to_string();
+        error.strip_prefix("the backup does not hold what it says about itself").unwrap().to_owned()
     };
     // The newest records are missing: the count and the checksum of the file fit, the state does not.
     let older = born();
@@ -252,13 +258,13 @@ fn sources_of_another_cluster_or_chain_are_refused() {
     let mut other = State::default();
     apply(&mut other, vec![Command::Initialise(identity(NEW))]);
     let refused = combine(vec![source("a", 1, 1, born()), source("b", 1, 1, other)], Vec::new());
-    assert!(matches!(refused, Err(MergeError::OtherCluster { .. })), "{refused:?}");
+    assert_refused(refused, "restore one cluster at a time");
     let mut other = State::default();
     let identity = ClusterIdentity { genesis_validators_root: Root([8; 32]), ..identity(OLD) };
     apply(&mut other, vec![Command::Initialise(identity)]);
     let refused = combine(vec![source("a", 1, 1, born()), source("b", 1, 1, other)], Vec::new());
-    assert!(matches!(refused, Err(MergeError::OtherChain { .. })), "{refused:?}");
-    assert!(matches!(combine(Vec::new(), Vec::new()), Err(MergeError::NoSource)));
+    assert_refused(refused, "signs for the chain");
+    assert_refused(combine(Vec::new(), Vec::new()), "there is neither a backup nor a survivor");
 }
 
 /// Epoch 500 of [`clock`] has just begun.
@@ -341,16 +347,16 @@ fn only_an_empty_place_is_written_to() {
     let node = NewNode { node_id: 1, cluster_id: NEW, member: Member::default(), data_dir: data_dir.clone() };
     std::fs::create_dir(&data_dir).unwrap();
     std::fs::write(data_dir.join("notes"), "mine").unwrap();
-    assert!(matches!(write(&node, &state, &Restored::default()), Err(WriteError::NotEmpty { .. })));
+    assert_refused(write(&node, &state, &Restored::default()), "is not empty");
     assert_eq!(std::fs::read_dir(&data_dir).unwrap().count(), 1, "nothing was written");
     std::fs::remove_file(data_dir.join("notes")).unwrap();
     std::fs::create_dir(data_dir.join("lost+found")).unwrap();
     write(&node, &state, &Restored::default()).unwrap();
     let again = write(&node, &state, &Restored::default());
-    assert!(matches!(again, Err(WriteError::NotEmpty { .. })), "{again:?}");
+    assert_refused(again, "is not empty");
     let lock = consigner_storage::Disk::lock(&consigner_storage::RealDisk, &data_dir.join("lock")).unwrap();
     assert!(lock.is_some());
-    assert!(matches!(check_vacant(&data_dir), Err(WriteError::InUse(_))));
+    assert_refused(check_vacant(&data_dir), "is in use by a running node");
     drop(lock);
     // What was written is what a later restore would read from this node's disk.
     let read = Source::from_survivor(&data_dir).unwrap();
@@ -396,7 +402,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
         let refused = opened.unwrap_err();
         assert!(matches!(refused, DataDirError::Unfinished(_)), "{made} {moved}: {refused}");
         assert!(refused.to_string().contains("empty this directory and repeat"), "{refused}");
-        assert!(matches!(check_vacant(&killed), Err(WriteError::DataDir(DataDirError::Unfinished(_)))));
+        assert_refused(check_vacant(&killed), &DataDirError::Unfinished(killed.clone()).to_string());
     }
 }
 

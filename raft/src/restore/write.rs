@@ -6,15 +6,16 @@
 use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
 use crate::consensus::snapshot_body;
 use crate::types::Member;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{State, codec};
 use consigner_storage::backup::Restored;
 use consigner_storage::identity::{RESTORING, holds_unfinished_restore};
 use consigner_storage::log::{Done, WalError, WalOptions};
-use consigner_storage::{DataDir, DataDirError, Disk as _, LogPosition, NodeIdentity, RealDisk, SnapshotError};
+use consigner_storage::{DataDir, DataDirError, Disk as _, LogPosition, NodeIdentity, RealDisk};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,41 +32,6 @@ pub struct NewNode {
     pub data_dir: PathBuf,
 }
 
-/// Why the data directory was not made.
-#[derive(Debug, thiserror::Error)]
-pub enum WriteError {
-    /// A node runs on it.
-    #[error("{} is in use by a running node; a restore makes a new data directory", .0.display())]
-    InUse(PathBuf),
-    /// Something lies there.
-    #[error("{} is not empty (it holds {found}); a restore makes a new data directory, and overwrites none", .dir.display())]
-    NotEmpty {
-        /// The directory.
-        dir: PathBuf,
-        /// One of its entries.
-        found: String,
-    },
-    /// The file system failed.
-    #[error("{}: {action} failed", .dir.display())]
-    Io {
-        /// The directory.
-        dir: PathBuf,
-        /// What was being done.
-        action: &'static str,
-        /// The operating system's error.
-        source: io::Error,
-    },
-    /// The directory.
-    #[error(transparent)]
-    DataDir(#[from] DataDirError),
-    /// The snapshot.
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-    /// The log.
-    #[error("the new log")]
-    Log(#[from] WalError),
-}
-
 /// Where the new log begins. Terms and indexes of the old cluster mean nothing in the new one.
 const fn beginning(node: u64) -> LogPosition {
     LogPosition { term: 1, node, index: 0 }
@@ -77,54 +43,57 @@ const LOCK: &str = "lock";
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Whether a restore may write here; to be asked before anything else is done.
-pub fn check_vacant(dir: &Path) -> Result<(), WriteError> {
-    let io = |action| move |source| WriteError::Io { dir: dir.to_path_buf(), action, source };
-    if !RealDisk.exists(dir).map_err(io("looking for it"))? {
+pub fn check_vacant(dir: &Path) -> Result<(), Error> {
+    let failed = |action| move || format!("{}: {action} failed", dir.display());
+    if !RealDisk.exists(dir).with_context(failed("looking for it"))? {
         return Ok(());
     }
-    let names = RealDisk.list(dir).map_err(io("listing it"))?;
-    if names.iter().any(|name| name == LOCK) && RealDisk.lock(&dir.join(LOCK)).map_err(io("locking it"))?.is_none() {
-        return Err(WriteError::InUse(dir.to_path_buf()));
+    let names = RealDisk.list(dir).with_context(failed("listing it"))?;
+    if names.iter().any(|name| name == LOCK)
+        && RealDisk.lock(&dir.join(LOCK)).with_context(failed("locking it"))?.is_none()
+    {
+        bail!("{} is in use by a running node; a restore makes a new data directory", dir.display());
     }
-    if holds_unfinished_restore(&RealDisk, dir).map_err(io("looking for an unfinished restore"))? {
+    if holds_unfinished_restore(&RealDisk, dir).with_context(failed("looking for an unfinished restore"))? {
         return Err(DataDirError::Unfinished(dir.to_path_buf()).into());
     }
-    match names.into_iter().find(|name| name != LOST_AND_FOUND) {
-        Some(found) => Err(WriteError::NotEmpty { dir: dir.to_path_buf(), found }),
-        None => Ok(()),
-    }
+    let Some(found) = names.into_iter().find(|name| name != LOST_AND_FOUND) else { return Ok(()) };
+    bail!(
+        "{} is not empty (it holds {found}); a restore makes a new data directory, and overwrites none",
+        dir.display()
+    )
 }
 
 /// Makes the data directory: all of it, durably, or nothing that starts. `restored` is noted in it for the resume.
-pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), WriteError> {
+pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), Error> {
     let dir = &node.data_dir;
     check_vacant(dir)?;
-    let io = |action| move |source| WriteError::Io { dir: dir.clone(), action, source };
+    let failed = |action| move || format!("{}: {action} failed", dir.display());
     let restoring = dir.join(RESTORING);
-    let made =
-        fill(&restoring, node, state).and_then(|()| restored.write(&restoring).map_err(io("noting its sources")));
+    let made = fill(&restoring, node, state)
+        .and_then(|()| restored.write(&restoring).with_context(failed("noting its sources")));
     if made.is_err() {
         // Ours alone: the directory was empty a moment ago. What the first error says matters more than this one.
         let _best_effort = std::fs::remove_dir_all(&restoring);
     }
     made?;
-    let names = RealDisk.list(&restoring).map_err(io("listing what was made"))?;
+    let names = RealDisk.list(&restoring).with_context(failed("listing what was made"))?;
     let (marker, others): (Vec<_>, Vec<_>) =
         names.into_iter().filter(|name| name != LOCK).partition(|name| name == INITIALIZED);
     for name in others.iter().chain(&marker) {
         if name == INITIALIZED {
             // Everything that the marker promises is there, names and all, before it is.
-            RealDisk.sync_dir(dir).map_err(io("syncing it"))?;
+            RealDisk.sync_dir(dir).with_context(failed("syncing it"))?;
         }
-        RealDisk.rename(&restoring.join(name), &dir.join(name)).map_err(io("moving what was made"))?;
+        RealDisk.rename(&restoring.join(name), &dir.join(name)).with_context(failed("moving what was made"))?;
     }
-    RealDisk.sync_dir(dir).map_err(io("syncing it"))?;
+    RealDisk.sync_dir(dir).with_context(failed("syncing it"))?;
     // Empty but for the lock; if it stays, it harms nobody.
     let _best_effort = std::fs::remove_dir_all(&restoring);
     Ok(())
 }
 
-fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), WriteError> {
+fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
     let identity = NodeIdentity { node_id: node.node_id, cluster_id: node.cluster_id.0 };
     let data = DataDir::open(Arc::new(RealDisk), dir, identity)?;
     let position = beginning(node.node_id);
@@ -140,8 +109,8 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), WriteError> {
     let body = snapshot_body::encode(state.records());
     data.open_snapshots()?.write(Some(position), &codec::encode(&meta), &body)?;
     let past = data.past()?;
-    past.write().map_err(|source| WriteError::Io { dir: dir.to_path_buf(), action: "marking its past", source })?;
-    let wal = data.open_wal(WalOptions::default())?;
+    past.write().with_context(|| format!("{}: marking its past failed", dir.display()))?;
+    let wal = data.open_wal(WalOptions::default()).context("the new log")?;
     let vote: Vote = Vote::new(position.term, NOBODY);
     written(|done| wal.save_vote(codec::encode(&vote).into(), done))?;
     wal.save_committed(Some(position));
@@ -150,9 +119,12 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), WriteError> {
 }
 
 /// Waits until the log's writer reports one request.
-fn written(request: impl FnOnce(Done)) -> Result<(), WalError> {
+fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
     let (report, reported) = std::sync::mpsc::channel();
     // The receiver is gone only when this thread is.
     request(Box::new(move |result| drop(report.send(result))));
-    reported.recv().unwrap_or_else(|_| Err(WalError::Misuse("the log writer is gone".to_owned())))
+    reported
+        .recv()
+        .unwrap_or_else(|_| Err(WalError::Misuse("the log writer is gone".to_owned())))
+        .context("the new log")
 }

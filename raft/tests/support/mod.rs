@@ -10,7 +10,7 @@ mod road;
 use consigner_net::tls::{ALPN_PEER, client_config};
 use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
 use consigner_raft::{
-    AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership, Member, OpenError,
+    AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership, Member,
     OutboxOptions, Routing, Timing, join_token_hash,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey};
@@ -154,7 +154,7 @@ impl Lab {
         self.nodes.insert(id, node);
     }
 
-    pub async fn try_start(&self, id: u64) -> Result<Node, OpenError> {
+    pub async fn try_start(&self, id: u64) -> consigner_base::error::Result<Node> {
         self.try_start_with(self.members[&id].clone(), id, self.data_dir(id)).await
     }
 
@@ -165,7 +165,7 @@ impl Lab {
         self.try_start_with(member, id, data_dir).await.unwrap()
     }
 
-    async fn try_start_with(&self, member: Member, id: u64, data_dir: PathBuf) -> Result<Node, OpenError> {
+    async fn try_start_with(&self, member: Member, id: u64, data_dir: PathBuf) -> consigner_base::error::Result<Node> {
         let token = self.tokens.get(&id).copied();
         let ca = self.dir.path().join("ca.pem");
         let (cert, key) = (self.file(id, "cert"), self.file(id, "key"));

@@ -7,37 +7,22 @@ use consigner_keys::backup::ResealError;
 use consigner_net::tls::TlsError;
 use consigner_node::serve::network::ChainError;
 use consigner_node::serve::sealers::SealersError;
-use consigner_raft::NotYet;
-use consigner_raft::restore::{ClockBehind, FarAhead, FloorError, MergeError, SourceError, WriteError};
+use consigner_raft::restore::{FarAhead, FloorError};
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::network::OtherNetwork;
 use consigner_rules::primitives::ClusterId;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestoreError {
-    /// The data directory.
-    #[error(transparent)]
-    Write(#[from] WriteError),
+    /// A source, the clock, the old cluster or the new data directory.
+    #[error("{0}")]
+    Failed(consigner_base::error::Error),
     /// The chain of the configuration.
     #[error(transparent)]
     Chain(#[from] ChainError),
     /// The file of a backup.
     #[error(transparent)]
     Backup(#[from] BackupFault),
-    /// What a source holds.
-    #[error("{name}")]
-    Source {
-        /// File or directory.
-        name: String,
-        /// What is wrong with it.
-        source: SourceError,
-    },
-    /// Floors are reckoned from this machine's clock.
-    #[error(transparent)]
-    Clock(#[from] ClockBehind),
-    /// It must not sign yet.
-    #[error("--resume-at-epoch")]
-    NotYet(#[from] NotYet),
     /// Old members are asked with it.
     #[error("the certificate of this node (peer.tls)")]
     PeerTls(#[from] TlsError),
@@ -86,9 +71,6 @@ pub(super) enum RestoreError {
     #[cfg(feature = "postgres")]
     #[error("the archive {0} holds nothing of any cluster")]
     EmptyArchive(String),
-    /// The sources do not belong together.
-    #[error(transparent)]
-    Merge(#[from] MergeError),
     /// The configuration still names the old cluster.
     #[error(
         "cluster.id of the configuration is {0}, that of the lost cluster: a restored cluster needs a new one, so that no \
@@ -135,4 +117,10 @@ pub(super) enum RestoreError {
     /// The floor and the histories do not fit.
     #[error("the floor was not taken: {0}")]
     NotResumed(String),
+}
+
+impl From<consigner_base::error::Error> for RestoreError {
+    fn from(error: consigner_base::error::Error) -> Self {
+        Self::Failed(error)
+    }
 }

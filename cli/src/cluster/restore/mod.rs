@@ -16,6 +16,7 @@ mod sources;
 use super::super::run::load;
 use super::super::{Exit, confirm::confirmed, fail, output};
 use clap::Args;
+use consigner_base::error::Context as _;
 use consigner_keys::backup::{Resealed, Side, reseal_for};
 use consigner_net::ReloadableClientTls;
 use consigner_net::tls::ALPN_PEER;
@@ -148,7 +149,9 @@ async fn restore(args: &RestoreArgs, config: &Config) -> Result<Report, RestoreE
     };
     if floor.is_some() {
         let tls = ReloadableClientTls::load_outgoing(config.peer.outgoing.clone(), ALPN_PEER)?;
-        ask_old_members(&combined.restored.old_members, config.cluster_id, &tls.config()).await?;
+        ask_old_members(&combined.restored.old_members, config.cluster_id, &tls.config())
+            .await
+            .context("--resume-at-epoch")?;
     }
     if let Some(question) = keys::question(&combined, now_ms()) {
         confirmed(args.yes, &question).map_err(RestoreError::NotConfirmed)?;

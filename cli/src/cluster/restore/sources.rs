@@ -5,6 +5,7 @@ use super::RestoreArgs;
 use super::archive;
 use super::error::RestoreError;
 use crate::history::read_histories;
+use consigner_base::error::Context as _;
 use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
@@ -21,10 +22,9 @@ pub(super) async fn read(
 ) -> Result<Combined, RestoreError> {
     let mut sources = backups(args)?;
     for dir in &args.survivors {
-        let named = |source| RestoreError::Source { name: dir.display().to_string(), source };
         let is_accepted = args.accept_digest_of.contains(dir);
         let read = if is_accepted { Source::from_diverged_survivor(dir) } else { Source::from_survivor(dir) };
-        sources.push(read.map_err(named)?);
+        sources.push(read.with_context(|| dir.display().to_string())?);
     }
     for source in &sources {
         check(source, spec, new)?;
@@ -57,7 +57,7 @@ fn backups(args: &RestoreArgs) -> Result<Vec<Source>, RestoreError> {
         let content = backup::open(file, &backup::read_passphrase(passphrase_file)?)?;
         let name = file.display().to_string();
         let read = Source::from_backup(&name, &content);
-        let (source, _summary) = read.map_err(|source| RestoreError::Source { name, source })?;
+        let (source, _summary) = read.context(&name)?;
         sources.push(source);
     }
     Ok(sources)
