@@ -89,7 +89,7 @@ impl Node {
         match (answer, &mut self.rejoin.asking) {
             (HelloAnswer::Expelled, _) => self.stop(format!("node {} says that its disk is behind", call.to)),
             (HelloAnswer::Welcome, None) if hello.register && self.entry.is_open() => {
-                drop(self.rejoin.told.insert(call.to))
+                self.rejoin.told.insert(call.to);
             }
             (answer, Some(asking)) if asking.asked == call.asked && asking.unanswered.contains(&call.to) => {
                 asking.unanswered.remove(&call.to);
