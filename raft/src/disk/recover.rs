@@ -75,7 +75,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     }
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
     for damaged in snapshots.damaged() {
-        tracing::error!(name = damaged.name, why = damaged.why, "damaged snapshot left aside");
+        tracing::error!(name = damaged.name, why = damaged.why, "a damaged snapshot is ignored");
     }
     let (store, base) = open_store(&dir, &wal, &snapshots)?;
     let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));

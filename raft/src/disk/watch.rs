@@ -78,7 +78,7 @@ impl Cluster {
                 publish(&self.disk());
             }
             // What was seen last still holds.
-            Err(error) => tracing::warn!(%error, "the disk of the data directory cannot be looked at"),
+            Err(error) => tracing::warn!(%error, "the free space of the data directory cannot be measured"),
         }
     }
 

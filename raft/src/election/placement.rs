@@ -89,9 +89,9 @@ pub async fn place_leader(cluster: Cluster) {
         let (Some(node), LOOKS..) = found else { continue };
         // A change of the membership goes on where it began.
         let Ok(_turn) = cluster.proposals.membership_change.try_lock() else { continue };
-        tracing::info!(node, "this member is a better place for the leader");
+        tracing::info!(node, "moving leadership to a preferred or nearer member");
         if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
-            tracing::info!(node, %error, "the leader stays where it is");
+            tracing::info!(node, %error, "leadership could not be moved");
         }
         found = (None, 0);
     }
@@ -123,7 +123,9 @@ pub async fn resign_if_unreachable(cluster: Cluster) {
         if cluster.leadership_in_raft() != Leadership::This {
             led_since = Instant::now();
         } else if cluster.is_unreachable_leader(led_since.elapsed()) {
-            tracing::error!("the others cannot call this leader: look for what it refuses, and at its clock");
+            tracing::error!(
+                "the other members cannot call this leader: check its clock, and its log for refused peers"
+            );
             let resigned = Instant::now();
             cluster.liveness.elections.resign(true);
             while cluster.is_unreachable_leader(led_since.elapsed()) && resigned.elapsed() < MOVE {

@@ -58,7 +58,7 @@ impl Cluster {
 
     /// A peer stops.
     pub(crate) fn peer_said_goodbye(&self, node: u64) {
-        tracing::info!(node, "a peer stops, or leads no more");
+        tracing::info!(node, "a peer is stopping or has lost its quorum");
         self.liveness.elections.gone(node);
     }
 
@@ -149,7 +149,7 @@ impl Cluster {
                     }
                     if !are_sent {
                         tracing::warn!(
-                            "this leader has heard of no quorum for too long: it serves nobody until it does"
+                            "this leader has heard of no quorum for too long: it refuses requests until it does"
                         );
                         // Whoever still hears it must not wait for it, nor keep others from an election.
                         let cluster = self.clone();
@@ -214,7 +214,7 @@ impl Cluster {
                 }
                 Ok(_) => return,
                 Err(error) if error.is_refused() => {
-                    tracing::info!(node = id, "the leader's connection dropped and its door is closed");
+                    tracing::info!(node = id, "the connection to the leader dropped, and it refuses new ones");
                     return self.liveness.elections.gone(id);
                 }
                 Err(_) => tokio::time::sleep(PROBE_PAUSE).await,

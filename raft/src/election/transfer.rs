@@ -142,7 +142,7 @@ impl Cluster {
             let time_limit = self.peers.links.latencies.time_limit(*id, Work::None, GOODBYE);
             let told: Result<(), _> = self.peers.links.call((*id, member), wire::GOODBYE, &(), time_limit).await;
             if let Err(error) = told {
-                tracing::debug!(node = id, error = one_line(&error), "a peer did not hear the goodbye");
+                tracing::debug!(node = id, error = one_line(&error), "a peer could not be told that this node stops");
             }
         });
         futures::future::join_all(told).await;

@@ -148,7 +148,11 @@ impl Cluster {
                 Ok(Settling::Done) => return Ok(true),
                 Ok(unsettled) => unsettled.to_string(),
                 Err(error) if grace.is_over() => {
-                    tracing::info!(node = id, reason = one_line(&error), "a member was not reached to settle");
+                    tracing::info!(
+                        node = id,
+                        reason = one_line(&error),
+                        "a member could not be asked whether it has applied the change"
+                    );
                     return Ok(false);
                 }
                 Err(error) => format!("may still serve and gives no answer: {}", one_line(&error)),

@@ -34,7 +34,7 @@ impl Cluster {
             }
         }
         if tokio::time::timeout_at(until, self.proposals.batcher.drain()).await.is_err() {
-            tracing::warn!("entries were still on their way at the deadline");
+            tracing::warn!("entries were still in flight at the shutdown deadline");
         }
         if Instant::now() < until {
             self.say_goodbye().await;

@@ -263,5 +263,5 @@ fn check_identity(new: &AddMember, identified: &Identified) -> Result<Member, Me
 
 fn incarnation(hexadecimal: &str) -> Result<[u8; 16], MembershipError> {
     let decoded = hex::decode(hexadecimal).ok().and_then(|bytes| bytes.try_into().ok());
-    decoded.ok_or_else(|| MembershipRefusal::Rejected("the node tells no incarnation of its disk".to_owned()).into())
+    decoded.ok_or_else(|| MembershipRefusal::Rejected("the node reports no incarnation of its disk".to_owned()).into())
 }

@@ -114,7 +114,7 @@ impl Cluster {
         let made = self.change_in_turn(change).await;
         match &made {
             Ok(made) => tracing::info!(?made, "membership changed"),
-            Err(error) => tracing::warn!(%error, "membership change ended"),
+            Err(error) => tracing::warn!(%error, "membership change failed"),
         }
         made
     }

@@ -50,7 +50,7 @@ pub enum MembershipError {
     #[error("leadership could not be handed over: {0}")]
     HandOver(String),
     /// No leader, no quorum, or no answer in time. Whether the change was made is not known.
-    #[error("{0}; whether the membership changed is told by `consigner cluster status`")]
+    #[error("{0}; `consigner cluster status` shows whether the membership changed")]
     Unavailable(String),
 }
 

@@ -16,7 +16,7 @@ impl Cluster {
         if !view.joint {
             return Ok(());
         }
-        tracing::info!(voters = ?view.voters, "finishing a change of the membership that was left half made");
+        tracing::info!(voters = ?view.voters, "finishing an interrupted membership change");
         self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters)).await
     }
 
@@ -35,7 +35,7 @@ impl Cluster {
         });
         for node in gone {
             if let Some(warning) = self.retire(node).await {
-                tracing::warn!(warning, "an id is not used up yet");
+                tracing::warn!(warning, "the id of a removed node is not retired yet");
             }
         }
     }
@@ -58,7 +58,7 @@ pub(crate) async fn finish_joint_changes(cluster: Cluster) {
         }
         match cluster.finish_joint().await {
             Ok(()) => cluster.retire_removed_nodes().await,
-            Err(error) => tracing::warn!(%error, "a change of the membership is left half made"),
+            Err(error) => tracing::warn!(%error, "an interrupted membership change could not be finished"),
         }
         if let Err(error) = cluster.write_moves().await {
             tracing::warn!(%error, "where a member has moved is not written down yet");

@@ -254,7 +254,7 @@ impl Peer {
             // A follower that no longer holds what it had acknowledged was put back. openraft would stop this leader for it.
             AppendResponse::Conflict if had_previous && !is_ahead => {
                 let lost = BootRefusal::PutBack { node: self.target };
-                tracing::error!(node = self.target, reason = %lost, "a follower is left alone");
+                tracing::error!(node = self.target, reason = %lost, "replication to a follower that was rolled back is stopped");
                 return Err(RPCError::Unreachable(Unreachable::new(&lost)));
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}

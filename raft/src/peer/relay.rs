@@ -101,7 +101,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
                 continue;
             };
             if let Ok(tunnel) = links.tunnel((id, member, channel), cluster.node_id(), None).await {
-                tracing::info!(node = id, "this member does not call: it is lent a connection");
+                tracing::info!(node = id, "this member does not connect to this node; offering it a tunnel");
                 entrance.enter(tunnel, addr, LENT);
             }
         }

@@ -178,7 +178,8 @@ impl PeerService {
     async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
         let theirs = request.last_log_id.as_ref().map(raft_types::position);
         if !self.cluster.rejoin.guard.may_back(theirs, self.cluster.consensus.wal.last()) {
-            let reason = "this node has just started, and votes only for who holds what it may have lost".to_owned();
+            let reason =
+                "this node has just started, and votes only for a log that holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
         if !self.cluster.knows_of_floor(candidate) {
@@ -223,7 +224,7 @@ impl PeerService {
         let cluster = self.cluster.clone();
         let question = read(body)?;
         let identified = tokio::task::spawn_blocking(move || cluster.identify_myself(question)).await;
-        let failed = |_| Refused(StatusCode::INTERNAL_SERVER_ERROR, "this node cannot say who it is".to_owned());
+        let failed = |_| Refused(StatusCode::INTERNAL_SERVER_ERROR, "this node failed to identify itself".to_owned());
         Ok(codec::encode_named(&identified.map_err(failed)?).into())
     }
 
@@ -276,7 +277,8 @@ impl PeerService {
             }
         }
         if !self.cluster.rejoin.guard.may_back(append.leader_last, self.cluster.consensus.wal.last()) {
-            let reason = "this node has just started, and follows only who holds what it may have lost".to_owned();
+            let reason =
+                "this node has just started, and follows only a log that holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
         let busy = || Refused(StatusCode::TOO_MANY_REQUESTS, "earlier appends are still being written".to_owned());

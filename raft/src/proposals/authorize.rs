@@ -65,7 +65,7 @@ impl Cluster {
                 Ok(Authorization::Local(unslashable))
             }
             // `unslashable` answers `Some` for every local path; without one there is no authorization.
-            (SignPath::Local(_), None) => Err(unavailable("the request has no path to a permit")),
+            (SignPath::Local(_), None) => Err(unavailable("the request is neither slashable nor unslashable")),
         }
     }
 
@@ -150,7 +150,7 @@ impl Cluster {
                         }
                     }
                 },
-                Ok(Ok(_)) => "the verdict answers another request".clone_into(&mut reason),
+                Ok(Ok(_)) => "the verdict belongs to another request".clone_into(&mut reason),
                 Ok(Err(Failure::Overloaded)) => return Err(unavailable("too many requests are waiting")),
                 Ok(Err(failure)) => reason = failure.to_string(),
                 Err(_) => {

@@ -175,7 +175,7 @@ impl Cluster {
             match tried.into_iter().collect::<Result<Vec<_>, _>>() {
                 Ok(outcomes) if outcomes.len() == commands.len() => return Ok(outcomes),
                 Ok(_) if left.is_zero() => {
-                    return Err(Unavailable::because("the leader answered another number of commands").into());
+                    return Err(Unavailable::because("the leader answered a different number of commands").into());
                 }
                 Ok(_) => {}
                 Err(failure) if left.is_zero() => {

@@ -68,7 +68,7 @@ pub async fn raise_rules(cluster: Cluster) {
 async fn name_instance(cluster: &Cluster) {
     let mut random = [0; InstanceId::LENGTH];
     if let Err(error) = getrandom::fill(&mut random) {
-        tracing::warn!(%error, "the cluster gets no instance id yet: the system has no randomness");
+        tracing::warn!(%error, "the cluster has no instance id yet: the system has no randomness");
         return;
     }
     let command = Command::SetInstance(InstanceId(random));

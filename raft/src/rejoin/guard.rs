@@ -185,7 +185,7 @@ impl RejoinGuard {
     pub fn hear_claim(&self, claim: Claim) {
         let mut waiting = self.lock();
         if waiting.claim.as_ref().is_none_or(|known| known.since < claim.since) {
-            tracing::warn!(claim = claim.to_string(), "a stranger calls");
+            tracing::warn!(claim = claim.to_string(), "an unknown node claims to be a member");
             waiting.claim = Some(claim);
         }
     }

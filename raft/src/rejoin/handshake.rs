@@ -287,7 +287,7 @@ impl Cluster {
                 self.tasks.stop_for(&error);
                 HelloAnswer::Expelled
             }
-            Err(_) => HelloAnswer::HeldBack("this node could not take over what a member knows".to_owned()),
+            Err(_) => HelloAnswer::HeldBack("this node could not store the starts that a member reported".to_owned()),
         }
     }
 
@@ -376,7 +376,7 @@ impl Cluster {
             self.rejoin.completeness.complete(clock::Instant::now());
         }
         let follows = claim.as_ref().map(|claim| claim.by);
-        tracing::warn!(?silent, ?follows, "this node takes part by the operator's word");
+        tracing::warn!(?silent, ?follows, "the operator accepted this restart; this node takes part");
         self.entered();
         Ok((silent, claim))
     }

@@ -38,7 +38,7 @@ pub async fn note_positions(cluster: Cluster) {
         }
         match cluster.propose_logged(vec![Command::NotePositions(news)], NOTE_DEADLINE).await {
             Ok(outcomes) => last_note = outcomes.first().map_or(last_note, |outcome| outcome.index),
-            Err(error) => tracing::debug!(error = one_line(&error), "positions were not noted"),
+            Err(error) => tracing::debug!(error = one_line(&error), "the members' log positions were not recorded"),
         }
     }
 }

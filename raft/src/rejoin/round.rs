@@ -92,7 +92,7 @@ pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) 
     } else {
         format!("its clock differs from that of node {}: set the clocks, or start the silent members", apart.join(", "))
     };
-    format!("{reason}; nobody who answers can know whether records are lost: {next}")
+    format!("{reason}; none of the members that answer can know whether records are lost: {next}")
 }
 
 /// What a round found, with what was heard a moment before.

@@ -39,7 +39,7 @@ pub fn changes(changes: &[Change]) {
         } else if let Change::NodeAdmitted { node, name, .. } = change {
             tracing::info!(node, name, "a node was admitted");
         } else if let Change::NodeRetired { node } = change {
-            tracing::info!(node, "a node left for good");
+            tracing::info!(node, "a node id was retired");
         } else if let Change::Resumed(floor) = change {
             tracing::warn!(?floor, "the restored cluster signs again, above this floor");
         }
