@@ -33,7 +33,7 @@ pub enum DiskLevel {
     /// There is room.
     #[default]
     Fine,
-    /// Somebody should look.
+    /// Past the warning mark.
     Warned,
     /// No proposals, no leadership.
     Stopped,
@@ -100,7 +100,7 @@ impl fmt::Debug for DiskOptions {
 }
 
 impl DiskOptions {
-    /// Where a disk stands after a look, given where it stood.
+    /// The level after a measurement, given the level before.
     fn next(&self, before: DiskLevel, space: &DiskSpace) -> DiskLevel {
         let used = space.used_percent();
         let (margin, room) = if before == DiskLevel::Stopped { (MARGIN, STOP_FREE * 2) } else { (0, STOP_FREE) };

@@ -34,7 +34,7 @@ const VOTE_MISSING: &str = "this node has a past but no vote in its log: the log
 /// Where segments lie in the data directory.
 const OUTBOX_DIR: &str = "archive";
 
-/// A node's past, opened and checked.
+/// The data directory, opened and checked.
 pub struct Recovered {
     /// Holds the lock; kept as long as the node runs.
     pub dir: DataDir,
@@ -104,7 +104,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     Ok(Recovered { dir, wal, past, snapshots, store, outbox, state, applied_meta, boot, incarnations, rejoin_quorum })
 }
 
-/// The newest membership of this disk's past, if it names this disk.
+/// The newest membership on this disk; an error if it names another disk for this node.
 fn rejoin_quorum(
     node: u64,
     applied_meta: &AppliedMeta,

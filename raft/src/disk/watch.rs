@@ -14,13 +14,13 @@ use tokio::time::Instant;
 /// How often the file system is asked: a disk fills by some hundred MiB a second at most, and the marks leave room.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Every so many looks the parts of the data directory are summed up, which reads all its directories.
+/// After this many measurements the parts of the data directory are summed up, which reads all its directories.
 const LOOKS_PER_SUM: u32 = 10;
 
 /// A file system that takes longer than this to answer is counted as not answering.
 const LOOK_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long one try to hand leadership over may take; the next look tries again.
+/// How long one try to hand leadership over may take; the next measurement tries again.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
 
 /// A snapshot that was asked for and did not come within this time is asked for again.

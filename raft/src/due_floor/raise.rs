@@ -13,7 +13,7 @@ use http::StatusCode;
 use std::io;
 use std::time::Duration;
 
-/// How often a node looks whether it leads and has a floor to raise.
+/// How often a node checks whether it leads and has a floor to raise.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// For one chunk of histories, an election included.

@@ -61,7 +61,7 @@ enum Phase {
     Resting { until: Now },
 }
 
-/// The machine of one node.
+/// The election state machine of one node.
 #[derive(Debug)]
 pub struct Driver {
     settings: Settings,
@@ -104,7 +104,7 @@ struct Answered {
     answer: PreVote,
 }
 
-/// A possible success.
+/// An election that this node could win.
 struct Chance {
     /// When enough voters' leases are over.
     from: Now,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Time since the process began to look; on a clock that counts suspend.
+/// Time since the driver started, on a clock that counts suspend.
 pub type Now = Duration;
 
 /// What does not change while the process runs.
@@ -51,7 +51,7 @@ pub struct RaftView {
 /// Something that happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
-    /// A look at openraft, every few milliseconds and whenever it changes.
+    /// openraft's state, polled every few milliseconds and whenever it changes.
     Look(RaftView),
     /// An append or a part of a snapshot came in.
     Heard {

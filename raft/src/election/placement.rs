@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often a leader looks for a better one.
+/// How often a leader checks for a better one.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// In how many looks in a row the same node must be better: a machine that is busy for a moment looks far away.
+/// In how many checks in a row the same node must be better: a machine that is busy for a moment looks far away.
 const LOOKS: u32 = 3;
 
 /// How long the leadership may take to move.
@@ -26,10 +26,10 @@ const GAIN_MIN: Duration = Duration::from_millis(10);
 /// it, by a clock or trust of its own that has gone wrong, say.
 const DEAF: Duration = Duration::from_millis(1_200);
 
-/// How often a node looks who calls it.
+/// How often a leader checks who calls it.
 const LISTEN_EVERY: Duration = Duration::from_millis(200);
 
-/// What speaks for a leader.
+/// How well a node suits as the leader.
 #[derive(Debug, Clone, Copy)]
 struct Suitability {
     is_preferred: bool,

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the driver looks by itself: short against the lease, and cheap for the processor.
+/// How often the driver polls openraft: short against the lease, and cheap for the processor.
 const LOOK: Duration = Duration::from_millis(10);
 
 /// No sleep is shorter: the timer of the runtime counts milliseconds.
@@ -82,7 +82,7 @@ impl Cluster {
         }
     }
 
-    /// Takes this node's disk for a peer that only writes.
+    /// Records the mean fsync time since `before` as this node's own write latency.
     fn note_disk(&self, before: WalStats) -> WalStats {
         let now = self.consensus.wal.stats();
         let writes = now.fsyncs - before.fsyncs;

@@ -18,7 +18,7 @@ pub struct Elections {
     pub(super) news: Notify,
     /// The leader that this node is, or used to be, stands without a quorum.
     pub(super) without_quorum: AtomicBool,
-    /// Leadership is on its way to another node: nothing new is proposed meanwhile.
+    /// Leadership is being transferred: nothing new is proposed meanwhile.
     pub handing_over: AtomicBool,
     /// This node stops: it stands no more, whatever else it is told.
     pub(super) is_leaving: AtomicBool,
@@ -82,7 +82,7 @@ impl Elections {
         self.lock().hears_leader(self.now())
     }
 
-    /// Whether leadership is on its way to another node.
+    /// Whether leadership is being transferred.
     pub fn is_handing_over(&self) -> bool {
         self.handing_over.load(Ordering::Relaxed)
     }
@@ -167,7 +167,7 @@ impl Elections {
         self.news.notify_one();
     }
 
-    /// Takes what asks for no action before the next look.
+    /// Passes on an input that causes no action before the next poll.
     pub(super) fn note(&self, input: Input) {
         let actions = self.step(input);
         debug_assert!(actions.is_empty(), "{actions:?} are lost");

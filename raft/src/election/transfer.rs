@@ -150,7 +150,7 @@ impl Cluster {
 
     /// `None`: all of them refuse.
     async fn until_succeeded(&self, is_wanted: bool, successors: Vec<Successor>) -> Option<u64> {
-        // Nothing is on its way and nothing new sets out: the log's end stands still.
+        // With no entry in flight and no new one proposed, the end of the log stays where it is.
         let _pause = self.proposals.batcher.pause().await;
         self.consensus.raft.runtime_config().elect(false);
         let mut tried = BTreeSet::new();

@@ -84,7 +84,7 @@ impl Cluster {
         let log = LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past));
         let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&rejoin.acked), log.flushed());
         let raft = Raft::new(options.node_id, config, network, log, machine).await.context("raft could not start")?;
-        // Closed, the rejoin guard keeps openraft's own timers from standing, too.
+        // While the rejoin guard is closed, openraft's own timers must not start an election either.
         raft.runtime_config().elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
             .context("the file floor-due of the data directory cannot be read")?;
@@ -137,7 +137,7 @@ impl Cluster {
     }
 }
 
-/// The node's past, if it is of this network, without a claim to lead.
+/// Recovers the data directory, checks its network, and gives up any earlier leadership.
 async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNetwork), Error> {
     let recovered = recover_blocking(options).await?;
     match SameNetwork::open(options.network.clone(), &options.data_dir, &recovered.state) {

@@ -16,7 +16,7 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
 /// How long a node that stops waits for the end of what still reads or writes its store: one segment is written in less.
 const LAST_USE: Duration = Duration::from_secs(5);
 
-/// Pause between two looks whether it has ended.
+/// Pause between two checks whether that has ended.
 const LAST_USE_PAUSE: Duration = Duration::from_millis(5);
 
 impl Cluster {

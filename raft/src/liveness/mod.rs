@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause between two looks at a lease that is not alive; short against an election.
+/// Pause between two checks of a lease that is not alive; short against an election.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
 /// The timers, and what they have found out about the leader.

@@ -19,7 +19,7 @@ const PINGS_PER_FAR_LEASE: u32 = 10;
 /// As [`PINGS_PER_LEASE`] while the lease is not alive: signatures wait for it, after an election above all.
 const PINGS_PER_DEAD_LEASE: u32 = 50;
 
-/// Questions for the lease on their way at once.
+/// Renewals in flight at once.
 const RENEWALS_MAX: usize = 8;
 
 /// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. Every renewal counts from

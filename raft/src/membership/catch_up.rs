@@ -7,19 +7,19 @@ use crate::types::{Leadership, Member};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// One look may be luck on a busy cluster; two in a row mean that it has caught up.
+/// One check may pass by luck on a busy cluster; two in a row mean that the learner has caught up.
 const LOOKS: u32 = 2;
 
-/// Between two looks: longer than an append takes to be answered, and than a burst of a slot.
+/// Pause between two checks: longer than an append takes to be answered, and than a burst of a slot.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
 
-/// How long a learner may take to have applied what was committed when a look began.
+/// How long a learner may take to have applied what was committed when a check began.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Between two questions of one look.
+/// Pause between two calls of one check.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Where a learner stood when it was last asked.
+/// How far a learner had caught up when it was last asked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct CatchUp {
     pub applied: u64,
@@ -28,7 +28,7 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// As an error; `then` says what became of the node.
+    /// `then` says what became of the node.
     pub fn into_error(self, node: u64, catch_up: Duration, then: String) -> MembershipError {
         let Self { applied, committed, why } = self;
         MembershipError::NotLevel { node, seconds: catch_up.as_secs(), applied, committed, why, then }
@@ -70,7 +70,7 @@ impl Cluster {
         }
     }
 
-    /// One look.
+    /// One check.
     async fn has_caught_up(&self, node: u64, member: &Member, progress: &mut CatchUp) -> bool {
         match self.confirm_together().await {
             Ok(committed) => progress.committed = committed.unwrap_or(0),

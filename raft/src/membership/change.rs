@@ -17,10 +17,10 @@ use tokio::time::Instant;
 /// How long a change waits for a leader while none is known.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
 
-/// How long a change waits for its turn: the leader's regular look for half-made changes takes it for a moment.
+/// How long a change waits for its turn: the leader's check for interrupted changes holds it for a moment.
 const TURN_WAIT: Duration = Duration::from_millis(250);
 
-/// Pause between two looks for a leader.
+/// Pause between two checks for a leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Everything about a change but the wait for a learner: identification, two agreements of each kind, a hand-over.

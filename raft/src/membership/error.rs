@@ -114,7 +114,7 @@ pub enum MembershipRefusal {
         /// The operator's.
         asked: String,
     },
-    /// It has a past, and whose is not known.
+    /// Its data directory is not empty.
     #[error(
         "node {node} is not fresh: its data directory holds a log or a state; give it an empty one and an id that was \
          never used"

@@ -6,7 +6,7 @@ use crate::membership::view::MembersView;
 use openraft::ChangeMembers;
 use std::time::Duration;
 
-/// How often the leader looks.
+/// How often the leader checks.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 impl Cluster {

@@ -19,7 +19,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Keeps what is known of callers.
+/// Checks callers and their appends.
 pub struct PeerGuard {
     me: LocalIdentity,
     wal: Arc<Wal>,
@@ -47,7 +47,7 @@ pub struct Admitted {
 }
 
 impl PeerGuard {
-    /// Knows nobody yet.
+    /// Starts without gossip.
     pub fn new(
         me: LocalIdentity,
         wal: Arc<Wal>,

@@ -6,7 +6,7 @@ use consigner_storage::Boot;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::time::Duration;
 
-/// Who this process is, towards other nodes.
+/// How this process identifies itself to other nodes.
 #[derive(Debug, Clone)]
 pub struct LocalIdentity {
     /// Node id.

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Appends on their way to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
+/// Appends in flight to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
 /// questions of the leader's lease come to them.
 const AHEAD_MAX: usize = 6;
 
-/// What a peer does before it answers.
+/// The work that a peer does before it answers; latency is measured for each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
     /// Nothing: this is the round trip.
@@ -46,7 +46,7 @@ pub fn turn(round_trip: Duration) -> Duration {
 /// See [`turn`]; longer than an agreement takes side by side.
 const TURN_MIN: Duration = Duration::from_millis(10);
 
-/// What is known of all peers.
+/// The measured latencies of all peers.
 #[derive(Debug, Default)]
 pub struct Latencies(Mutex<BTreeMap<(u64, Work), Latency>>);
 

@@ -166,9 +166,6 @@ impl Links {
     ///
     /// It goes under a number that was taken before the question was made: of two questions the one with
     /// the greater number does not say what is older.
-    ///
-    /// # Errors
-    /// As [`Links::call`].
     pub async fn call_numbered<Q: Serialize, A: DeserializeOwned>(
         self: &Arc<Self>,
         number: u64,

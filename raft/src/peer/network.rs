@@ -79,7 +79,7 @@ impl Network {
 pub struct PeerNetwork {
     peer: Arc<Peer>,
     flushed: Flushed,
-    /// Appends on their way, in log order. The first stays here while it is awaited: a large one outlives openraft's
+    /// Appends in flight, in log order. The first stays here while it is awaited: a large one outlives openraft's
     /// deadline, and sending it again would only queue the same bytes behind it.
     in_flight: VecDeque<Sent>,
     /// The newest entry that the peer is known to hold under this vote.
@@ -88,7 +88,7 @@ pub struct PeerNetwork {
     end_known: Option<(Vote, bool)>,
 }
 
-/// Whom it calls, and with what.
+/// The peer that a [`PeerNetwork`] calls.
 struct Peer {
     links: Arc<Links>,
     wal: Arc<Wal>,
@@ -100,7 +100,7 @@ struct Peer {
     member: Member,
 }
 
-/// An append on its way; dropped, it is called back.
+/// An append in flight; dropping it cancels the call.
 struct Sent {
     vote: Vote,
     previous: Option<LogId>,
@@ -198,7 +198,7 @@ impl Peer {
 /// A refusal (another cluster, two processes of one id) is not worth an immediate retry either.
 fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
     match error {
-        // It starts, or this node has just done so: soon over, and told elsewhere if not.
+        // The peer or this node is starting. That ends soon, and is logged elsewhere if it does not.
         CallError::Refused {
             status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY | StatusCode::TOO_MANY_REQUESTS,
             ..

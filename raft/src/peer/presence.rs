@@ -22,7 +22,7 @@ struct ProbeHistory {
     is_refusal_logged: bool,
 }
 
-/// What is worth a line.
+/// What is worth a line in the log.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PresenceChange {
     /// It does not answer; why.

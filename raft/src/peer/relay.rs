@@ -17,7 +17,7 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 /// Members call each other several times in this time; who is silent longer cannot.
 const SILENCE: Duration = Duration::from_millis(600);
 
-/// Pause between two looks for silent members.
+/// Pause between two checks for silent members.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// How long a tunnel waits for the first call of the member that it was lent to.

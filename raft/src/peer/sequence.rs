@@ -3,7 +3,7 @@
 use consigner_storage::Boot;
 use std::time::{Duration, Instant};
 
-/// After this no call is still on its way.
+/// No call stays in flight for longer.
 const CALL_MAX: Duration = Duration::from_secs(3);
 
 /// The calls of one start of a node.
@@ -12,7 +12,7 @@ pub struct Calls {
     pub boot: Boot,
     /// The greatest number so far.
     pub newest: u64,
-    /// No call below this is still on its way.
+    /// No call with a lower number is still in flight.
     settled: u64,
     /// What will be settled [`CALL_MAX`] after this moment.
     settles: (Instant, u64),

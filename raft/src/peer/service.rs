@@ -86,7 +86,7 @@ impl PeerService {
         let me = self.cluster.peers.links.me();
         let path = parts.uri.path();
         let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
-            // Who may not call is told so before a byte of the body is read.
+            // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
                 let headers = if refusal.is_to_stranger() { vec![me.node_header()] } else { me.headers().into() };
                 (Err(self.refused(&name, refusal)), headers)
@@ -123,7 +123,7 @@ impl PeerService {
             })?;
         }
         if path == wire::VOTE {
-            // Before the look at the rejoin guard, which may shut meanwhile.
+            // Before the rejoin guard is checked, because it may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
         }
         match self.cluster.entry_waits_for() {

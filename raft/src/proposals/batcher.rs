@@ -26,7 +26,7 @@ use tokio::time::Instant;
 /// or when it has taken longer than disks do: the rest is distance.
 const LINE: u32 = 2;
 
-/// Entries on their way at once.
+/// Entries in flight at once.
 const SLOTS: u32 = 8;
 
 /// Commands waiting at once; beyond, requests are shed. Half a minute of a large operator's attestations.
@@ -51,7 +51,7 @@ struct Job {
     _waiting: OwnedSemaphorePermit,
 }
 
-/// The way into the log.
+/// Queues commands for the log.
 pub struct Batcher {
     jobs: mpsc::UnboundedSender<Job>,
     waiting: Arc<Semaphore>,
@@ -108,16 +108,16 @@ impl Batcher {
         Ok(replied)
     }
 
-    /// Waits until nothing is on its way; nothing sets out until what is returned is dropped. `None`: it has stopped.
+    /// Waits until no entry is in flight, and proposes none until the permit is dropped. `None` after a stop.
     pub async fn pause(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.slots).acquire_many_owned(SLOTS).await.ok()
     }
 
-    /// Takes nothing more and waits until nothing is on its way.
+    /// Takes nothing more and waits until no entry is in flight.
     pub async fn drain(&self) {
         self.waiting.close();
         self.others.close();
-        // All slots are free only when no entry is on its way; closing them stops the worker.
+        // All slots are free only when no entry is in flight; closing them stops the worker.
         if let Ok(slots) = self.slots.acquire_many(SLOTS).await {
             slots.forget();
         }

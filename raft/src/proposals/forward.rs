@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 /// leaves the line when it is answered, or after [`turn`]: the rest is distance.
 const LINE: usize = 4;
 
-/// Calls on their way at once.
+/// Calls in flight at once.
 const CALLS: usize = 32;
 
 /// Intents waiting at once; beyond, requests are shed.
@@ -36,7 +36,7 @@ struct Job {
     _waiting: OwnedSemaphorePermit,
 }
 
-/// The way to the leader.
+/// Queues intents for the leader.
 pub struct Forwarder {
     jobs: mpsc::UnboundedSender<Job>,
     waiting: Arc<Semaphore>,

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Rounds of one question. At most one is being asked, and at most one is gathering callers.
+/// Shares the answers to one question. At most one is being asked, and at most one is gathering callers.
 pub struct SingleFlight<A> {
     /// Held while a round is asked.
     turn: tokio::sync::Mutex<()>,

@@ -7,7 +7,7 @@ use consigner_storage::LogPosition;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// What this process saw of its peers.
+/// What each peer has acknowledged to this process.
 #[derive(Debug, Default)]
 pub struct AckedPositions {
     seen: Mutex<BTreeMap<u64, Acked>>,

@@ -39,7 +39,7 @@ impl Responses {
     }
 }
 
-/// What follows.
+/// Whether a node that has started may take part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     /// Too few answer, or somebody objects.

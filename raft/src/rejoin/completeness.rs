@@ -18,7 +18,7 @@ pub const LOOKS_PER_LEASE: u32 = 3;
 /// Lease lengths without a sign after which a node no longer knows what the others have agreed on.
 const LEASES_UNSEEN: u32 = 2;
 
-/// What one look at another voter showed.
+/// What one poll of another voter showed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VoterState {
     /// It follows or leads, or may do so.
@@ -43,7 +43,7 @@ impl VoterState {
     }
 }
 
-/// What this node saw of the others.
+/// Tracks whether this node holds every committed record.
 #[derive(Debug)]
 pub struct Completeness {
     unseen_max: Duration,
@@ -56,7 +56,7 @@ struct Observations {
     complete: Option<Instant>,
     /// When each voter last answered.
     answered: BTreeMap<u64, Instant>,
-    /// Whether a quorum that can take appends answered at the last look.
+    /// Whether a quorum that can take appends answered the last poll.
     sees_quorum: bool,
 }
 
@@ -83,7 +83,7 @@ impl Completeness {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).sees_quorum
     }
 
-    /// Takes a look at all other voters that began at `asked`.
+    /// Records a poll of all other voters that began at `asked`.
     pub fn look(&self, configs: &[BTreeSet<u64>], me: u64, asked: Instant, voter_states: &BTreeMap<u64, VoterState>) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let reached =

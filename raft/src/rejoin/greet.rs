@@ -18,7 +18,7 @@ impl Cluster {
         let Some(member) = self.peers.guard.member(node) else { return Ok(Greeting::Welcome(self.welcome())) };
         self.rejoin.guard.hear(node, hello.last);
         let known = self.rejoin.incarnations.judge(node, &from.boot, &member.incarnation)?;
-        // Also of a start that is known: another member may have told of it, who knew no better.
+        // Checked for a known start, too: a member that knew less may have reported it.
         let noted = self.read(|state| state.position_of(node));
         let behind = self.rejoin.acked.behind(node, noted, hello.term);
         if behind.holds(hello.last, hello.term) {

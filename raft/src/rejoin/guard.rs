@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 pub struct RejoinGuard {
     is_open: AtomicBool,
     waiting: Mutex<Waiting>,
-    /// The rejoin guard opened or shut for good, or somebody is to be told again.
+    /// The rejoin guard opened or shut for good, or this start must be announced again.
     pub(super) news: Notify,
 }
 
@@ -190,7 +190,7 @@ impl RejoinGuard {
         }
     }
 
-    /// What an operator may judge, in words.
+    /// The claim that waits for the operator's decision, as text.
     pub fn claim(&self) -> Option<String> {
         self.lock().claim.as_ref().map(ToString::to_string)
     }

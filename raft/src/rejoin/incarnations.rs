@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError, RwLock};
 
-/// What is known of the starts of the others.
+/// The newest admitted start of each peer.
 pub struct PeerIncarnations {
     /// A copy of the book for readers: a fsync must not hold up calls.
     known: RwLock<BTreeMap<u64, Boot>>,

@@ -12,7 +12,7 @@ use consigner_rules::command::NodePosition;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often the leader looks. What a disk loses in less than this may stay unnoticed, if everybody who saw it is gone.
+/// How often the leader checks. What a disk loses in less than this may stay unnoticed, if everybody who saw it is gone.
 const NOTE_EVERY: Duration = Duration::from_secs(2);
 
 /// How long a note may take; another follows anyway.

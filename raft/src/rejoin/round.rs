@@ -60,7 +60,7 @@ impl Round {
         }
     }
 
-    /// What people read meanwhile.
+    /// The reason for the wait, for the operator.
     pub fn describe(&self) -> String {
         let list = |nodes: &BTreeMap<u64, String>| {
             nodes.iter().map(|(node, why)| format!("node {node}: {why}")).collect::<Vec<_>>().join("; ")
@@ -82,7 +82,7 @@ pub fn is_apart(held: &Holdings) -> bool {
     u128::from(held.ahead_ms.unsigned_abs()) > CLOCKS_APART_MAX.as_millis()
 }
 
-/// What people read while nobody can know.
+/// The reason for the wait while nobody can know whether records are lost.
 pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) -> String {
     let apart: Vec<String> =
         holdings.iter().filter(|(_, held)| is_apart(held)).map(|(node, _)| node.to_string()).collect();

@@ -39,7 +39,7 @@ pub async fn watch_voters(cluster: Cluster) {
 
 impl Cluster {
     async fn poll_voter(&self, node: u64, member: &Member, least: Duration) -> VoterState {
-        // Two looks must fit into what this node may miss.
+        // Two polls must fit into what this node may miss.
         let deadline = self.peers.links.latencies.time_limit(node, Work::None, least).min(least * 2);
         let answered: Result<PreVote, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
         match answered {

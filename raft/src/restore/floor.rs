@@ -176,9 +176,6 @@ pub fn newest_epoch(network: &Network, history: &HistoryImport) -> Option<Epoch>
 
 /// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `begun_s` is when the chain began; 0 where
 /// nobody knows: no chain has more epochs behind it than if it had begun in 1970.
-///
-/// # Errors
-/// [`FarAhead`] of the first.
 pub fn check_ahead<'h>(
     network: &Network,
     begun_s: u64,

@@ -99,7 +99,7 @@ impl Cluster {
             published.values_mut().for_each(|quality| *quality = Quality::default());
             published.extend(self.link_qualities());
             crate::status::telemetry::links(&published);
-            // A peer that is gone has had its line, and its link looks lossy for a while after its return.
+            // A peer that is gone was logged already, and its link looks lossy for a while after its return.
             let gone = published.keys().filter(|node| presence.is_gone(**node));
             logged.extend(gone.map(|node| (WarningKind::Lossy(*node), Instant::now())));
             self.log_warnings(&mut logged);

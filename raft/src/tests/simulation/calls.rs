@@ -26,7 +26,7 @@ pub enum Question {
     Vote(Voted, Tally),
     Voted(Vote, Tally),
     PreVote(PreVote),
-    /// The pre-vote of a witness.
+    /// The pre-vote by which a node polls the other voters.
     Watch,
     Goodbye,
     Ping,

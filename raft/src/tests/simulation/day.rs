@@ -63,7 +63,7 @@ pub struct Day {
 impl Day {
     pub fn new(seed: u64) -> Self {
         let mut random = Random(seed);
-        // The entry gate is tried hardest when several nodes are down, which chance alone seldom brings about.
+        // The rejoin guard is tried hardest when several nodes are down, which chance alone seldom brings about.
         let among = if random.below(6) == 0 { &[Fault::Kill, Fault::KillAll, Fault::PutBack] } else { &FAULTS[..] };
         let kinds = (0..5).map(|_| random.pick(among)).collect();
         let sim = Sim { look: TICK, ..Sim::seeded(random.pick(&[3, 3, 3, 5]), random) };

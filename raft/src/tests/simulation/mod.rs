@@ -1,6 +1,6 @@
 //! Whole clusters on a simulated network and clock, the same each time for one seed.
 //!
-//! The decisions are the product's: election driver, lease, batcher, entry gate, witness, and the checks of starts and
+//! The decisions are the product's: election driver, lease, batcher, rejoin guard, completeness, the checks of starts and
 //! appends. openraft, the disk and the tasks that carry calls between these are a model.
 //!
 //! | module | what it owns |
@@ -10,7 +10,7 @@
 //! | [`calls`] | what nodes say to each other, and whom they listen to |
 //! | [`log`] | the model of openraft |
 //! | [`signing`] | requests, the batcher and the lease |
-//! | [`rejoin`] | the entry gate and the witness |
+//! | [`rejoin`] | the rejoin guard and completeness |
 //! | [`oracle`] | safety, checked after each step |
 //! | [`day`] | the faults of one seed, and liveness |
 

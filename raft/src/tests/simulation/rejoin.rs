@@ -1,4 +1,4 @@
-//! The rounds in which a node asks to be let in, and those in which its witness looks at the others.
+//! The rounds in which a node asks to be let in, and those in which it polls the other voters.
 //!
 //! A node that nobody can vouch for waits: the floor that ends its wait after half a minute is not modelled.
 
@@ -42,7 +42,7 @@ pub struct Rejoin {
     silent: BTreeSet<u64>,
     /// Who has welcomed this start since the rejoin guard opened.
     told: BTreeSet<u64>,
-    /// When the running look of the witness began, and what it has shown.
+    /// When the running poll of the voters began, and what it has shown.
     watched: Option<Instant>,
     voter_states: BTreeMap<u64, VoterState>,
 }
