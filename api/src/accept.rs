@@ -1,9 +1,8 @@
-//! Content negotiation: which of our two content types the client accepts.
+//! Content negotiation between JSON and bare text.
 //!
-//! In: the `Accept` headers. Out: a choice. Web3Signer's rule (COMPATIBILITY A2) is that `application/json` or `*/*`
-//! anywhere in the list means JSON and everything else, no header included, means bare text; clients depend on it
-//! (Teku, Prysm and Vero parse the text, Grandine sends `*/*` and parses JSON). Weights do not matter, except that
-//! `q=0` means "not acceptable" (RFC 9110, 12.4.2). Deliberately absent: charsets and compression.
+//! As in Web3Signer, `application/json` or `*/*` anywhere in `Accept` means JSON, and anything else, or no header, means
+//! text. Clients depend on it: Teku, Prysm and Vero parse the text; Grandine sends `*/*` and parses JSON. Weights do not
+//! matter, except that `q=0` means "not acceptable" (RFC 9110, 12.4.2).
 
 use http::HeaderMap;
 use http::header::ACCEPT;
@@ -53,7 +52,6 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     fn accept(values: &[&str]) -> HeaderMap {

@@ -1,17 +1,21 @@
-//! What the HTTP surface is made of. Built once by `node`; plain values and handles.
+//! What the handlers are built from.
 
-use crate::admission::{Door, PolicyBounds, RecentCallers};
+use crate::admission::bounds::PolicyBounds;
+use crate::admission::listener::Listener;
+use crate::admission::recent::RecentCallers;
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
+use crate::cached::Cached;
+use crate::cluster::BARRIER_DEADLINE;
 use crate::key_floor::KeyFloor;
-use crate::keymanager::{Entrance, KeyManagerPolicy};
-use crate::limits::{Limiter, Limits, Places};
-use crate::quiet::Lines;
+use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
+use crate::limits::concurrency::ConcurrencyLimit;
+use crate::limits::{Limiter, Limits};
 use crate::reload::Reloader;
 use consigner_keys::{Custody, DecryptPool, Keyring};
 use consigner_net::oauth::TokenVerifier;
-use consigner_net::{Balancers, HostAllowlist};
-use consigner_raft::Cluster;
+use consigner_net::{Balancers, HostAllowlist, LogThrottle};
+use consigner_raft::{Cluster, Unavailable};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use std::sync::Arc;
@@ -29,7 +33,7 @@ pub struct App {
     pub key_floor: Arc<KeyFloor>,
     /// Where keystores are decrypted.
     pub decrypt: Arc<DecryptPool>,
-    /// The chain that requests are understood for.
+    /// The chain that requests are parsed for.
     pub network: Arc<Network>,
     /// Who this cluster becomes when `POST /admin/v1/cluster/init` makes it: configured id, network name and root.
     pub identity: ClusterIdentity,
@@ -56,7 +60,7 @@ pub struct App {
     pub limits: Limits,
     /// The key manager API on the API port; `None`: it is not offered there.
     pub keymanager: Option<KeyManagerPolicy>,
-    /// Where changes, decisions and refused attempts are told.
+    /// Records changes, decisions and refused attempts.
     pub audit: Auditor,
     /// What `/reload` starts; `None`: there are no key sources.
     pub reload: Option<Arc<dyn Reloader>>,
@@ -64,11 +68,18 @@ pub struct App {
     pub archive: Option<Arc<dyn ArchiveAccess>>,
 }
 
+impl App {
+    /// Waits until this node has applied everything that was committed before the call.
+    pub(crate) async fn barrier(&self) -> Result<(), Unavailable> {
+        self.cluster.barrier(BARRIER_DEADLINE).await
+    }
+}
+
 /// Whether the process around the cluster is ready to serve, or why not (it is importing keys, it is stopping). Asked
 /// on every `/ready`, `/healthcheck` and `/leader`, so it must not wait for anything.
 pub type NodeReadiness = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// What a follower does with a request that only the leader can order (DESIGN 7).
+/// What a follower does with a request that only the leader can order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FollowerRequests {
     /// Redirect clients that are known to follow, forward for all others.
@@ -83,7 +94,7 @@ pub enum FollowerRequests {
 /// Whose client certificates may use the endpoints of validator clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ClientPolicy {
-    /// Every client whose certificate the door accepted.
+    /// Every client whose certificate the listener accepted.
     #[default]
     AnyAccepted,
     /// Only these common names (and the admins).
@@ -101,65 +112,57 @@ impl ClientPolicy {
     }
 }
 
-/// What the handlers share: the [`App`] and the counters behind its [`Limits`].
-pub(crate) struct Shared {
-    pub(crate) app: Arc<App>,
-    pub(crate) slots: Slots,
-    /// How often callers may ask here.
-    pub(crate) limiter: Limiter,
-    pub(crate) key_count: crate::health::KeyCount,
-    pub(crate) lines: Arc<Lines>,
-    /// See [`NodeReadiness`].
-    pub(crate) node_ready: NodeReadiness,
-    /// How the key manager API is entered through this router's port.
-    pub(crate) entrance: Entrance,
-    /// Which port that is.
-    pub(crate) door: Door,
-    /// What the policy says about hosts and addresses.
-    pub(crate) bounds: Arc<PolicyBounds>,
-}
-
-/// Places that are taken while a request uses something scarce.
-pub(crate) struct Slots {
-    /// For sign requests.
-    pub(crate) sign: Places,
-    /// One per KiB of body.
-    pub(crate) body_kib: Arc<Semaphore>,
-    /// One per body that is understood off the async threads.
-    pub(crate) large_parse: Arc<Semaphore>,
-    /// One per history import or export.
-    pub(crate) history: Arc<Semaphore>,
-    /// One per call that changes keys.
-    pub(crate) key_calls: Arc<Semaphore>,
-}
-
-/// Large bodies understood at one time: they compute, so more than a few cores' worth would only slow each other.
+/// Large bodies parsed at one time: more than a few cores' worth would only slow each other.
 const LARGE_PARSES_MAX: usize = 4;
 
-/// History files in memory at one time: one may be hundreds of MiB.
+/// History files in memory at one time: one may have hundreds of MiB.
 const HISTORY_FILES_MAX: usize = 1;
 
-/// Calls that change keys at one time: each may hold 32 MiB of keystores, and they all wait for the same decryption.
+/// Calls that change keys at one time: each may hold 32 MiB of keystores, and all wait for the same decryption pool.
 const KEY_CALLS_MAX: usize = 2;
 
-impl Shared {
-    pub(crate) fn new(app: Arc<App>, node_ready: NodeReadiness, door: Door, entrance: Entrance) -> Self {
-        let (slots, limiter) = (Slots::new(&app.limits), Limiter::new(&app.limits, door));
-        let key_count = crate::health::KeyCount::default();
-        let bounds = Arc::new(PolicyBounds::new(app.cluster.clone()));
-        Self { app, slots, limiter, key_count, lines: Lines::new(), node_ready, entrance, door, bounds }
-    }
+/// What the handlers of one listener share.
+pub(crate) struct Shared {
+    pub(crate) app: Arc<App>,
+    pub(crate) listener: Listener,
+    pub(crate) node_ready: NodeReadiness,
+    /// `None`: this listener does not serve the key manager API.
+    pub(crate) keymanager: Option<KeyManagerAuth>,
+    /// Has a lock of its own, which may be taken under the state's and takes no other.
+    pub(crate) bounds: PolicyBounds,
+    pub(crate) limiter: Limiter,
+    pub(crate) sign_requests: ConcurrencyLimit,
+    /// One permit per KiB of sign bodies in memory.
+    pub(crate) body_kib: Arc<Semaphore>,
+    pub(crate) large_parses: Arc<Semaphore>,
+    pub(crate) history_files: Arc<Semaphore>,
+    pub(crate) key_calls: Arc<Semaphore>,
+    pub(crate) key_count: Cached<usize>,
+    /// One throttle per kind of log line about sign requests, so that a flood of one does not hide another.
+    pub(crate) slashing_log: LogThrottle,
+    pub(crate) unanswered_log: LogThrottle,
+    pub(crate) not_signed_log: LogThrottle,
 }
 
-impl Slots {
-    pub(crate) fn new(limits: &Limits) -> Self {
-        let kib = (limits.body_bytes_in_flight_max / 1024).min(Semaphore::MAX_PERMITS);
+impl Shared {
+    pub(crate) fn new(app: Arc<App>, listener: Listener) -> Self {
+        let body_kib = (app.limits.body_bytes_in_flight_max / 1024).min(Semaphore::MAX_PERMITS);
         Self {
-            sign: Places::new(limits.sign_requests_max),
-            body_kib: Arc::new(Semaphore::new(kib)),
-            large_parse: Arc::new(Semaphore::new(LARGE_PARSES_MAX)),
-            history: Arc::new(Semaphore::new(HISTORY_FILES_MAX)),
+            listener,
+            node_ready: Arc::new(|| Ok(())),
+            keymanager: None,
+            bounds: PolicyBounds::new(app.cluster.clone()),
+            limiter: Limiter::new(&app.limits, listener),
+            sign_requests: ConcurrencyLimit::new(app.limits.sign_requests_max),
+            body_kib: Arc::new(Semaphore::new(body_kib)),
+            large_parses: Arc::new(Semaphore::new(LARGE_PARSES_MAX)),
+            history_files: Arc::new(Semaphore::new(HISTORY_FILES_MAX)),
             key_calls: Arc::new(Semaphore::new(KEY_CALLS_MAX)),
+            key_count: Cached::default(),
+            slashing_log: LogThrottle::new("requests refused by slashing protection"),
+            unanswered_log: LogThrottle::new("duties not answered"),
+            not_signed_log: LogThrottle::new("requests not signed"),
+            app,
         }
     }
 }

@@ -1,18 +1,18 @@
 //! Every answer that is not 200, and the only place that knows status codes.
 //!
-//! Each error becomes a status, its headers, and an [`error_body`] that says what to do. Three kinds never mix: misuse
-//! (400, 401, 403, 404, 405, 406, 408, 413, 421, 429), refusal (412), and failure (5xx). The cause of a failure goes to
-//! the log, not to the caller. No error holds a secret.
+//! Three kinds never mix: misuse (4xx but 412), refusal (412) and failure (5xx). No error holds a secret.
 
-use crate::admission::{Asked, BodyError, HostProblem};
-use crate::audit::AuditError;
+use crate::admission::body::BodyError;
+use crate::admission::host::HostProblem;
+use crate::admission::path::OriginalTarget;
+use crate::audit::line::AuditError;
 use crate::json::Json;
-use crate::limits::UsedUp;
 use axum::response::{IntoResponse, Response};
 use consigner_base::error::one_line;
 use consigner_keys::SignError;
-pub use consigner_net::wire::error_body;
+use consigner_net::wire::error_body;
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
+use consigner_rules::command::Rejection;
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::{ParseError, PublicKey, Root, Violation};
 use http::header::{CONNECTION, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -22,74 +22,77 @@ use serde_json::{Value, json};
 /// Seconds after which a client may try again: an election is over by then.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
-/// Why a request is not answered with 200.
-#[derive(Debug)]
+/// Why a request is not answered with 200. The text says what is wrong and what to do.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
-    /// The request is not what the endpoint understands.
+    #[error("{0}")]
     BadRequest(String),
-    /// The request names no host, or a foreign one.
+    #[error(transparent)]
     Host(HostProblem),
-    /// What the caller shows to prove who it is does not count, or is missing. The reason never holds what was shown.
+    /// A credential is missing or invalid. The reason never repeats it.
+    #[error("{0}")]
     Unauthorized(String),
-    /// The caller may not do this; the reason names the identity that was seen.
+    /// The reason names the identity that was seen.
+    #[error("{0}")]
     Forbidden(String),
-    /// The caller called too often.
-    TooMany {
-        /// When to come again.
-        seconds: u64,
-        /// What the caller used up.
-        used_up: UsedUp,
-    },
-    /// There is no such endpoint.
+    #[error("{exhausted}; come again in {seconds} s")]
+    TooMany { seconds: u64, exhausted: Exhausted },
+    #[error("no such path")]
     NoSuchPath,
-    /// The endpoint is known, but this node is not configured to offer it.
+    /// The endpoint exists, but this node is not configured to offer it.
+    #[error("{0}")]
     NotOffered(&'static str),
-    /// The cluster has no such key.
+    #[error("no key {0} in this cluster")]
     UnknownKey(PublicKey),
-    /// The endpoint does not know the method; the router adds `Allow`.
+    #[error("method not allowed on this path; see the Allow header")]
     MethodNotAllowed,
-    /// The client takes no content type that the endpoint has.
+    #[error("this endpoint answers application/json only; allow it in Accept")]
     NotAcceptable,
-    /// No usable body.
-    Body(BodyError),
-    /// Slashable.
-    Refused {
-        /// Why.
-        violation: Violation,
-        /// Where the cluster's log has the refusal.
-        log_index: u64,
-    },
-    /// For another chain.
-    OtherChain {
-        /// The cluster's genesis validators root.
-        expected: Root,
-        /// The request's.
-        got: Root,
-    },
-    /// For another cluster than this node's, which the text names.
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    /// Slashable; `log_index` is where the cluster's log has the refusal.
+    #[error("{violation}")]
+    Refused { violation: Violation, log_index: u64 },
+    #[error(
+        "the request is for another chain: its genesis_validators_root is {got}, this cluster signs for {expected}"
+    )]
+    OtherChain { expected: Root, got: Root },
+    /// The text names this node's cluster.
+    #[error("{0}, the request is for another one: take this node out of the client's list")]
     OtherCluster(String),
-    /// Only the leader can do this.
-    SeeLeader {
-        /// Base URL of the leader.
-        api_url: String,
-        /// What to ask there.
-        asked: Option<Asked>,
-    },
-    /// It cannot be done (again): the state of the cluster does not allow it.
+    /// A redirect to `target` at the leader.
+    #[error("this node does not lead; ask {api_url}")]
+    NotLeader { api_url: String, target: Option<OriginalTarget> },
+    /// The state of the cluster does not allow it.
+    #[error("{0}")]
     Conflict(String),
-    /// Could not; may be tried again.
+    #[error("{0}; try again")]
     Unavailable(String),
-    /// The answer of a health endpoint, of its own shape, when the answer is "no".
+    /// The "no" of a health endpoint, in that endpoint's own shape.
+    #[error("this node does not serve")]
     NotServing(Value),
-    /// A fault of this program; the log has the reason.
+    #[error("internal error; the log of this node has the reason")]
     Internal,
+}
+
+/// The limit that a caller has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Exhausted {
+    #[error("too many calls of this identity")]
+    Identity,
+    #[error("too many calls through this door")]
+    Listener,
+    #[error("too many failed credentials from this address, and no certificate")]
+    FailedCredentials,
+    #[error("too many calls")]
+    KeyManager,
 }
 
 impl ApiError {
     /// Completes a redirect with what the client asked for.
-    pub(crate) fn for_request(mut self, request: Option<&Asked>) -> Self {
-        if let Self::SeeLeader { asked, .. } = &mut self {
-            *asked = request.cloned();
+    pub(crate) fn for_request(mut self, original: Option<OriginalTarget>) -> Self {
+        if let Self::NotLeader { target, .. } = &mut self {
+            *target = original;
         }
         self
     }
@@ -104,7 +107,7 @@ impl ApiError {
             Self::NoSuchPath | Self::NotOffered(_) | Self::MethodNotAllowed => "no_such_endpoint",
             Self::UnknownKey(_) => "unknown_key",
             Self::Refused { .. } | Self::OtherChain { .. } => "refused",
-            Self::SeeLeader { .. } => "redirected",
+            Self::NotLeader { .. } => "redirected",
             Self::Conflict(_) => "conflict",
             Self::Internal => "internal",
         }
@@ -113,11 +116,6 @@ impl ApiError {
     /// Whether the node, not the request, is why there is no answer.
     pub(crate) fn is_our_failure(&self) -> bool {
         self.status().is_server_error()
-    }
-
-    /// What is wrong and what to do, without the shape around it.
-    pub(crate) fn sentence(&self) -> String {
-        said(&self.body())
     }
 
     fn status(&self) -> StatusCode {
@@ -135,7 +133,7 @@ impl ApiError {
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
             Self::Refused { .. } | Self::OtherChain { .. } => StatusCode::PRECONDITION_FAILED,
             // Clients turn a POST into a GET on 301, 302 and 303, and remember 308 although leaders change.
-            Self::SeeLeader { .. } => StatusCode::TEMPORARY_REDIRECT,
+            Self::NotLeader { .. } => StatusCode::TEMPORARY_REDIRECT,
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
@@ -145,41 +143,19 @@ impl ApiError {
     }
 
     fn body(&self) -> Value {
-        match self {
-            // Web3Signer's body, which tools look for, and ours.
-            Self::Host(problem @ HostProblem::NotAllowed(_)) => {
-                let advice =
-                    "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
-                json!({"message": "Host not authorized.", "error": format!("{problem}: {advice}")})
-            }
-            Self::NotServing(body) => body.clone(),
-            Self::Host(problem) => error(problem.to_string()),
-            Self::BadRequest(text) | Self::Conflict(text) => error(text.as_str()),
-            Self::Unavailable(text) => error(format!("{text}; try again")),
-            Self::Unauthorized(text) | Self::Forbidden(text) => error(text.as_str()),
-            Self::NotOffered(text) => error(*text),
-            Self::TooMany { seconds, used_up } => error(format!("{}; come again in {seconds} s", used_up.sentence())),
-            Self::NoSuchPath => error("no such path"),
-            Self::UnknownKey(key) => error(format!("no key {key} in this cluster")),
-            Self::MethodNotAllowed => error("method not allowed on this path; see the Allow header"),
-            Self::NotAcceptable => error("this endpoint answers application/json only; allow it in Accept"),
-            Self::Body(why) => error(why.to_string()),
-            Self::Refused { violation, .. } => error(violation.to_string()),
-            Self::OtherChain { expected, got } => error(format!(
-                "the request is for another chain: its genesis_validators_root is {got}, this cluster signs for {expected}"
-            )),
-            Self::OtherCluster(own) => {
-                error(format!("{own}, the request is for another one: take this node out of the client's list"))
-            }
-            Self::SeeLeader { api_url, .. } => error(format!("this node does not lead; ask {api_url}")),
-            Self::Internal => error("internal error; the log of this node has the reason"),
+        if let Self::Host(problem @ HostProblem::NotAllowed(_)) = self {
+            // Tools look for Web3Signer's message.
+            let advice =
+                "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
+            return json!({"message": "Host not authorized.", "error": format!("{problem}: {advice}")});
         }
+        if let Self::NotServing(body) = self { body.clone() } else { json!(self.to_string()) }
     }
 
     /// `None`: the leader advertises a URL that cannot stand in a header.
     fn location(&self) -> Option<HeaderValue> {
-        let Self::SeeLeader { api_url, asked } = self else { return None };
-        let target = asked.as_ref().map_or("/", |asked| asked.0.as_str());
+        let Self::NotLeader { api_url, target } = self else { return None };
+        let target = target.as_ref().map_or("/", |target| target.0.as_str());
         HeaderValue::try_from(format!("{}{target}", api_url.trim_end_matches('/'))).ok()
     }
 }
@@ -217,21 +193,6 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// The sentence in a body of ours.
-fn said(body: &Value) -> String {
-    body["error"].as_str().unwrap_or("this node does not serve").to_owned()
-}
-
-fn error(text: impl Into<Value>) -> Value {
-    json!({"error": text.into()})
-}
-
-impl From<BodyError> for ApiError {
-    fn from(error: BodyError) -> Self {
-        Self::Body(error)
-    }
-}
-
 impl From<ParseError> for ApiError {
     fn from(error: ParseError) -> Self {
         Self::BadRequest(one_line(&error))
@@ -245,7 +206,7 @@ impl From<AuthorizeError> for ApiError {
             AuthorizeError::Denied { reason } => Self::Forbidden(reason),
             AuthorizeError::OtherChain { expected, got } => Self::OtherChain { expected, got },
             AuthorizeError::UnknownKey(key) => Self::UnknownKey(key),
-            AuthorizeError::Redirect { api_url } => Self::SeeLeader { api_url, asked: None },
+            AuthorizeError::Redirect { api_url } => Self::NotLeader { api_url, target: None },
             AuthorizeError::Unavailable { reason } => Self::Unavailable(reason),
         }
     }
@@ -254,7 +215,7 @@ impl From<AuthorizeError> for ApiError {
 impl From<SignError> for ApiError {
     fn from(error: SignError) -> Self {
         match error {
-            // The cluster agreed, so it has the key: never 404 (COMPATIBILITY, part C).
+            // The cluster agreed, so it has the key: never 404.
             SignError::UnknownKey => Self::Unavailable(
                 "the cluster has the key, but it is not opened on this node (yet): ask another node".to_owned(),
             ),
@@ -284,8 +245,16 @@ impl From<ProposeError> for ApiError {
             ProposeError::TooLarge { .. } => Self::BadRequest(one_line(&error)),
             ProposeError::Unavailable(unavailable) => unavailable.into(),
             ProposeError::NeedsRules { .. } => Self::Unavailable(one_line(&error)),
-            ProposeError::Rejected(rejection) => Self::Conflict(rejection.to_string()),
+            ProposeError::Rejected(rejection) => rejection.into(),
         }
+    }
+}
+
+impl From<Rejection> for ApiError {
+    fn from(rejection: Rejection) -> Self {
+        let is_malformed =
+            matches!(rejection, Rejection::PolicyTooLarge { .. } | Rejection::UnknownRole(_) | Rejection::BadToken(_));
+        if is_malformed { Self::BadRequest(rejection.to_string()) } else { Self::Conflict(rejection.to_string()) }
     }
 }
 
@@ -319,13 +288,8 @@ impl From<InitialiseError> for ApiError {
 
 impl From<InterchangeError> for ApiError {
     fn from(error: InterchangeError) -> Self {
-        match error {
-            InterchangeError::OtherChain { found, expected } => Self::OtherChain { expected, got: found },
-            InterchangeError::Json(_)
-            | InterchangeError::TooLarge { .. }
-            | InterchangeError::Version { .. }
-            | InterchangeError::Field { .. } => Self::BadRequest(one_line(&error)),
-        }
+        let InterchangeError::OtherChain { found, expected } = error else { return Self::BadRequest(one_line(&error)) };
+        Self::OtherChain { expected, got: found }
     }
 }
 

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
-
 use super::*;
 use http::header::CONTENT_TYPE;
 use http_body_util::BodyExt as _;
@@ -83,9 +81,9 @@ async fn a_foreign_host_gets_the_body_of_web3signer() {
 
 #[tokio::test]
 async fn a_redirect_is_307_and_repeats_path_and_query_as_they_were_sent() {
-    let asked = Asked("//api/v1/eth2/sign/0xab/?a=1//2".parse().unwrap());
+    let target = OriginalTarget("//api/v1/eth2/sign/0xab/?a=1//2".parse().unwrap());
     let error = ApiError::from(AuthorizeError::Redirect { api_url: "https://node2:9010".to_owned() });
-    let (status, headers, body) = answer(error.for_request(Some(&asked))).await;
+    let (status, headers, body) = answer(error.for_request(Some(target))).await;
     assert_eq!(status, 307, "301, 302 and 303 turn the POST into a GET, 308 is remembered");
     assert_eq!(headers[LOCATION], "https://node2:9010//api/v1/eth2/sign/0xab/?a=1//2");
     assert!(body["error"].as_str().unwrap().contains("https://node2:9010"), "{body}");
@@ -93,7 +91,7 @@ async fn a_redirect_is_307_and_repeats_path_and_query_as_they_were_sent() {
 
 #[tokio::test]
 async fn an_unusable_leader_url_is_our_fault() {
-    let error = ApiError::SeeLeader { api_url: "https://node2\n".to_owned(), asked: None };
+    let error = ApiError::NotLeader { api_url: "https://node2\n".to_owned(), target: None };
     assert_eq!(answer(error).await.0, 500);
 }
 

@@ -1,10 +1,7 @@
-//! Which clients follow a redirect with the body intact, and so what a follower does with their requests.
+//! Whether a follower redirects a client's request or forwards it.
 //!
-//! In: the configured mode and the `User-Agent` header. Out: a [`Routing`]. Deliberately absent: who leads and whether
-//! it advertises a URL, which `raft` knows (without a URL it forwards whatever is said here).
-//!
-//! A client that does not follow loses the duty, a client that follows and is forwarded loses nothing but a hop:
-//! hence whoever is not in [`FOLLOWING`] is forwarded.
+//! A client that does not follow a redirect loses the duty, while forwarding only costs a hop. So every client that is
+//! not in [`FOLLOWING`] is forwarded.
 
 use crate::app::FollowerRequests;
 use consigner_raft::Routing;
@@ -64,7 +61,6 @@ fn is_known_to_follow(agent: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     fn agent(value: Option<&str>) -> HeaderMap {

@@ -1,12 +1,9 @@
-//! What reads bytes from outside, for the fuzz targets in `api/fuzz` alone.
-//!
-//! In: bytes. Out: whether they were understood; a panic is a finding, and so is a promise of the readers that does not
-//! hold. Deliberately absent: anything that needs a cluster.
+//! Parsers of outside bytes, for the fuzz targets in `api/fuzz`. Each answers whether its input parsed.
 
 use crate::admin::policy::{apply, check, tokens};
 use crate::admin::{cluster, keys};
-use crate::admission::credentials::{self, HEADER_BYTES_MAX, Shown};
-use crate::keymanager::keystores_import::{parsed, understood};
+use crate::admission::credentials::{self, Credential, HEADER_BYTES_MAX};
+use crate::keymanager::keystores::{parse_import, parse_keystore};
 use consigner_rules::Root;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue};
@@ -21,12 +18,12 @@ const ROOT: Root = Root([0x11; 32]);
 pub fn authorization(bytes: &[u8]) -> bool {
     let values = bytes.split(|byte| *byte == b'\n').filter_map(|line| HeaderValue::from_bytes(line).ok());
     let headers: HeaderMap = values.map(|value| (AUTHORIZATION, value)).collect();
-    match credentials::shown(&headers) {
-        Ok(Shown::Nothing) => {
+    match credentials::read(&headers) {
+        Ok(Credential::Nothing) => {
             assert!(headers.is_empty(), "a header was overlooked");
             true
         }
-        Ok(Shown::Bearer(text) | Shown::Basic(text)) => {
+        Ok(Credential::Bearer(text) | Credential::Basic(text)) => {
             assert_eq!(headers.len(), 1, "one of several was chosen");
             assert!(text.len() <= HEADER_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic()), "a strange text");
             if let Some(claim) = credentials::token_claim(&text) {
@@ -42,8 +39,8 @@ pub fn authorization(bytes: &[u8]) -> bool {
 /// The body of `POST /eth/v1/keystores`, with the keystores in it.
 #[must_use]
 pub fn keystores_import(body: &[u8]) -> bool {
-    let Ok((wanted, _)) = understood(body, &ROOT) else { return false };
-    wanted.iter().all(|(text, password)| parsed(text, password).is_ok())
+    let Ok((wanted, _)) = parse_import(body, &ROOT) else { return false };
+    wanted.iter().all(|(text, password)| parse_keystore(text, password).is_ok())
 }
 
 /// The body of any endpoint of administration that takes JSON, one after the other.
@@ -54,8 +51,8 @@ pub fn admin_bodies(body: &[u8]) -> bool {
         check::read(body).is_ok(),
         tokens::read_create(body).is_ok(),
         tokens::read_revoke(body).is_ok(),
-        cluster::init::understand(body, 1).is_ok(),
-        keys::understood(body, &ROOT).is_ok(),
+        cluster::init::parse_members(body, 1).is_ok(),
+        keys::parse_import(body, &ROOT).is_ok(),
     ];
     read.into_iter().any(|is_understood| is_understood)
 }

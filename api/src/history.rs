@@ -1,27 +1,24 @@
-//! Histories on their way into the cluster, whatever call brings them.
+//! Checks, merges and exports of signing histories that several endpoints share.
 
-use crate::admission::now_ms;
+use crate::admission::Admin;
 use crate::app::App;
+use crate::audit::Outcome;
+use crate::cluster::COMMIT_DEADLINE;
 use crate::error::ApiError;
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_raft::restore::{FarAhead, RESUME_MARGIN, ahead, check_ahead};
 use consigner_raft::{Cluster, ProposeError};
+use consigner_rules::command::proposal;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::{Command, HistoryImport, Outcome, PublicKey, Root, State};
+use consigner_rules::{HistoryImport, PublicKey, Root, State};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// Histories proposed at one time: about 250 bytes each, so a batch stays far below the bound of an entry and lets
 /// intents to sign pass between two batches.
 const BATCH: usize = 200;
 
-/// For one batch, an election included.
-const BATCH_DEADLINE: Duration = Duration::from_secs(10);
-
-/// Refuses histories that end far ahead of the clock and would raise anything, by the one bound of every call.
-///
-/// # Errors
-/// [`FarAhead`] of the first.
+/// Refuses histories that end far ahead of the clock and would raise a watermark.
 pub(crate) fn check_future<'h>(
     app: &App,
     histories: impl IntoIterator<Item = &'h HistoryImport>,
@@ -36,7 +33,7 @@ pub(crate) fn check_future<'h>(
     })
 }
 
-/// What is said of a history that is taken although it ends in the future.
+/// The warning about a history that is merged although it ends in the future.
 pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<String> {
     let clock = app.key_floor.clock.as_deref()?;
     let current = clock.epoch_at_time(now_ms())?;
@@ -48,15 +45,12 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
     ))
 }
 
-/// Whether this node knows everything that the validators signed: who took less for whole would sign it again.
-///
-/// # Errors
-/// 409 with the reason.
+/// Answers 409 if this node may lack records: a signer that took a partial export for complete would sign again.
 pub(crate) fn knows_all(cluster: &Cluster) -> Result<(), ApiError> {
     cluster.lacks_records().map_or(Ok(()), |why| Err(ApiError::Conflict(why.to_owned())))
 }
 
-/// Histories as other signers take them whole.
+/// The minimal interchange, in the form that other signers accept.
 pub(crate) fn interchange(root: Root, histories: Vec<HistoryImport>) -> String {
     Interchange::minimal(root, histories.into_iter().map(HistoryImport::for_other_signers)).to_json()
 }
@@ -78,10 +72,9 @@ pub(crate) type Merged = Result<bool, String>;
 
 /// Whether each history raised anything, or why it was not merged. Fails as a whole only while nothing was merged.
 ///
-/// `still` is asked before each batch but the first, which its caller has asked for.
+/// The caller has just rechecked the authorization; that is repeated before each further batch.
 pub(crate) async fn merge(
-    cluster: &Cluster,
-    still: &(dyn Fn() -> Result<(), ApiError> + Send + Sync),
+    admin: &Admin,
     histories: Vec<HistoryImport>,
 ) -> Result<BTreeMap<PublicKey, Merged>, ProposeError> {
     let mut results = BTreeMap::new();
@@ -89,49 +82,32 @@ pub(crate) async fn merge(
     for batch in histories.chunks(BATCH) {
         let keys = batch.iter().map(|history| history.public_key);
         if stopped.is_none() && !results.is_empty() {
-            stopped = still().err().map(|why| why.sentence());
+            stopped = admin.recheck_locally().err().map(|why| why.to_string());
+        }
+        if stopped.is_none() {
+            let proposals = batch.iter().cloned().map(proposal::import_history).collect();
+            match admin.app.cluster.commit_all(proposals, COMMIT_DEADLINE).await {
+                Ok(answers) => {
+                    let merged = answers.into_iter().map(|logged| logged.answer.map_err(|why| why.to_string()));
+                    results.extend(keys.clone().zip(merged));
+                }
+                Err(why) if results.is_empty() => return Err(why),
+                Err(why) => {
+                    stopped = Some(format!("not known to be merged, import the file again: {}", one_line(&why)))
+                }
+            }
         }
         if let Some(why) = &stopped {
             results.extend(keys.map(|key| (key, Err(why.clone()))));
-            continue;
-        }
-        let commands = batch.iter().cloned().map(Command::ImportHistory).collect();
-        match cluster.propose(commands, BATCH_DEADLINE).await {
-            Ok(outcomes) => results.extend(keys.zip(outcomes.iter().map(raised))),
-            Err(why) if results.is_empty() => return Err(why),
-            Err(why) => {
-                let why = format!("not known to be merged, import the file again: {}", one_line(&why));
-                results.extend(keys.map(|key| (key, Err(why.clone()))));
-                stopped = Some(why);
-            }
         }
     }
     Ok(results)
 }
 
-fn raised(outcome: &Outcome) -> Merged {
-    match outcome {
-        Outcome::HistoryMerged { raised, .. } => Ok(*raised),
-        Outcome::Rejected(rejection) => Err(rejection.to_string()),
-        Outcome::TokenHeld
-        | Outcome::TokenRevoked { .. }
-        | Outcome::AuditAnchored
-        | Outcome::RulesRaised(_)
-        | Outcome::JoinTokenHeld
-        | Outcome::JoinTokenRevoked { .. }
-        | Outcome::NodeAdmitted
-        | Outcome::NodeRetired
-        | Outcome::PositionsNoted
-        | Outcome::Resumed { .. }
-        | Outcome::ArchiveAdvanced
-        | Outcome::Initialised
-        | Outcome::Judged(_)
-        | Outcome::DataKeyHeld
-        | Outcome::KeyImported { .. }
-        | Outcome::HighWatermarkSet
-        | Outcome::PolicyRenewed(_)
-        | Outcome::KeyDeleted { .. }
-        | Outcome::Resealed { .. }
-        | Outcome::DataKeyRemoved { .. } => Err("the cluster answered another question".to_owned()),
-    }
+/// Sums up for the audit the statuses of a merge, each of which is `changed`, "unchanged" or "error".
+pub(crate) fn tally<'a>(changed: &str, statuses: impl Iterator<Item = &'a str> + Clone) -> (Outcome, String) {
+    let count = |wanted: &str| statuses.clone().filter(|status| *status == wanted).count();
+    let failed = count("error");
+    let outcome = if failed > 0 { Outcome::Failed } else { Outcome::Done };
+    (outcome, format!("{changed} {}, unchanged {}, failed {failed}", count(changed), count("unchanged")))
 }

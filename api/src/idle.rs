@@ -1,14 +1,13 @@
 //! Validators that have not attested lately, judged by the replicated slashing records: every node gives the same answer.
 
-use crate::admission::now_ms;
 use crate::app::App;
+use crate::cached::Cached;
 use crate::wire::{IdleReason, IdleReport, IdleValidator};
-use consigner_base::time;
+use consigner_base::time::{format_ms, now_ms};
 use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use metrics::{describe_gauge, gauge};
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 /// Whole epochs without an attestation after which a validator is idle, unless the caller says otherwise.
 pub(crate) const IDLE_EPOCHS: u64 = 3;
@@ -21,9 +20,6 @@ const IDLE_NAMED: &str = "consigner_validator_idle";
 
 /// Bounds the series of [`IDLE_NAMED`].
 const NAMED_MAX: usize = 100;
-
-/// A look at 100,000 validators holds up `apply` for a millisecond or two: scrapes within this time share one.
-const FRESH: Duration = Duration::from_secs(1);
 
 /// The epochs in which an attestation is expected.
 #[derive(Debug, Clone, Copy)]
@@ -61,8 +57,7 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
 
 /// `None` for an epoch that is too far away to have one.
 fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
-    let ms = clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX)?;
-    Some(time::format(UNIX_EPOCH + Duration::from_millis(ms)))
+    clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX).map(format_ms)
 }
 
 /// Looks at the keys that `reached` leaves.
@@ -99,16 +94,16 @@ pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>
 
 /// The gauges of idle validators.
 #[derive(Debug, Default)]
-pub struct IdleGauges(Mutex<Option<(Instant, String)>>);
+pub struct IdleGauges(Cached<String>);
 
 impl IdleGauges {
     /// Sets the count, and returns the named series in Prometheus' text format. They bypass the recorder, which never
     /// forgets a series. Call before each scrape.
     pub fn record(&self, app: &App) -> String {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, text)) = last.as_ref().filter(|(taken, _)| taken.elapsed() < FRESH) {
-            return text.clone();
-        }
+        self.0.get(Instant::now(), || Self::measure(app))
+    }
+
+    fn measure(app: &App) -> String {
         let clock = app.key_floor.clock.as_deref();
         let (count, named) = app.cluster.read(|state| census(Window::new(state, clock, IDLE_EPOCHS), marks(state)));
         describe_gauge!(IDLE_COUNT, "Validators without an attestation for the last 3 epochs");
@@ -116,9 +111,7 @@ impl IdleGauges {
         let head =
             format!("# HELP {IDLE_NAMED} 1 for each of up to {NAMED_MAX} idle validators\n# TYPE {IDLE_NAMED} gauge\n");
         let series: String = named.iter().map(|pubkey| format!("{IDLE_NAMED}{{pubkey=\"{pubkey}\"}} 1\n")).collect();
-        let text = if named.is_empty() { series } else { head + &series };
-        *last = Some((Instant::now(), text.clone()));
-        text
+        if named.is_empty() { series } else { head + &series }
     }
 }
 
@@ -143,7 +136,6 @@ fn census(window: Window, marks: impl Iterator<Item = (PublicKey, Option<Attesta
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
     use consigner_rules::Root;

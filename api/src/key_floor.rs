@@ -1,9 +1,10 @@
-//! What a key that arrives without a history may have signed: in a cluster that is lost, or elsewhere.
+//! The history that is assumed for a key that arrives without one, and may have signed elsewhere.
 
-use crate::admission::now_ms;
 use crate::archive::ArchiveAccess;
-use crate::key_import::{Candidate, held_of};
+use crate::cluster::held_keys;
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
+use consigner_keys::SecretKey;
 use consigner_raft::Cluster;
 use consigner_raft::restore::{floor_of_running_epoch, newest_epoch};
 use consigner_rules::command::Floor;
@@ -19,8 +20,8 @@ const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 /// Entries of the log in which the newest time is looked for: not all of them leave a record.
 const LAST_ENTRIES: u64 = 32;
 
-/// Epochs after which a history is not believed to be whole any more, about an hour of mainnet: a validator votes in every
-/// epoch, and who reads a history, stops its signer and brings the keys over needs less.
+/// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in every epoch, and
+/// exporting a history, stopping the signer and moving the keys takes less.
 const AGE_MAX: u64 = 10;
 
 /// Stands in for the history of keys that the cluster does not hold and that arrive without one, or with an old one.
@@ -33,7 +34,14 @@ pub struct KeyFloor {
     pub archive: Option<Arc<dyn ArchiveAccess>>,
 }
 
-/// How a key begins that arrives without a history.
+/// A secret on its way into the cluster.
+pub(crate) struct Candidate {
+    pub(crate) public_key: PublicKey,
+    pub(crate) secret: SecretKey,
+    pub(crate) history: Option<HistoryImport>,
+}
+
+/// The history that a key starts with when it arrives without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beginning {
     /// What it counts as having signed; `None`: nothing.
@@ -43,10 +51,10 @@ pub struct Beginning {
 }
 
 impl KeyFloor {
-    /// Gives each key of a batch that comes without a history, or with an old one, what it may have signed; what is to be
-    /// said of them.
+    /// Gives each key that comes without a history, or with an old one, a history that covers what it may have signed.
+    /// Returns a note for each.
     ///
-    /// A key that is held keeps what it has: with every repetition of an import the clock would silence it for an epoch.
+    /// A key that is held keeps its history, or each repeated import would silence it for an epoch.
     pub(crate) async fn begin(
         &self,
         cluster: &Cluster,
@@ -55,7 +63,7 @@ impl KeyFloor {
     ) -> BTreeMap<PublicKey, String> {
         let names: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
         // Another node may have imported it since the call began.
-        let held_now = held_of(cluster, &names);
+        let held_now = held_keys(cluster, &names);
         let now_ms = now_ms().max(agreed_ms(cluster).await);
         // Why each is not believed to be whole.
         let mut doubts = BTreeMap::new();
@@ -86,7 +94,7 @@ impl KeyFloor {
         doubts.into_iter().filter_map(said).collect()
     }
 
-    /// How each of these keys begins; nothing is said of those that may sign at once.
+    /// The initial history of each of these keys, but for those that may sign at once.
     pub async fn of(&self, cluster: &Cluster, keys: &[PublicKey]) -> BTreeMap<PublicKey, Beginning> {
         self.beginnings(keys, Vec::new(), now_ms().max(agreed_ms(cluster).await)).await
     }

@@ -1,22 +1,16 @@
-//! The names of what the HTTP surface counts, each in one place.
+//! The metrics of the HTTP surface. No label has unbounded values (keys, peers, paths).
 //!
-//! Web3Signer's names stand where the meaning is the same, so that its dashboards go on working; the rest is
-//! `consigner_*`. In: what happened. Out: calls of the `metrics` facade. Deliberately absent: the exporter (`node`),
-//! labels without a bound on their values (keys, peers, paths).
+//! Web3Signer's names are used where the meaning is the same, so that its dashboards keep working.
 
-use crate::app::{App, NodeReadiness};
-use crate::error::ApiError;
-use crate::health::{KeyCount, serves};
-use crate::limits::UsedUp;
-
+use crate::error::{ApiError, Exhausted};
 use consigner_rules::{ParseError, SigningType, Violation};
-use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, histogram};
 use std::time::Duration;
 
 const SIGNING_DURATION: &str = "signing_bls_signing_duration";
 const AGREEMENT_DURATION: &str = "eth2_slashingprotection_database_duration";
 const MISSING_IDENTIFIER: &str = "signing_bls_missing_identifier_count_total";
-const SIGNERS_LOADED: &str = "signing_signers_loaded_count";
+pub(crate) const SIGNERS_LOADED: &str = "signing_signers_loaded_count";
 const MALFORMED: &str = "http_bls_malformed_request_count_total";
 const PERMITTED: &str = "eth2_slashingprotection_permitted_signings_total";
 const PREVENTED: &str = "eth2_slashingprotection_prevented_signings_total";
@@ -28,7 +22,7 @@ const SHED: &str = "consigner_requests_shed_total";
 const LIMITED: &str = "consigner_requests_limited_total";
 const AUDITED: &str = "consigner_audit_events_total";
 const AUDIT_NOT_KEPT: &str = "consigner_audit_not_kept_total";
-const READY: &str = "consigner_ready";
+pub(crate) const READY: &str = "consigner_ready";
 
 /// Every `outcome` of a sign request.
 pub(crate) const OUTCOMES: [&str; 12] = [
@@ -97,18 +91,7 @@ fn start_at_zero() {
     let _summaries = [histogram!(SIGNING_DURATION), block_agreements(), attestation_agreements()];
 }
 
-/// Sets the gauge that says what `/ready` says; call before each scrape.
-pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
-    gauge!(READY).set(f64::from(serves(app, node_ready, &KeyCount::default()).is_ok()));
-}
-
-/// Sets the gauges that have no event of their own; call before each scrape.
-pub fn record_gauges(app: &App) {
-    // Precise up to 2^53 keys.
-    gauge!(SIGNERS_LOADED).set(app.keyring.len() as f64);
-}
-
-/// Something was told to the audit.
+/// An event was audited.
 pub(crate) fn audited(operation: &'static str, outcome: &'static str) {
     counter!(AUDITED, "operation" => operation, "outcome" => outcome).increment(1);
 }
@@ -119,12 +102,18 @@ pub(crate) fn audit_not_kept() {
 }
 
 /// Somebody asked too often.
-pub(crate) fn limited(used_up: UsedUp) {
-    counter!(LIMITED, "used_up" => used_up.name()).increment(1);
+pub(crate) fn limited(exhausted: Exhausted) {
+    let name = match exhausted {
+        Exhausted::Identity => "identity",
+        Exhausted::Listener => "door",
+        Exhausted::FailedCredentials => "failed_credentials",
+        Exhausted::KeyManager => "keymanager",
+    };
+    counter!(LIMITED, "used_up" => name).increment(1);
 }
 
 /// A body is no sign request.
-pub(crate) fn not_understood(error: &ParseError) {
+pub(crate) fn not_parsed(error: &ParseError) {
     if matches!(error, ParseError::UnknownFork { .. }) {
         counter!(UNKNOWN_FORK).increment(1);
     }
@@ -171,7 +160,7 @@ pub(crate) fn sign_answered(signing_type: Option<SigningType>, error: Option<&Ap
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(1);
     histogram!(SIGN_DURATION, "type" => name).record(took.as_secs_f64());
     // A redirected request is timed by the leader; here it would count a second time.
-    if !matches!(error, Some(ApiError::SeeLeader { .. })) {
+    if !matches!(error, Some(ApiError::NotLeader { .. })) {
         histogram!(SIGNING_DURATION).record(took);
     }
     match error {
@@ -187,22 +176,7 @@ pub(crate) fn sign_answered(signing_type: Option<SigningType>, error: Option<&Ap
         }
         Some(ApiError::UnknownKey(_)) => counter!(MISSING_IDENTIFIER).increment(1),
         Some(ApiError::BadRequest(_) | ApiError::Body(_)) => counter!(MALFORMED).increment(1),
-        Some(
-            ApiError::Host(_)
-            | ApiError::Unauthorized(_)
-            | ApiError::Forbidden(_)
-            | ApiError::TooMany { .. }
-            | ApiError::NotOffered(_)
-            | ApiError::NoSuchPath
-            | ApiError::MethodNotAllowed
-            | ApiError::NotAcceptable
-            | ApiError::OtherCluster(_)
-            | ApiError::SeeLeader { .. }
-            | ApiError::Conflict(_)
-            | ApiError::Unavailable(_)
-            | ApiError::NotServing(_)
-            | ApiError::Internal,
-        ) => {}
+        Some(_) => {}
     }
 }
 

@@ -1,10 +1,11 @@
 //! The admission steps around routes of our own, without a cluster.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
-
 use super::*;
+use crate::admission::body::BodyError;
+use crate::admission::middleware::Deadline;
 use crate::audit::Auditor;
 use axum::body::Body;
+use axum::routing::get;
 use consigner_net::HostAllowlist;
 use http::header::{ALLOW, CONNECTION, HOST, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Version};
@@ -15,17 +16,15 @@ use tower::ServiceExt as _;
 fn routes() -> Router {
     let never = Router::new()
         .route("/never", get(async || std::future::pending::<()>().await))
-        .route_layer(from_fn_with_state(Duration::from_secs(3), admission::deadline));
+        .route_layer(from_fn_with_state((Needs::Nothing, Deadline::from_secs(3)), middleware::enter));
     let routes = Router::new()
         .route("/echo/{word}", get(async |axum::extract::Path(word): axum::extract::Path<String>| word))
         .route("/panic", get(async || -> &'static str { panic!("the handler's own message") }))
-        .route("/large", get(async || ApiError::Body(admission::BodyError::TooLarge { bytes_max: 1 })))
+        .route("/large", get(async || ApiError::Body(BodyError::TooLarge { bytes_max: 1 })))
         .route("/ready", get(async || "ready"))
-        .merge(never)
-        .fallback(async || ApiError::NoSuchPath)
-        .method_not_allowed_fallback(async || ApiError::MethodNotAllowed);
+        .merge(never);
     let hosts = HostAllowlist::parse(&["localhost"]).unwrap();
-    admitted(Admission::new(Door::Api, hosts, None, Auditor::to_log_only(), None), routes)
+    admitted(Admission::new(Listener::Api, hosts, Auditor::to_log_only(), None), routes)
 }
 
 async fn ask(method: Method, path: &str, host: Option<&str>) -> (u16, HeaderMap, String) {

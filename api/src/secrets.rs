@@ -1,9 +1,8 @@
-//! Bodies that hold secrets: read into memory that is erased, parsed into texts that are erased, and never quoted.
+//! Bodies that hold secrets: read and parsed into memory that is erased, and never quoted in errors.
 //!
-//! In: request bodies, JSON. Out: erased-on-drop bytes and texts; errors that name a place, never what stands there.
-//! Deliberately absent: the copies that TLS and HTTP make on the way here, which are freed but not erased.
+//! The copies that TLS and HTTP make on the way here are freed, but not erased.
 
-use crate::admission::{BodyError, BodyRules};
+use crate::admission::body::{BodyError, BodyRules};
 use crate::error::ApiError;
 use axum::extract::Request;
 use bytes::Bytes;
@@ -18,9 +17,6 @@ use zeroize::{Zeroize as _, Zeroizing};
 const FIRST_ROOM: usize = 64 << 10;
 
 /// Reads the whole body into memory that is erased when dropped.
-///
-/// # Errors
-/// As [`crate::admission::read_body`].
 pub(crate) async fn read(request: Request, rules: BodyRules) -> Result<Zeroizing<Vec<u8>>, BodyError> {
     let mut body = request.into_body();
     let BodyRules { bytes_max, time_max } = rules;
@@ -73,10 +69,7 @@ impl<'de> Deserialize<'de> for SecretText {
 }
 
 /// Parses a body. The error says where and what was expected, and repeats nothing of the body: it may hold passwords.
-///
-/// # Errors
-/// 400.
-pub(crate) fn understand<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         let text = error.to_string();
@@ -94,7 +87,6 @@ pub(crate) fn understand<T: DeserializeOwned>(body: &[u8], shape: &str) -> Resul
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
     use super::*;
     use axum::body::Body;
     use futures::stream;
@@ -118,12 +110,12 @@ mod tests {
             (format!("{{\"passwords\":[{secret}]}}"), "not JSON at line 1"),
             (format!("\"{secret}\""), "another type"),
         ] {
-            let Err(error) = understand::<Login>(body.as_bytes(), "{..}") else { panic!("{body} was understood") };
-            let text = error.sentence();
+            let Err(error) = parse::<Login>(body.as_bytes(), "{..}") else { panic!("{body} was understood") };
+            let text = error.to_string();
             assert!(text.contains(why), "{why}: {text}");
             assert!(!text.contains("horse") && !format!("{error:?}").contains("horse"), "{text}");
         }
-        let login = understand::<Login>(b"{\"passwords\":[\"a\\u0062\"]}", "{..}").unwrap();
+        let login = parse::<Login>(b"{\"passwords\":[\"a\\u0062\"]}", "{..}").unwrap();
         assert_eq!(login.passwords[0].0.as_str(), "ab");
     }
 

@@ -4,18 +4,14 @@
 //! In: `{"accept_gap": true}`. Out: mark, outbox, exporter; what was written again and what is lost. Deliberately absent:
 //! any deed on a look, and the database itself ([`crate::ArchiveAccess`]).
 
-use crate::admission::{Admin, BodyRules, read_body};
-use crate::app::Shared;
+use crate::admission::{Admin, Audited, BodyRules, read_body};
 use crate::archive::{ArchiveFault, Backfilled, ExporterStatus, MarkView};
-use crate::audit;
+use crate::audit::Operation;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
-use crate::offload::to_its_end;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use consigner_raft::{Leadership, OutboxStatus};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// One switch.
@@ -50,9 +46,9 @@ struct Wish {
     accept_gap: bool,
 }
 
-pub(crate) async fn show(State(shared): State<Arc<Shared>>, _admin: Admin) -> Json<ArchiveView> {
-    let cluster = &shared.app.cluster;
-    let exporter = shared.app.archive.as_ref().map(|archive| archive.status());
+pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
+    let cluster = &admin.app.cluster;
+    let exporter = admin.app.archive.as_ref().map(|archive| archive.status());
     Json(ArchiveView {
         node: cluster.node_id(),
         cluster_id: Some(cluster.lineage().to_string()),
@@ -65,46 +61,26 @@ pub(crate) async fn show(State(shared): State<Arc<Shared>>, _admin: Admin) -> Js
     })
 }
 
-pub(crate) async fn backfill(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-) -> Result<Json<Backfilled>, ApiError> {
+pub(crate) async fn backfill(admin: Admin, request: Request) -> Result<Json<Backfilled>, ApiError> {
     let body = read_body(request, BODY, None).await?;
     let Wish { accept_gap } = serde_json::from_slice(&body)
         .map_err(|why| ApiError::BadRequest(format!("expected {{\"accept_gap\": true or false}}: {why}")))?;
-    let done = to_its_end(async move {
-        shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
-        admin.still(&shared).await?;
-        filled(&shared, &admin, accept_gap).await
-    });
-    Ok(Json(done.await?))
-}
-
-async fn filled(shared: &Shared, admin: &Admin, accept_gap: bool) -> Result<Backfilled, ApiError> {
-    let app = &shared.app;
-    let archive = app.archive.as_ref();
+    admin.recheck_authorization().await?;
+    let archive = admin.app.archive.clone();
     let archive = archive.ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
-    let event = |outcome, reason| audit::Event::new(&admin.actor, audit::Operation::ArchiveBackfill, outcome, reason);
-    let begun = if accept_gap { "what is lost may become a gap" } else { "a gap only if all members answer" };
-    app.audit.begin(&event(audit::Outcome::Begun, begun)).await?;
-    match archive.backfill(accept_gap).await {
-        Ok(done) => {
-            let gaps: Vec<String> = done.gaps.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
-            let gaps = if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") };
-            let given: u64 = done.given.iter().map(|part| part.rows).sum();
-            let reason = format!(
-                "{} rows written again, {given} of them as nodes still had them below the mark; gaps of the log: {gaps}",
-                done.rows
-            );
-            app.audit.conclude(&event(audit::Outcome::Done, &reason)).await?;
-            Ok(done)
-        }
-        Err(fault) => {
-            app.audit.conclude(&event(audit::Outcome::Failed, &fault.to_string())).await?;
-            Err(fault.into())
-        }
-    }
+    let intent = if accept_gap { "what is lost may become a gap" } else { "a gap only if all members answer" };
+    let done = admin.audited(Operation::ArchiveBackfill, intent.to_owned(), move |_| async move {
+        let done = archive.backfill(accept_gap).await?;
+        let gaps: Vec<String> = done.gaps.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
+        let gaps = if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") };
+        let given: u64 = done.given.iter().map(|part| part.rows).sum();
+        let reason = format!(
+            "{} rows written again, {given} of them as nodes still had them below the mark; gaps of the log: {gaps}",
+            done.rows
+        );
+        Ok(Audited::done(done).reason(reason))
+    });
+    done.await.map(Json)
 }
 
 impl From<ArchiveFault> for ApiError {

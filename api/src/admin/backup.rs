@@ -1,33 +1,28 @@
-//! `GET /admin/v1/cluster/backup`: everything that the cluster has agreed on, from any node, while it signs.
+//! `GET /admin/v1/cluster/backup`: sealed keys, histories and policy, with everything acknowledged before the call.
 //!
-//! Out: the content of a backup, checksummed (`consigner-storage`, `backup`): sealed keys, histories, policy; no key in
-//! the clear. What was acknowledged before the call is in it. Deliberately absent: encryption under a passphrase, which is
-//! the caller's: the nodes shall not learn it.
+//! The caller encrypts it, so that the nodes never learn the passphrase.
 
-use super::history_turn;
-use crate::admission::{Admin, now_ms};
-use crate::app::Shared;
-use crate::audit;
+use crate::admission::Admin;
+use crate::audit::{Operation, Outcome};
+use crate::cluster::BARRIER_DEADLINE;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::time::now_ms;
 use consigner_raft::BackupError;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use std::sync::Arc;
 
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-pub(crate) async fn get(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Response, ApiError> {
-    let _turn = history_turn(&shared)?;
-    admin.reach(&shared)?.every_key()?;
-    let (summary, content) = shared.app.cluster.backup(now_ms(), BARRIER_DEADLINE).await.map_err(refusal)?;
-    admin.is_still(&shared)?;
-    let (keys, validators, digest) = (summary.keys, summary.maxima.validators, summary.digest);
-    let reason = &format!("{keys} sealed keys, histories of {validators} validators, digest {digest}");
-    let event = audit::Event::new(&admin.actor, audit::Operation::ClusterBackup, audit::Outcome::Done, reason);
-    shared.app.audit.conclude(&event).await?;
+pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
+    admin.take_history_permit()?;
+    admin.reach()?.every_key()?;
+    let (summary, content) = admin.app.cluster.backup(now_ms(), BARRIER_DEADLINE).await.map_err(refusal)?;
+    admin.recheck_locally()?;
+    let validators = summary.maxima.validators;
+    let reason =
+        &format!("{} sealed keys, histories of {validators} validators, digest {}", summary.keys, summary.digest);
+    admin.app.audit.conclude(&admin.event(Operation::ClusterBackup, Outcome::Done, reason)).await?;
     Ok(([(CONTENT_TYPE, OCTETS)], content).into_response())
 }
 

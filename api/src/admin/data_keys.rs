@@ -2,30 +2,25 @@
 //!
 //! What is open, waits or failed is this node's own view: whoever moves keys asks every member before it goes on.
 
-use super::id;
-use crate::admission::Admin;
-use crate::app::{App, Shared};
-use crate::audit::{self, Actor};
+use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::app::App;
+use crate::audit::{Operation, Outcome};
+use crate::cluster::COMMIT_DEADLINE;
 use crate::data_key::add_data_key;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
 use crate::json::Json;
-use crate::key_import::BATCH_DEADLINE;
-use crate::keymanager::{key_turn, read_names};
-use crate::offload::to_its_end;
-use crate::secrets::understand;
+use crate::offload::run_to_completion;
+use crate::secrets;
 use crate::wire::{
     CreateDataKey, Data, DataKeyEntry, DataKeys, NewDataKey, RemoveDataKeys, RemovedDataKey, SealerEntry,
 };
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_rules::command::Rejection;
-use consigner_rules::{Command, Outcome};
+use consigner_rules::command::{Rejection, proposal};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Data keys that one call removes, each named once: for each the state machine looks through all keys, and nobody signs
@@ -50,12 +45,12 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Response, ApiError> {
-    let app = &shared.app;
+pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
+    let app = &admin.app;
     // Whoever asks is about to decide something: a trial of 20 s ago will not do.
     let trials = join_all(app.custody.sealers().iter().map(|sealer| app.custody.try_sealer(sealer)));
     let (unknown, _late) = futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
-    app.cluster.barrier(BARRIER_DEADLINE).await?;
+    app.barrier().await?;
     let mut keys: BTreeMap<[u8; 16], u64> = BTreeMap::new();
     app.cluster.read(|state| {
         for data_key in state.data_keys() {
@@ -65,7 +60,7 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
             *keys.entry(sealed.data_key).or_default() += 1;
         }
     });
-    admin.is_still(&shared)?;
+    admin.recheck_locally()?;
     // One that was made here but is not in the state (any more) counts for nothing.
     let known = app.custody.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));
     let data = known.map(|data_key| DataKeyEntry {
@@ -86,123 +81,82 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
     Ok(Json(DataKeys { in_use, sealers: sealers.collect(), data: data.collect() }).into_response())
 }
 
-pub(crate) async fn make(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let turn = key_turn(&shared).await?;
-    let body = read_names(request).await?;
+pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
+    admin.take_key_call_permit().await?;
+    let body = read_body(request, BodyRules::PUBLIC_KEYS, None).await?;
     let asked =
-        if body.is_empty() { CreateDataKey::default() } else { understand(&body, "{\"sealer\": kind or absent}")? };
-    let app = &shared.app;
+        if body.is_empty() { CreateDataKey::default() } else { secrets::parse(&body, "{\"sealer\": kind or absent}")? };
+    let app = &admin.app;
     let configured: Vec<&str> = app.custody.sealers().iter().map(|sealer| sealer.kind()).collect();
     if let Some(kind) = asked.sealer.as_deref().filter(|kind| !configured.contains(kind)) {
         let kinds = configured.join(", ");
         return Err(ApiError::BadRequest(format!("sealer: {kind:?} is not configured on this node, only {kinds}")));
     }
-    let id = to_its_end(async move {
-        let _turn = turn;
-        for (kind, why) in refresh(&shared.app).await {
-            tracing::warn!(sealer = kind, why, "a sealer does not say which of its master keys is current");
-        }
-        admin.still(&shared).await?;
-        add(&shared.app, &admin.actor, asked.sealer.as_deref()).await
+    for (kind, why) in refresh(app).await {
+        tracing::warn!(sealer = kind, why, "a sealer does not say which of its master keys is current");
+    }
+    admin.recheck_authorization().await?;
+    let intent = asked.sealer.as_deref().unwrap_or("by the sealer in use").to_owned();
+    let id = admin.audited(Operation::DataKeyAdd, intent, |admin| async move {
+        let added = add_data_key(&admin.app.cluster, &admin.app.custody, asked.sealer.as_deref()).await;
+        let id = hex::encode(added.map_err(|why| ApiError::Unavailable(format!("no data key could be made: {why}")))?);
+        let reason = format!("data key {id}");
+        Ok(Audited::done(id).reason(reason))
     });
-    Ok(Json(NewDataKey { id: hex::encode(id.await?) }).into_response())
+    Ok(Json(NewDataKey { id: id.await? }).into_response())
 }
 
-async fn add(app: &App, actor: &Actor, kind: Option<&str>) -> Result<[u8; 16], ApiError> {
-    let operation = audit::Operation::DataKeyAdd;
-    let event = |outcome, reason| audit::Event::new(actor, operation, outcome, reason);
-    app.audit.begin(&event(audit::Outcome::Begun, kind.unwrap_or("by the sealer in use"))).await?;
-    let made = add_data_key(&app.cluster, &app.custody, kind).await;
-    let (outcome, reason) = match &made {
-        Ok(id) => (audit::Outcome::Done, format!("data key {}", hex::encode(id))),
-        Err(why) => (audit::Outcome::Failed, why.clone()),
-    };
-    app.audit.conclude(&event(outcome, &reason)).await?;
-    made.map_err(|why| ApiError::Unavailable(format!("no data key could be made: {why}")))
-}
-
-pub(crate) async fn remove(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let turn = key_turn(&shared).await?;
-    let RemoveDataKeys { ids } = understand(&read_names(request).await?, "{\"ids\": [\"..\", ..]}")?;
-    let mut ids: Vec<[u8; 16]> = ids.iter().map(|text| id("ids", text)).collect::<Result<_, _>>()?;
+pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
+    admin.take_key_call_permit().await?;
+    let RemoveDataKeys { ids } =
+        secrets::parse(&read_body(request, BodyRules::PUBLIC_KEYS, None).await?, "{\"ids\": [\"..\", ..]}")?;
+    let mut ids: Vec<[u8; 16]> = ids.iter().map(|text| parse_id("ids", text)).collect::<Result<_, _>>()?;
     let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(*id));
     if ids.len() > REMOVED_MAX {
         return Err(ApiError::BadRequest(format!("ids: {} data keys, more than {REMOVED_MAX}", ids.len())));
     }
-    let removed = to_its_end(async move {
-        let _turn = turn;
-        admin.still(&shared).await?;
-        remove_all(&shared.app, &admin.actor, &ids).await
-    });
-    Ok(Json(Data { data: removed.await? }).into_response())
+    admin.recheck_authorization().await?;
+    let data = run_to_completion(async move { remove_all(&admin, &ids).await }).await?;
+    Ok(Json(Data { data }).into_response())
 }
 
-/// One line per data key, in order.
-async fn remove_all(app: &App, actor: &Actor, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
-    let App { cluster, audit, .. } = app;
-    let event = |outcome, reason| audit::Event::new(actor, audit::Operation::DataKeyRemove, outcome, reason);
-    let begun: Vec<String> = ids.iter().map(|id| format!("data key {}", hex::encode(id))).collect();
-    audit.begin_all(begun.iter().map(|reason| event(audit::Outcome::Begun, reason))).await?;
+/// One result and two audit records per data key, in order.
+async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
+    let App { cluster, audit, .. } = &*admin.app;
+    let event = |outcome, reason| admin.event(Operation::DataKeyRemove, outcome, reason);
+    let names: Vec<String> = ids.iter().map(|id| format!("data key {}", hex::encode(id))).collect();
+    audit.begin_all(names.iter().map(|name| event(Outcome::Begun, name))).await?;
     let held: Vec<bool> = cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
-    let commands = ids.iter().map(|id| Command::RemoveDataKey(*id)).collect();
-    let outcomes = match cluster.propose(commands, BATCH_DEADLINE).await {
-        Ok(outcomes) => outcomes,
+    let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
+    let answers = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
+        Ok(answers) => answers,
         Err(why) => {
             let why = format!("whether all data keys are removed is not known, repeat the call: {}", one_line(&why));
-            audit.conclude(&event(audit::Outcome::Failed, &why)).await?;
+            audit.conclude(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &why)).await?;
             return Err(ApiError::Unavailable(why));
         }
     };
-    let removed = ids.iter().zip(held).zip(&outcomes).map(|((id, was_held), outcome)| removed(*id, was_held, outcome));
-    let removed: Vec<RemovedDataKey> = removed.collect();
-    let told: Vec<(audit::Outcome, String)> = removed.iter().map(told).collect();
-    audit.conclude_all(told.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
-    Ok(removed)
+    let mut results = Vec::new();
+    let mut records = Vec::new();
+    for (((id, name), was_held_before), logged) in ids.iter().zip(&names).zip(held).zip(answers) {
+        let (status, message) = match logged.answer {
+            // A proposal is repeated if its answer is lost, and then finds nothing to remove.
+            Ok(was_held) if was_held || was_held_before => ("removed", None),
+            Ok(_) => ("not_found", None),
+            Err(rejection @ Rejection::DataKeyInUse { .. }) => ("in_use", Some(rejection.to_string())),
+            Err(rejection) => ("error", Some(rejection.to_string())),
+        };
+        let outcome = if status == "removed" { Outcome::Done } else { Outcome::Unchanged };
+        records.push((outcome, format!("{name}: {}", message.as_deref().unwrap_or(status))));
+        results.push(RemovedDataKey { id: hex::encode(id), status: status.to_owned(), message });
+    }
+    audit.conclude_all(records.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
+    Ok(results)
 }
 
-/// For the audit.
-fn told(line: &RemovedDataKey) -> (audit::Outcome, String) {
-    let done = line.status == "removed";
-    let outcome = if done { audit::Outcome::Done } else { audit::Outcome::Unchanged };
-    (outcome, format!("data key {}: {}", line.id, line.message.as_deref().unwrap_or(&line.status)))
-}
-
-/// As with deletions of keys: what counts is whether it was held before the call.
-fn removed(id: [u8; 16], was_held_before: bool, outcome: &Outcome) -> RemovedDataKey {
-    let (status, message) = match outcome {
-        Outcome::DataKeyRemoved { was_held } if *was_held || was_held_before => ("removed", None),
-        Outcome::DataKeyRemoved { .. } => ("not_found", None),
-        Outcome::Rejected(rejection @ Rejection::DataKeyInUse { .. }) => ("in_use", Some(rejection.to_string())),
-        Outcome::Rejected(rejection) => ("error", Some(rejection.to_string())),
-        Outcome::TokenHeld
-        | Outcome::TokenRevoked { .. }
-        | Outcome::AuditAnchored
-        | Outcome::RulesRaised(_)
-        | Outcome::JoinTokenHeld
-        | Outcome::JoinTokenRevoked { .. }
-        | Outcome::NodeAdmitted
-        | Outcome::NodeRetired
-        | Outcome::PositionsNoted
-        | Outcome::Resumed { .. }
-        | Outcome::ArchiveAdvanced
-        | Outcome::Initialised
-        | Outcome::Judged(_)
-        | Outcome::DataKeyHeld
-        | Outcome::KeyImported { .. }
-        | Outcome::HistoryMerged { .. }
-        | Outcome::HighWatermarkSet
-        | Outcome::PolicyRenewed(_)
-        | Outcome::KeyDeleted { .. }
-        | Outcome::Resealed { .. } => ("error", Some("the cluster answered another question".to_owned())),
-    };
-    RemovedDataKey { id: hex::encode(id), status: status.to_owned(), message }
+/// The id of a data key: 32 hexadecimal digits.
+pub(super) fn parse_id(field: &str, text: &str) -> Result<[u8; 16], ApiError> {
+    consigner_rules::primitives::decode_fixed(text)
+        .map_err(|why| ApiError::BadRequest(format!("{field}: {text:?} is not the id of a data key: {why}")))
 }

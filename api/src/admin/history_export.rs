@@ -2,44 +2,33 @@
 //!
 //! `?pubkeys=0x..,0x..` limits it to these validators; one that signed nothing is left out.
 
-use super::{history_query, history_turn};
+use super::history_query;
 use crate::admission::Admin;
-use crate::app::Shared;
-use crate::audit;
+use crate::audit::{Operation, Outcome};
+use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
 use crate::history::{interchange, knows_all};
 use crate::json::JSON;
 use crate::offload::compute;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
-use consigner_rules::{HistoryImport, Root};
+use consigner_rules::HistoryImport;
 use http::header::CONTENT_TYPE;
-use std::sync::Arc;
 
-pub(crate) async fn get(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    RawQuery(query): RawQuery,
-) -> Result<Response, ApiError> {
+pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let only = history_query::only_keys(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
-    let _turn = history_turn(&shared)?;
-    let cluster = &shared.app.cluster;
+    admin.take_history_permit()?;
+    let cluster = &admin.app.cluster;
     // What was acknowledged before the export was asked for must be in it (invariant S2).
-    cluster.barrier(BARRIER_DEADLINE).await?;
-    admin.reach(&shared)?.only(only.as_ref())?;
+    admin.app.barrier().await?;
+    admin.reach()?.only(only.as_ref())?;
     knows_all(cluster)?;
-    let found: Option<(Root, Vec<HistoryImport>)> = cluster.read(|state| {
-        let root = state.identity()?.genesis_validators_root;
-        let wanted = |history: &HistoryImport| only.as_ref().is_none_or(|keys| keys.contains(&history.public_key));
-        Some((root, state.histories().filter(wanted).collect()))
-    });
-    admin.is_still(&shared)?;
-    let (root, histories) = found.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
-    let validators = histories.len();
+    let root = genesis_root(cluster, ApiError::Conflict)?;
+    let wanted = |history: &HistoryImport| only.as_ref().is_none_or(|keys| keys.contains(&history.public_key));
+    let histories: Vec<HistoryImport> = cluster.read(|state| state.histories().filter(wanted).collect());
+    admin.recheck_locally()?;
+    let reason = format!("{} validators", histories.len());
     let text = compute(move || interchange(root, histories)).await?;
-    let (actor, operation) = (&admin.actor, audit::Operation::HistoryExport);
-    let reason = &format!("{validators} validators");
-    shared.app.audit.conclude(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
+    admin.app.audit.conclude(&admin.event(Operation::HistoryExport, Outcome::Done, &reason)).await?;
     Ok(([(CONTENT_TYPE, JSON)], text).into_response())
 }

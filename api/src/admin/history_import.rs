@@ -1,26 +1,21 @@
 //! `POST /admin/v1/history/import`: merges an interchange file (EIP-3076) into the history of the cluster.
 //!
-//! In: the file as the body. Out: one report per validator of the file, in its order by public key. A file with any
-//! error is refused as a whole. Merging takes maxima and can be repeated, so a request that broke off midway is simply
-//! sent again. A history that ends far ahead of the clock is refused unless `?allow-future=true` says that it is meant.
-//! It may come long before its key.
+//! A file with any error is refused as a whole. Merging takes maxima, so a request that broke off is simply sent again.
 
-use super::{history_query, history_turn};
-use crate::admission::{Admin, BodyRules, read_body};
-use crate::app::{App, Shared};
-use crate::audit;
+use super::history_query;
+use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::app::App;
+use crate::audit::Operation;
+use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{Merged, check_future, future_warning, merge};
+use crate::history::{Merged, check_future, future_warning, merge, tally};
 use crate::json::Json;
-use crate::offload::{compute, to_its_end};
+use crate::offload::compute;
 use crate::wire::{Data, ImportLine};
-use axum::extract::{RawQuery, Request, State};
-use axum::response::{IntoResponse as _, Response};
-use consigner_base::error::one_line;
+use axum::extract::{RawQuery, Request};
 use consigner_rules::interchange::{Interchange, InterchangeError, ValidatorReport};
-use consigner_rules::{HistoryImport, PublicKey, Root};
+use consigner_rules::{HistoryImport, Root};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A complete history of 6,000 validators over the 250 epochs that Web3Signer keeps; the minimal history of 500,000.
@@ -31,69 +26,38 @@ const BODY: BodyRules = BodyRules { bytes_max: 256 << 20, time_max: Duration::fr
 const ALLOW_FUTURE: (&str, &str) = ("allow-future", "true");
 
 pub(crate) async fn post(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
+    mut admin: Admin,
     RawQuery(query): RawQuery,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Json<Data<ImportLine>>, ApiError> {
     let allow_future = history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
-    let turn = history_turn(&shared)?;
-    let cluster = &shared.app.cluster;
-    let root = cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
-    let root = root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
+    admin.take_history_permit()?;
+    let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
     let body = read_body(request, BODY, None).await?;
-    let (histories, reports) = compute(move || understand(&body, &root)).await??;
+    let (histories, reports) = compute(move || parse_file(&body, &root)).await??;
     if !allow_future {
-        check_future(&shared.app, &histories).map_err(|why| {
-            let cure = "if that is meant: consigner history import --allow-future (?allow-future=true)";
-            ApiError::BadRequest(format!("{why}; {cure}"))
+        check_future(&admin.app, &histories).map_err(|why| {
+            let advice = "if that is meant: consigner history import --allow-future (?allow-future=true)";
+            ApiError::BadRequest(format!("{why}; {advice}"))
         })?;
     }
-    let lines = to_its_end(async move {
-        let _turn = turn;
-        merge_all(&shared, &admin, histories, &reports).await
+    admin.recheck_authorization().await?;
+    admin.reach()?.all_of(&histories.iter().map(|history| history.public_key).collect::<Vec<_>>())?;
+    let intent = format!("{} validators", histories.len());
+    let data = admin.audited(Operation::HistoryImport, intent, |admin| async move {
+        let maxima: BTreeMap<_, _> = histories.iter().map(|history| (history.public_key, history.clone())).collect();
+        let mut merged = merge(&admin, histories).await?;
+        let line = |report: &ValidatorReport| {
+            line(&admin.app, report, maxima.get(&report.public_key), merged.remove(&report.public_key))
+        };
+        let lines: Vec<ImportLine> = reports.iter().map(line).collect();
+        let (outcome, reason) = tally("merged", lines.iter().map(|line| line.status.as_str()));
+        Ok(Audited::done(lines).outcome(outcome).reason(reason))
     });
-    Ok(Json(Data { data: lines.await? }).into_response())
+    Ok(Json(Data { data: data.await? }))
 }
 
-/// One line per validator of the file.
-async fn merge_all(
-    shared: &Shared,
-    admin: &Admin,
-    histories: Vec<HistoryImport>,
-    reports: &[ValidatorReport],
-) -> Result<Vec<ImportLine>, ApiError> {
-    let (app, actor) = (&shared.app, &admin.actor);
-    admin.still(shared).await?;
-    let named: Vec<PublicKey> = histories.iter().map(|history| history.public_key).collect();
-    admin.reach(shared)?.all_of(&named)?;
-    let begun = &format!("{} validators", histories.len());
-    let event = audit::Event::new(actor, audit::Operation::HistoryImport, audit::Outcome::Begun, begun);
-    app.audit.begin(&event).await?;
-    let maxima: BTreeMap<PublicKey, HistoryImport> =
-        histories.iter().map(|history| (history.public_key, history.clone())).collect();
-    let merged = merge(&app.cluster, &|| admin.is_still(shared), histories).await;
-    let mut results = match merged {
-        Ok(results) => results,
-        Err(why) => {
-            let reason = &one_line(&why);
-            app.audit.conclude(&audit::Event { outcome: audit::Outcome::Failed, reason, ..event }).await?;
-            return Err(why.into());
-        }
-    };
-    let lines: Vec<ImportLine> = reports
-        .iter()
-        .map(|report| line(app, report, maxima.get(&report.public_key), results.remove(&report.public_key)))
-        .collect();
-    let count = |status: &str| lines.iter().filter(|line| line.status == status).count();
-    let (merged, unchanged, failed) = (count("merged"), count("unchanged"), count("error"));
-    let outcome = if failed > 0 { audit::Outcome::Failed } else { audit::Outcome::Done };
-    let reason = &format!("merged {merged}, unchanged {unchanged}, failed {failed}");
-    app.audit.conclude(&audit::Event { outcome, reason, ..event }).await?;
-    Ok(lines)
-}
-
-fn understand(text: &[u8], root: &Root) -> Result<(Vec<HistoryImport>, Vec<ValidatorReport>), InterchangeError> {
+fn parse_file(text: &[u8], root: &Root) -> Result<(Vec<HistoryImport>, Vec<ValidatorReport>), InterchangeError> {
     let file = Interchange::parse(text)?;
     file.check_genesis(root)?;
     Ok((file.reduce(), file.report()))

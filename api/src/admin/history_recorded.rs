@@ -7,17 +7,16 @@
 //! Each page is of bounded size. What was imported is listed as the cluster keeps it: by its maxima.
 //! Deliberately absent: the sum of the pages. Who joins them also asks for the minimal export, which covers every gap.
 
-use super::{history_query, history_turn};
+use super::history_query;
 use crate::admission::Admin;
-use crate::app::{App, Shared};
+use crate::app::App;
 use crate::archive::ArchiveAccess;
 use crate::audit;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
 use crate::history::knows_all;
 use crate::json::JSON;
 use crate::offload::compute;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_raft::{Cluster, Recorded, RecordedError};
@@ -25,7 +24,6 @@ use consigner_rules::interchange::{Interchange, add_change};
 use consigner_rules::{Change, PublicKey, Root};
 use http::header::CONTENT_TYPE;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Records after which a page ends: some 10 MB of text, and one entry of the log (about a thousand records) more.
 const PAGE_RECORDS: usize = 50_000;
@@ -36,29 +34,25 @@ const ROWS_AT_ONCE: usize = 128;
 /// Entries that one page looks through, so that a call for one validator in a long log ends in time.
 const PAGE_ROWS: usize = 20_000;
 
-pub(crate) async fn get(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    RawQuery(query): RawQuery,
-) -> Result<Response, ApiError> {
+pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let asked = Asked::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
-    let _turn = history_turn(&shared)?;
-    let cluster = &shared.app.cluster;
+    admin.take_history_permit()?;
+    let cluster = &admin.app.cluster;
     // What was acknowledged before the export was asked for must be in it (invariant S2); and whoever lost the right
     // meanwhile is known to have lost it.
-    cluster.barrier(BARRIER_DEADLINE).await?;
-    admin.reach(&shared)?.only(asked.only.as_ref())?;
+    admin.app.barrier().await?;
+    admin.reach()?.only(asked.only.as_ref())?;
     knows_all(cluster)?;
     let upto = asked.upto.unwrap_or_else(|| cluster.applied_index());
     let root = cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
     let root = root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
     let after = asked.after;
-    let page = Page::read(&shared.app, root, asked, upto).await?;
-    admin.is_still(&shared)?;
+    let page = Page::read(&admin.app, root, asked, upto).await?;
+    admin.recheck_locally()?;
     let until = page.next.unwrap_or(upto);
     let reason = &format!("{} records of the log indexes after {after} up to {until}", page.records);
     let (actor, operation) = (&admin.actor, audit::Operation::HistoryExport);
-    shared.app.audit.conclude(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
+    admin.app.audit.conclude(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
     Ok(([(CONTENT_TYPE, JSON)], page.to_json(cluster.node_id(), upto)).into_response())
 }
 

@@ -1,33 +1,26 @@
-//! `GET /admin/v1/keys`, `POST /admin/v1/keys/import`, `POST /admin/v1/keys/delete`: keys without keystores.
+//! `GET /admin/v1/keys` and `POST /admin/v1/keys/import`.
 //!
-//! The import takes plain secrets over mutual TLS from an operator's machine, which has decrypted them there, so that
-//! scrypt does not steal a signing node's processors. Otherwise as the key manager API, whose code does the work.
+//! The import takes plain secrets that the operator's machine has decrypted, so that scrypt does not slow a signing node.
 
-use crate::admission::Admin;
-use crate::app::Shared;
+use crate::admission::{Admin, BodyRules};
+use crate::cluster::genesis_root;
 use crate::data_key;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
+use crate::import_request::{ImportRequest, Item, KeyResult, Protection};
 use crate::json::Json;
-use crate::key_delete;
-use crate::key_import::{BATCH, Deletions, Origin, Wish};
-use crate::keymanager::import::{
-    Along, Import, Line, Still, acknowledge, conclude, genesis_root, line, named, nameless,
-};
-use crate::keymanager::{KEY_BODY, key_turn, pubkeys, read_names};
-use crate::offload::{compute, to_its_end};
-use crate::secrets::{self, SecretText, understand};
+use crate::key_import::BATCH;
+use crate::offload::{compute, run_to_completion};
+use crate::secrets::{self, SecretText};
 use crate::wire::{Data, ImportKeys, KeyEntry, PlainKey};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Result<Response, ApiError> {
-    let app = &shared.app;
-    app.cluster.barrier(BARRIER_DEADLINE).await?;
+pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
+    let app = &admin.app;
+    app.barrier().await?;
     let (keys, sealers) = app.cluster.read(|state| {
         let keys: BTreeMap<PublicKey, [u8; 16]> =
             state.keys().map(|sealed| (sealed.public_key, sealed.data_key)).collect();
@@ -35,17 +28,17 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
             state.data_keys().map(|data_key| (data_key.id, data_key.sealer.clone())).collect();
         (keys, sealers)
     });
-    admin.is_still(&shared)?;
+    admin.recheck_locally()?;
     // 100,000 lines are 20 MB of text.
     compute(move || {
-        let reached = admin.reach(&shared)?.among(keys.keys().copied().collect());
+        let reached = admin.reach()?.among(keys.keys().copied().collect());
         let held = |pubkey: PublicKey| {
             let data_key = keys.get(&pubkey)?;
             Some(KeyEntry {
                 pubkey,
                 data_key: hex::encode(data_key),
                 sealer: sealers.get(data_key).cloned(),
-                open: shared.app.keyring.contains(&pubkey),
+                open: admin.app.keyring.contains(&pubkey),
             })
         };
         Ok(Json(Data { data: reached.into_iter().filter_map(held).collect() }).into_response())
@@ -53,93 +46,59 @@ pub(crate) async fn list(State(shared): State<Arc<Shared>>, admin: Admin) -> Res
     .await?
 }
 
-/// What is asked for, as it is said in a refusal.
 const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" or absent, \"accept\": \
                      [\"0x..\"] or absent}";
 
-pub(crate) async fn import(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let turn = key_turn(&shared).await?;
-    let body = secrets::read(request, KEY_BODY).await?;
-    let root = genesis_root(&shared)?;
-    let (read, along, check) = compute(move || understood(&body, &root)).await??;
-    if !check.is_empty() {
-        admin.still(&shared).await?;
-        if let Some(why) = data_key::objection(&shared.app.cluster, &shared.app.custody).await {
-            return Err(ApiError::Conflict(why));
-        }
-        let refused = along.objections(&shared, &admin.reach(&shared)?, &check);
-        let refused = check.into_iter().zip(refused).filter_map(|(key, why)| Some(line(key, Err(why?))));
-        return Ok(Json(Data { data: refused.collect() }).into_response());
-    }
-    let lines = to_its_end(async move {
-        let _turn = turn;
-        import_all(&shared, &admin, read, &along).await
-    });
-    Ok(Json(Data { data: lines.await? }).into_response())
-}
-
-/// One line per secret, in order.
-async fn import_all(shared: &Shared, admin: &Admin, read: Secrets, along: &Along) -> Result<Vec<Line>, ApiError> {
-    let (app, actor) = (&shared.app, &admin.actor);
-    admin.still(shared).await?;
-    let wish = &Wish::Asked(Deletions::seen(&app.cluster));
-    let (mut secrets, mut slots) = (Vec::new(), Vec::new());
-    for result in read {
-        slots.push(result.map(|secret| secrets.push(secret)));
-    }
-    let mut named = named(secrets).await?.into_iter().peekable();
-    let mut lines = Vec::with_capacity(slots.len());
-    while named.peek().is_some() {
-        let chunk: Vec<(PublicKey, SecretKey)> = named.by_ref().take(BATCH).collect();
-        match admin.still(shared).await {
-            Ok(()) => {
-                let keys = chunk.iter().map(|(key, _)| *key).collect();
-                let origin = Origin { audit: &app.audit, actor, reason: "from an operator" };
-                let may: (_, Still<'_>) = (admin.reach(shared)?, &|| admin.is_still(shared));
-                let import = Import::begin(shared, may, (wish, origin), along, &keys).await?;
-                lines.extend(import.secrets(chunk).await?);
-            }
-            // What was imported is told; of the others, why not.
-            Err(why) => lines.extend(chunk.iter().map(|(key, _)| line(*key, Err(why.sentence())))),
-        }
-    }
-    let mut imported = lines.into_iter();
-    let of_slot = |slot: Result<(), String>| match slot {
-        Err(why) => nameless(why),
-        Ok(()) => imported.next().unwrap_or_else(|| nameless("no outcome".to_owned())),
+pub(crate) async fn import(mut admin: Admin, request: Request) -> Result<Json<Data<KeyResult>>, ApiError> {
+    admin.take_key_call_permit().await?;
+    let body = secrets::read(request, BodyRules::SECRET_KEYS).await?;
+    let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
+    let (items, protection, to_check) = compute(move || parse_import(&body, &root)).await??;
+    let data = if to_check.is_empty() {
+        let request = ImportRequest::begin(admin, protection, "from an operator").await?;
+        run_to_completion(import_all(request, items)).await?
+    } else {
+        check(&admin, &protection, to_check).await?
     };
-    let mut lines: Vec<Line> = slots.into_iter().map(of_slot).collect();
-    conclude(app, actor, &lines).await?;
-    acknowledge(app, &mut lines).await?;
-    Ok(lines)
+    Ok(Json(Data { data }))
 }
 
-pub(crate) type Secrets = Vec<Result<SecretKey, String>>;
-
-pub(crate) fn understood(body: &[u8], root: &Root) -> Result<(Secrets, Along, Vec<PublicKey>), ApiError> {
-    let ImportKeys { keys, slashing_protection, accept, check } = understand(body, SHAPE)?;
-    if !keys.is_empty() && !check.is_empty() {
-        return Err(ApiError::BadRequest(
-            "check: nothing is imported in a call that asks, so \"keys\" must be empty".to_owned(),
-        ));
+async fn import_all(request: ImportRequest, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
+    let mut results = Vec::with_capacity(items.len());
+    let mut items = items.into_iter().peekable();
+    while items.peek().is_some() {
+        let batch = items.by_ref().take(BATCH).collect();
+        results.extend(match request.admin.recheck_authorization().await {
+            Ok(()) => request.import(batch).await?,
+            // Not a failure of the call: its answer must still report the keys that were imported.
+            Err(why) => request.refuse(batch, &why).await?,
+        });
     }
-    let along = Along::read(slashing_protection.as_deref(), accept, root)?;
-    let read = |PlainKey { secret: SecretText(text) }| text.parse::<SecretKey>().map_err(|why| why.to_string());
-    Ok((keys.into_iter().map(read).collect(), along, check))
+    request.acknowledge(&mut results).await?;
+    Ok(results)
 }
 
-pub(crate) async fn delete(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let turn = key_turn(&shared).await?;
-    let keys = pubkeys::read(&read_names(request).await?)?;
-    admin.still(&shared).await?;
-    admin.reach(&shared)?.all_of(&keys)?;
-    Ok(Json(key_delete::delete(&shared.app, admin.actor, keys, turn).await?).into_response())
+/// Those of `keys` that an import would refuse.
+async fn check(admin: &Admin, protection: &Protection, keys: Vec<PublicKey>) -> Result<Vec<KeyResult>, ApiError> {
+    admin.recheck_authorization().await?;
+    if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.custody).await {
+        return Err(ApiError::Conflict(why));
+    }
+    let objections = protection.objections(admin, &keys)?;
+    Ok(keys.into_iter().filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone()))).collect())
+}
+
+/// Slow: deriving each public key takes 100 us.
+pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Item>, Protection, Vec<PublicKey>), ApiError> {
+    let ImportKeys { keys, slashing_protection, accept, check } = secrets::parse(body, SHAPE)?;
+    if !keys.is_empty() && !check.is_empty() {
+        let why = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
+        return Err(ApiError::BadRequest(why.to_owned()));
+    }
+    let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
+    let item = |PlainKey { secret: SecretText(text) }| match text.parse::<SecretKey>() {
+        Ok(secret) => Item::Secret(secret.public_key(), secret),
+        Err(why) => Item::Unreadable(None, why.to_string()),
+    };
+    Ok((keys.into_iter().map(item).collect(), protection, check))
 }

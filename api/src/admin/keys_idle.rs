@@ -2,30 +2,23 @@
 
 use super::history_query::pairs;
 use crate::admission::Admin;
-use crate::app::Shared;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
 use crate::idle::{self, IDLE_EPOCHS};
 use crate::json::Json;
 use crate::offload::compute;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
-use std::sync::Arc;
 
-pub(crate) async fn get(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    RawQuery(query): RawQuery,
-) -> Result<Response, ApiError> {
+pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
-    let epochs = epochs(&query, shared.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
+    let epochs = epochs(&query, admin.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
         ApiError::BadRequest("the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned())
     })?;
-    shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
-    admin.is_still(&shared)?;
+    admin.app.barrier().await?;
+    admin.recheck_locally()?;
     compute(move || {
-        let reach = admin.reach(&shared)?;
-        Ok(Json(idle::report(&shared.app, epochs, |keys| reach.among(keys))).into_response())
+        let reach = admin.reach()?;
+        Ok(Json(idle::report(&admin.app, epochs, |keys| reach.among(keys))).into_response())
     })
     .await?
 }

@@ -1,7 +1,4 @@
-//! Reads a request body within a size, a time and the memory that all bodies share.
-//!
-//! In: a body of unknown length, from a caller of unknown intent. Out: all of it, or why not. Deliberately absent: what
-//! the bytes mean, and the rest of a body that was refused.
+//! Reads a request body within a size, a time, and the memory that all bodies share.
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -20,6 +17,18 @@ pub(crate) struct BodyRules {
     pub(crate) bytes_max: usize,
     /// From its first byte to its last.
     pub(crate) time_max: Duration,
+}
+
+impl BodyRules {
+    /// A few fields.
+    pub(crate) const SMALL: Self = Self { bytes_max: 64 << 10, time_max: Duration::from_secs(10) };
+
+    /// 100,000 public keys have 10 MiB.
+    pub(crate) const PUBLIC_KEYS: Self = Self { bytes_max: 16 << 20, time_max: Duration::from_secs(30) };
+
+    /// A hundred keystores have 100 KiB, the complete history of a few hundred validators some MiB. Anything larger is
+    /// imported in parts, or its history through `/admin/v1/history/import`.
+    pub(crate) const SECRET_KEYS: Self = Self { bytes_max: 32 << 20, time_max: Duration::from_secs(60) };
 }
 
 /// Why there is no body.
@@ -57,10 +66,7 @@ impl Deref for HeldBody {
     }
 }
 
-/// Reads the whole body. `room` counts KiB that all bodies share.
-///
-/// # Errors
-/// [`BodyError`]; what is left of the body is dropped, and [`super::drain`] sees to it.
+/// Reads the whole body. `room` counts the KiB that all bodies share. After an error, `drain` discards the rest.
 pub(crate) async fn read(
     request: axum::extract::Request,
     rules: BodyRules,

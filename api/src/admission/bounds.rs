@@ -1,14 +1,13 @@
-//! What the policy says about hosts and addresses, ready to be asked for each request.
+//! The policy's lists of hosts and addresses, parsed once per policy.
 //!
-//! In: the policy of the replicated state. Out: lists that narrow this node's own. Read again only when the policy is
-//! another one. A list that this program does not understand allows nobody: `policy apply` refuses such a list, so only a
-//! newer version can have let it in. Deliberately absent: this node's own lists (`host`, `net`).
+//! A list that does not parse allows nobody: `policy apply` refuses such a list, so only a newer version can have let it in.
 
 use consigner_base::error::one_line;
 use consigner_net::{HostAllowlist, IpAllowlist};
 use consigner_raft::Cluster;
 use consigner_rules::State;
 use consigner_rules::policy::{Operation, Policy};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The groups of endpoints that a policy has address lists for.
@@ -24,11 +23,8 @@ pub enum AddressGroup {
     Metrics,
 }
 
-/// The addresses that the policy of this state lets through a door behind which these groups are served: the union of
-/// their lists, everybody if one of them has none. For [`consigner_net::AddressRules::set_policy`], before a handshake;
-/// each request is then held against the list of its own group.
-///
-/// A list that this program does not understand lets nobody in.
+/// The addresses that the policy admits to a listener that serves these groups: the union of their lists, or everybody
+/// if one group has none. For the check before a handshake; each request is then checked against its own group's list.
 #[must_use]
 pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
     let Some(policy) = state.policy() else { return IpAllowlist::default() };
@@ -60,10 +56,7 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// Reads the lists of a policy.
-    ///
-    /// # Errors
-    /// Which list is not understood, and why.
+    /// Parses the lists of a policy.
     pub(crate) fn of(policy: &Policy) -> Result<Self, String> {
         let hosts = policy.hosts.as_deref().map(HostAllowlist::parse).transpose();
         let hosts = hosts.map_err(|why| format!("hosts: {}", one_line(&why)))?;
@@ -74,12 +67,12 @@ impl Bounds {
             }
         };
         list(AddressGroup::Metrics, "metrics")?;
-        let (sign, keymanager, admin) = (
-            list(AddressGroup::Sign, "sign")?,
-            list(AddressGroup::KeyManager, "keymanager")?,
-            list(AddressGroup::Admin, "admin")?,
-        );
-        Ok(Self { hosts, sign, keymanager, admin })
+        Ok(Self {
+            hosts,
+            sign: list(AddressGroup::Sign, "sign")?,
+            keymanager: list(AddressGroup::KeyManager, "keymanager")?,
+            admin: list(AddressGroup::Admin, "admin")?,
+        })
     }
 
     /// The hosts that requests may name; `None`: any that the node's own list has.
@@ -94,6 +87,13 @@ impl Bounds {
             Operation::KeyManager(_) => &self.keymanager,
             Operation::Admin(_) => &self.admin,
         }
+    }
+
+    pub(super) fn check_address(&self, operation: Operation, address: IpAddr) -> Result<(), String> {
+        if self.addresses(operation).allows(address) {
+            return Ok(());
+        }
+        Err(format!("the policy does not let this be asked from the address {address}"))
     }
 
     /// What is left when a list is not understood.
@@ -143,11 +143,7 @@ impl PolicyBounds {
 
     fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<Bounds> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_known = match (&known.policy, &current) {
-            (Some(known), Some(current)) => Arc::ptr_eq(known, current),
-            (known, current) => known.is_none() && current.is_none(),
-        };
-        if !is_known {
+        if known.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
             let bounds = current.as_ref().map_or_else(|| Ok(Bounds::default()), |policy| Bounds::of(policy));
             let bounds = bounds.unwrap_or_else(|why| {
                 tracing::error!(why, "the policy is not understood: nobody is let in");

@@ -1,8 +1,4 @@
-//! What a request's `Authorization` header shows, before anybody judges it.
-//!
-//! In: the headers of a request. Out: a bearer text, the password of a Basic pair, nothing, or why the header cannot be
-//! understood; and, of a text, whether it has the shape of one of the cluster's tokens. Texts are erased when dropped;
-//! no error holds one. Deliberately absent: whether a credential counts ([`super::caller`]), and where Basic is taken.
+//! Parses the `Authorization` header. Texts are erased when dropped, and no error holds one.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,7 +19,7 @@ pub(crate) const TOKEN_ID_BYTES: usize = 8;
 pub(crate) const TOKEN_SECRET_BYTES: usize = 32;
 
 /// What a request shows.
-pub(crate) enum Shown {
+pub(crate) enum Credential {
     /// No `Authorization` header.
     Nothing,
     /// `Bearer ..` (RFC 6750, 2.1).
@@ -52,13 +48,10 @@ pub(crate) enum CredentialProblem {
     Basic,
 }
 
-/// Reads the header. White space around a token, as a variable in a script leaves it, does not belong to it.
-///
-/// # Errors
-/// [`CredentialProblem`]; never for a missing header.
-pub(crate) fn shown(headers: &HeaderMap) -> Result<Shown, CredentialProblem> {
+/// Parses the header. White space around a token, as a script may leave it, is ignored.
+pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
-    let Some(value) = values.next() else { return Ok(Shown::Nothing) };
+    let Some(value) = values.next() else { return Ok(Credential::Nothing) };
     if values.next().is_some() {
         return Err(CredentialProblem::Several);
     }
@@ -69,10 +62,10 @@ pub(crate) fn shown(headers: &HeaderMap) -> Result<Shown, CredentialProblem> {
         if credential.contains(' ') {
             return Err(CredentialProblem::Scheme);
         }
-        return Ok(Shown::Bearer(Zeroizing::new(credential.to_owned())));
+        return Ok(Credential::Bearer(Zeroizing::new(credential.to_owned())));
     }
     if scheme.eq_ignore_ascii_case("basic") {
-        return password(credential).map(Shown::Basic);
+        return password(credential).map(Credential::Basic);
     }
     Err(CredentialProblem::Scheme)
 }

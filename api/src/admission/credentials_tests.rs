@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
-
 use super::*;
 
 fn headers(values: &[&[u8]]) -> HeaderMap {
@@ -7,10 +5,10 @@ fn headers(values: &[&[u8]]) -> HeaderMap {
 }
 
 fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialProblem> {
-    shown(&headers(values)).map(|shown| match shown {
-        Shown::Nothing => ("nothing", String::new()),
-        Shown::Bearer(text) => ("bearer", text.to_string()),
-        Shown::Basic(text) => ("basic", text.to_string()),
+    super::read(&headers(values)).map(|shown| match shown {
+        Credential::Nothing => ("nothing", String::new()),
+        Credential::Bearer(text) => ("bearer", text.to_string()),
+        Credential::Basic(text) => ("basic", text.to_string()),
     })
 }
 

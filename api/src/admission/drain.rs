@@ -1,8 +1,6 @@
-//! A request body that is read to its end even if nobody wants it.
+//! Reads an unwanted request body to its end, within bounds, while the answer is sent.
 //!
-//! In: any request body. Out: the same body; if it is dropped before its end, what is left is read and thrown away
-//! beside the answer, within bounds. Otherwise a client that is still sending finds its connection (HTTP/1.1) or stream
-//! (HTTP/2) reset, and many then never look at the answer. Deliberately absent: why the body was not wanted.
+//! Otherwise a client that is still sending finds its connection or stream reset, and many never look at the answer.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -105,7 +103,6 @@ async fn drain(mut body: Body, place: OwnedSemaphorePermit) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
     use super::*;
     use futures::channel::mpsc::{Sender, channel};
     use futures::{SinkExt as _, StreamExt as _};

@@ -1,8 +1,7 @@
-//! Which host a request names, and whether it may.
+//! Checks the host that a request names.
 //!
-//! In: request head and allowlist. Out: nothing, or the problem. HTTP/2 names its host in `:authority`, HTTP/1.1 in
-//! `Host` or in an absolute request target; whoever sends several must have each of them allowed, so that no part of
-//! the program and no proxy can believe another one.
+//! HTTP/2 names it in `:authority`, HTTP/1.1 in `Host` or in an absolute request target. If there are several, each must
+//! be allowed, so that no part of the program and no proxy can go by another one.
 
 use consigner_net::HostAllowlist;
 use http::header::HOST;
@@ -54,7 +53,6 @@ pub(crate) fn named(parts: &Parts) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use http::Request;
 

@@ -1,6 +1,6 @@
-//! Which cluster answers: said in every answer, and held against the one that a request or a health check names.
+//! Names the cluster in every answer, and refuses requests and health checks that are meant for another one.
 //!
-//! `cluster init` on each machine for itself makes several clusters of one `cluster.id`. Their instances differ.
+//! Running `cluster init` on each machine makes several clusters with one `cluster.id`; their instance ids differ.
 
 use crate::app::App;
 use crate::error::ApiError;

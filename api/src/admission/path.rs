@@ -1,16 +1,15 @@
-//! Path normalisation: Prysm and Lodestar write `base + "/api/.."`, so that a base URL with a trailing slash gives `//`.
+//! Path normalisation: Prysm and Lodestar write `base + "/api/.."`, so a base URL with a trailing slash gives `//`.
 //!
-//! In: the path as sent. Out: the path by which a route is chosen; what was sent stays available as [`Asked`], because
-//! a redirect must repeat it. Deliberately absent: percent-decoding and `..`, which no client sends and no route needs.
+//! There is no percent-decoding and no `..`, which no client sends and no route needs.
 
 use http::Uri;
 use http::uri::PathAndQuery;
 
-/// Path and query as the client sent them.
+/// Path and query as the client sent them, for a redirect to repeat.
 #[derive(Debug, Clone)]
-pub(crate) struct Asked(pub(crate) PathAndQuery);
+pub(crate) struct OriginalTarget(pub(crate) PathAndQuery);
 
-impl Asked {
+impl OriginalTarget {
     pub(super) fn of(uri: &Uri) -> Self {
         Self(uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/")))
     }
@@ -33,20 +32,12 @@ fn collapsed(path: &str) -> Option<String> {
     if !trailing && !path.contains("//") {
         return None;
     }
-    let mut clean = String::with_capacity(path.len());
-    for segment in path.split('/').filter(|segment| !segment.is_empty()) {
-        clean.push('/');
-        clean.push_str(segment);
-    }
-    if clean.is_empty() {
-        clean.push('/');
-    }
-    Some(clean)
+    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    Some(format!("/{}", segments.join("/")))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]
@@ -79,6 +70,6 @@ mod tests {
 
     #[test]
     fn what_was_asked_keeps_its_slashes_and_query() {
-        assert_eq!(Asked::of(&"https://localhost/a//b/?q=1".parse().unwrap()).0.as_str(), "/a//b/?q=1");
+        assert_eq!(OriginalTarget::of(&"https://localhost/a//b/?q=1".parse().unwrap()).0.as_str(), "/a//b/?q=1");
     }
 }

@@ -45,12 +45,8 @@ struct Key {
 impl RecentCallers {
     /// Counts a request that was let in.
     pub(crate) fn note(&self, purpose: Purpose, caller: &Caller) {
-        let key = Key {
-            purpose,
-            address: caller.peer().addr.ip(),
-            host: caller.hosts().first().cloned(),
-            name: caller.name(),
-        };
+        let key =
+            Key { purpose, address: caller.peer.addr.ip(), host: caller.hosts.first().cloned(), name: caller.name() };
         let now = Instant::now();
         let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((recent, last)) = callers.get_mut(&key) {

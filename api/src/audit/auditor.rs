@@ -1,8 +1,8 @@
-//! The way of an event: counted, logged, and handed to the sink.
+//! Counts and logs each event, and hands it to the sink.
 
-use super::flood::{self, Floods};
-use super::line::{self, AuditLine, AuditSink};
-use super::{Event, Flood, Outcome};
+use super::event::{Actor, Event, Operation, Outcome};
+use super::flood::{Budgets, Flood};
+use super::line::{self, AuditError, AuditLine, AuditSink};
 use crate::metrics;
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, ready, try_join_all};
@@ -10,44 +10,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a change waits for its line to be on disk: a disk that takes longer is broken for this purpose.
-const KEEP_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a change waits for its record to be durable; a slower disk counts as broken.
+const DURABLE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Lines of one call on their way to the disk at one time; the sink writes them together, and keeps room for those of two
-/// calls (as many as change keys at one time) when lines that nobody waits for have filled its queue.
+/// Records of one call that are on their way to the disk at one time. Even with a full queue the sink keeps room for
+/// those of two calls, which is as many as change keys at one time.
 const TOGETHER_MAX: usize = 500;
 
-/// Why a line of a change is not (known to be) on disk.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AuditError {
-    /// So nothing was begun.
-    #[error("nothing was changed, because the audit of this node cannot be written: {0}")]
-    NotBegun(String),
-    /// What was begun was done (or not), and the audit has its beginning only.
-    #[error(
-        "what was asked for was tried, but the audit of this node could not be completed; repeat the call to learn \
-         what became of it: {0}"
-    )]
-    NotConcluded(String),
-}
+/// How long after the first record that was left out their number is recorded.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
 
-/// Where everything is told. Cheap to clone.
+/// Records events. Cheap to clone.
 #[derive(Clone)]
-pub struct Auditor(Arc<Sending>);
+pub struct Auditor(Arc<Inner>);
 
-/// Resolves when lines are on disk.
+/// Resolves when records are on disk.
 pub type Kept = BoxFuture<'static, Result<(), AuditError>>;
 
-/// What the clones share.
-pub(super) struct Sending {
+struct Inner {
     sink: Arc<dyn AuditSink>,
-    pub(super) floods: Floods,
-    /// One duty in so many is written; 0: none.
+    budgets: Budgets,
     duties_one_in: u64,
     duties: AtomicU64,
 }
 
-/// Lines go to the log only.
 struct LogOnly;
 
 impl AuditSink for LogOnly {
@@ -59,105 +45,96 @@ impl AuditSink for LogOnly {
 }
 
 impl Auditor {
-    /// Lines go to the log and to `sink`; of duties (attestations and the like) none.
+    /// Records to the log and to `sink`, but no duties.
     #[must_use]
     pub fn new(sink: Arc<dyn AuditSink>) -> Self {
         Self::with_duties(sink, 0)
     }
 
-    /// As [`Self::new`], with one in `one_in` signatures of duties; 0 for none, 1 for all. Duties are all types but
-    /// blocks, exits, deposits and registrations, which are always told.
+    /// As [`Self::new`], with one in `one_in` signatures of duties; 0 for none. Blocks, exits, deposits and registrations
+    /// do not count as duties, and are always recorded.
     #[must_use]
     pub fn with_duties(sink: Arc<dyn AuditSink>, one_in: u64) -> Self {
-        let floods = Floods::new(Instant::now());
-        Self(Arc::new(Sending { sink, floods, duties_one_in: one_in, duties: AtomicU64::new(0) }))
+        Self(Arc::new(Inner { sink, budgets: Budgets::default(), duties_one_in: one_in, duties: AtomicU64::new(0) }))
     }
 
-    /// Lines go to the log only: for tests, and for a node that is told to keep no audit of its own.
+    /// Records to the log only.
     #[must_use]
     pub fn to_log_only() -> Self {
         Self::new(Arc::new(LogOnly))
     }
 
-    /// Tells of a decision or an observation. Does not wait.
+    /// Records a decision or an observation, without waiting for the disk.
     pub fn record(&self, event: &Event<'_>) {
-        self.0.note(event);
+        self.0.sink.note(count_and_log(event));
     }
 
-    /// [`Self::record_within`] without the line in the process' log, for what has one there already.
-    pub(crate) fn record_quietly_within(&self, flood: Flood, event: &Event<'_>) {
-        metrics::audited(event.operation.name(), event.outcome.name());
-        if flood::may_write(&self.0, flood) {
+    /// Records what a caller can cause at will: always counted, written within a rate limit.
+    pub fn record_within(&self, limit: Flood, event: &Event<'_>) {
+        if self.may_write(limit) { self.record(event) } else { count(event) }
+    }
+
+    /// [`Self::record_within`] without a line in the log, for events that have one already.
+    pub(crate) fn record_unlogged_within(&self, limit: Flood, event: &Event<'_>) {
+        count(event);
+        if self.may_write(limit) {
             self.0.sink.note(AuditLine::of(event));
         }
     }
 
-    /// Tells of something that a stranger can cause at will: counted always, told within a budget.
-    pub fn record_within(&self, flood: Flood, event: &Event<'_>) {
-        if flood::may_write(&self.0, flood) {
-            self.0.note(event);
-        } else {
-            metrics::audited(event.operation.name(), event.outcome.name());
-        }
+    /// [`Self::record_within`] for a refused call.
+    pub(crate) fn record_refusal(&self, limit: Flood, actor: &Actor, operation: Operation, reason: &str) {
+        self.record_within(limit, &Event::new(actor, operation, Outcome::Refused, reason));
     }
 
-    /// Tells that a change is about to be tried; `event.outcome` does not matter. Only after it returned may anything be
-    /// proposed.
-    ///
-    /// # Errors
-    /// [`AuditError::NotBegun`]; the change must not be tried.
+    /// Records that a change is about to be tried, whatever `event.outcome` says. Nothing may be proposed before this
+    /// has succeeded.
     pub fn begin(&self, event: &Event<'_>) -> Kept {
         self.begin_all([*event])
     }
 
-    /// [`Self::begin`] for a change of many keys. As with all of these, the events are taken at once, not when the
-    /// result is awaited.
-    ///
-    /// # Errors
-    /// [`AuditError::NotBegun`]; nothing of the change must be tried, also if some lines are on disk.
+    /// [`Self::begin`] for a change of many keys. Events are counted and logged at once, not when the result is awaited.
     pub fn begin_all<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> Kept {
-        let begun = events.into_iter().map(|event| Event { outcome: Outcome::Begun, ..event });
-        Box::pin(Arc::clone(&self.0).keep(taken(begun)).map_err(AuditError::NotBegun))
+        let lines = events.into_iter().map(|event| count_and_log(&Event { outcome: Outcome::Begun, ..event }));
+        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::NotBegun))
     }
 
-    /// Tells what became of a change, before it is answered.
-    ///
-    /// # Errors
-    /// [`AuditError::NotConcluded`]; an ERROR line and a count tell the operator, too.
+    /// Records the outcome of a change; to be awaited before the change is answered.
     pub fn conclude(&self, event: &Event<'_>) -> Kept {
         self.conclude_all([*event])
     }
 
     /// [`Self::conclude`] for a change of many keys.
-    ///
-    /// # Errors
-    /// [`AuditError::NotConcluded`], also if some lines are on disk.
     pub fn conclude_all<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> Kept {
-        Box::pin(Arc::clone(&self.0).keep(taken(events)).map_err(AuditError::NotConcluded))
+        let lines = events.into_iter().map(|event| count_and_log(&event));
+        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::NotConcluded))
     }
 
-    /// Whether this signature of a duty is one that is told.
+    /// Whether this signature of a duty is one of those that are recorded.
     pub(crate) fn is_sampled(&self) -> bool {
         let one_in = self.0.duties_one_in;
         one_in > 0 && self.0.duties.fetch_add(1, Ordering::Relaxed).is_multiple_of(one_in)
     }
-}
 
-impl Sending {
-    pub(super) fn note(&self, event: &Event<'_>) {
-        counted_and_logged(event);
-        self.sink.note(AuditLine::of(event));
+    fn may_write(&self, limit: Flood) -> bool {
+        self.0.budgets.take(limit, Instant::now(), || {
+            // Outside a runtime the number waits for a later report.
+            let runtime = tokio::runtime::Handle::try_current();
+            runtime.map(|runtime| runtime.spawn(self.clone().report_left_out(limit))).is_ok()
+        })
     }
 
-    async fn keep(self: Arc<Self>, lines: Vec<AuditLine>) -> Result<(), String> {
-        let mut lines = lines.into_iter().peekable();
-        while lines.peek().is_some() {
-            let together: Vec<AuditLine> = lines.by_ref().take(TOGETHER_MAX).collect();
-            let writing = try_join_all(together.into_iter().map(|line| self.sink.keep(line)));
-            let written = tokio::time::timeout(KEEP_DEADLINE, writing).await;
-            if let Err(why) =
-                written.unwrap_or_else(|_late| Err(format!("no disk within {} s", KEEP_DEADLINE.as_secs())))
-            {
+    async fn report_left_out(self, limit: Flood) {
+        tokio::time::sleep(REPORT_AFTER).await;
+        let reason = format!("{} further lines: {}", self.0.budgets.take_left_out(limit), limit.what());
+        self.record(&Event::new(&Actor::node(), Operation::LeftOut, Outcome::Done, &reason));
+    }
+
+    async fn write_durably(self, lines: Vec<AuditLine>) -> Result<(), String> {
+        for together in lines.chunks(TOGETHER_MAX) {
+            let writing = try_join_all(together.iter().map(|line| self.0.sink.keep(line.clone())));
+            let late = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
+            if let Err(why) = tokio::time::timeout(DURABLE_DEADLINE, writing).await.unwrap_or_else(late) {
                 metrics::audit_not_kept();
                 tracing::error!(why, "lines of the audit are not known to be on disk");
                 return Err(why);
@@ -167,18 +144,15 @@ impl Sending {
     }
 }
 
-/// Counted, logged, and ready for the disk.
-fn taken<'a>(events: impl IntoIterator<Item = Event<'a>>) -> Vec<AuditLine> {
-    let line = |event: Event<'a>| {
-        counted_and_logged(&event);
-        AuditLine::of(&event)
-    };
-    events.into_iter().map(line).collect()
+fn count(event: &Event<'_>) {
+    metrics::audited(event.operation.name(), event.outcome.name());
 }
 
-fn counted_and_logged(event: &Event<'_>) {
-    metrics::audited(event.operation.name(), event.outcome.name());
-    line::log(event);
+fn count_and_log(event: &Event<'_>) -> AuditLine {
+    count(event);
+    let line = AuditLine::of(event);
+    line::log(&line, event.outcome);
+    line
 }
 
 #[cfg(test)]

@@ -1,7 +1,4 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::*;
-use crate::audit::{Actor, Operation};
 use consigner_rules::PublicKey;
 use std::future::pending;
 use std::sync::Mutex;

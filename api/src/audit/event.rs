@@ -1,20 +1,20 @@
-//! What can be told to the audit: who did what to which key, and what became of it.
+//! Audit events: who did what to which key, and the outcome.
 
 use consigner_net::Peer;
-use consigner_rules::{PublicKey, SigningType};
+use consigner_rules::{PublicKey, SigningType, policy};
 use std::net::SocketAddr;
 
 /// Who did something.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
     /// Common name of the certificate (else its fingerprint), name of the client or token that the policy matched,
-    /// `token` for who has the token of the key manager API alone, `node` for the node itself.
+    /// `token` for a caller with only the key manager API's token, `node` for the node itself.
     pub identity: String,
     /// What that identity rests on: a certificate may be named `node` or `token`, too.
     pub proof: Proof,
     /// Where the call came from; `None` for the node itself.
     pub address: Option<SocketAddr>,
-    /// Through which door it came; `None` for the node itself and where that is not known.
+    /// The listener that it came through; `None` for the node itself and where that is not known.
     pub door: Option<&'static str>,
 }
 
@@ -29,7 +29,7 @@ pub enum Proof {
     Jwt,
     /// This process acts by itself.
     Node,
-    /// Nothing: refused before anything was shown, on a door that asks for nothing, or by its address.
+    /// Nothing: refused before anything was shown, on a listener that asks for nothing, or by its address.
     Nothing,
 }
 
@@ -56,7 +56,7 @@ impl Actor {
         Self { identity: "anonymous".to_owned(), proof: Proof::Nothing, address, door: None }
     }
 
-    /// The same, through this door.
+    /// The same, through this listener.
     #[must_use]
     pub const fn at(mut self, door: &'static str) -> Self {
         self.door = Some(door);
@@ -101,9 +101,9 @@ pub enum Operation {
     MemberMove,
     /// Another node was to lead.
     LeaderTransfer,
-    /// Leave to join was to be given.
+    /// A join token was to be made.
     JoinTokenCreate,
-    /// Leave to join was to be taken back.
+    /// A join token was to be revoked.
     JoinTokenRevoke,
     /// A node that waited for others to know it again was to go on.
     RestartAccept,
@@ -203,6 +203,15 @@ impl Proof {
 }
 
 impl Operation {
+    /// How a refused call of an administrator or a key manager is recorded.
+    pub(crate) const fn access_to(operation: Option<policy::Operation>) -> Self {
+        if matches!(operation, Some(policy::Operation::KeyManager(_))) {
+            Self::KeyManagerAccess
+        } else {
+            Self::AdminAccess
+        }
+    }
+
     /// As it stands in the line and in metrics: a signing type's own name (`ATTESTATION`), else words in small letters.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -263,7 +272,6 @@ impl Outcome {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_net::PeerCertificate;
     use std::sync::Arc;

@@ -1,36 +1,23 @@
-//! Lines of the audit that others can cause at will: some are written, the rest is counted and told in one line.
+//! Rate limits for audit records that callers can cause at will.
 //!
-//! The chain lies on a disk, often the one of the log: whoever could write to it without a bound would push out what
-//! matters, or fill the disk and stop the node. That holds for strangers, and for a client whose certificate was stolen:
-//! it can have a message refused, or signed again, as often as it likes. So each kind has a burst and a slow rate in the
-//! long run, of its own, so that a flood of one does not hide another.
+//! The audit often shares a disk with the Raft log, and unbounded writes would fill it and stop the node. That holds for
+//! strangers as for a client whose certificate was stolen. Each kind has its own limit, so that a flood of one does not
+//! hide another; records beyond it are counted and reported in one.
 
-use super::{Actor, Event, Operation, Outcome, Sending};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use crate::limits::bucket::{Bucket, RateLimit};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
-/// What a kind may write.
-#[derive(Debug, Clone, Copy)]
-struct Allowance {
-    /// Lines at once after a pause.
-    burst: u32,
-    /// How long a line takes to be earned again.
-    every: Duration,
-}
+/// Shows every caller of a misconfigured site; a lasting flood writes some 50 MB a day.
+const STRANGERS: RateLimit = RateLimit { burst: 100, per_second: 1 };
 
-/// Of what strangers cause: every caller of a misconfigured site is seen, and a lasting flood writes some 50 MB a day.
-const STRANGERS: Allowance = Allowance { burst: 100, every: Duration::from_secs(1) };
+/// Shows an epoch's registrations of ten thousand validators, and every conflict of a validator that runs twice. A
+/// lasting flood writes some 250 MB a day.
+const CLIENTS: RateLimit = RateLimit { burst: 10_000, per_second: 5 };
 
-/// Of what clients cause that may sign: each registration of an epoch of ten thousand validators, and every conflict of a
-/// validator that runs twice. A lasting flood writes some 250 MB a day.
-const CLIENTS: Allowance = Allowance { burst: 10_000, every: Duration::from_millis(200) };
-
-/// How long after the first line that was left out their number is told.
-const REPORT_AFTER: Duration = Duration::from_secs(5);
-
-/// The kinds of such lines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The kinds of records that are rate-limited.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flood {
     /// Connections refused by their address.
     Connections,
@@ -55,22 +42,8 @@ pub enum Flood {
     Registered,
 }
 
-/// The kinds, in the order of [`Floods`].
-const KINDS: [Flood; 10] = [
-    Flood::Connections,
-    Flood::Hosts,
-    Flood::Credentials,
-    Flood::Denied,
-    Flood::TooMany,
-    Flood::Administration,
-    Flood::Failed,
-    Flood::Slashable,
-    Flood::Signed,
-    Flood::Registered,
-];
-
 impl Flood {
-    const fn what(self) -> &'static str {
+    pub(super) const fn what(self) -> &'static str {
         match self {
             Self::Connections => "connections refused by their address",
             Self::Hosts => "requests to a foreign host",
@@ -85,112 +58,64 @@ impl Flood {
         }
     }
 
-    const fn allowance(self) -> Allowance {
-        match self {
-            Self::Connections
-            | Self::Hosts
-            | Self::Credentials
-            | Self::Denied
-            | Self::TooMany
-            | Self::Administration
-            | Self::Failed => STRANGERS,
-            Self::Slashable | Self::Signed | Self::Registered => CLIENTS,
+    const fn rate(self) -> RateLimit {
+        if matches!(self, Self::Slashable | Self::Signed | Self::Registered) { CLIENTS } else { STRANGERS }
+    }
+}
+
+/// What each kind may still write.
+#[derive(Default)]
+pub(super) struct Budgets(Mutex<BTreeMap<Flood, Budget>>);
+
+struct Budget {
+    bucket: Bucket,
+    left_out: u64,
+    is_report_due: bool,
+}
+
+impl Budgets {
+    /// Whether a record may be written; one that may not is counted. Calls `schedule_report` unless a report is due
+    /// already; it answers whether it could.
+    pub(super) fn take(&self, kind: Flood, now: Instant, schedule_report: impl FnOnce() -> bool) -> bool {
+        let mut budgets = self.lock();
+        let full = || Budget { bucket: Bucket::full(kind.rate(), now), left_out: 0, is_report_due: false };
+        let budget = budgets.entry(kind).or_insert_with(full);
+        if budget.bucket.take(kind.rate(), now).is_ok() {
+            return true;
         }
-    }
-}
-
-/// What each kind has left.
-pub(super) struct Floods([Kind; KINDS.len()]);
-
-struct Kind {
-    flood: Flood,
-    earned: Mutex<Earned>,
-    left_out: AtomicU64,
-    is_report_due: AtomicBool,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Earned {
-    allowance: Allowance,
-    lines: u32,
-    since: Instant,
-}
-
-impl Earned {
-    const fn full(allowance: Allowance, since: Instant) -> Self {
-        Self { allowance, lines: allowance.burst, since }
+        budget.left_out += 1;
+        budget.is_report_due = budget.is_report_due || schedule_report();
+        false
     }
 
-    fn take(&mut self, now: Instant) -> bool {
-        let Allowance { burst, every } = self.allowance;
-        let periods = now.saturating_duration_since(self.since).as_nanos() / every.as_nanos();
-        // What does not fit is far more than the burst.
-        let earned = u32::try_from(periods).unwrap_or(u32::MAX);
-        if earned >= burst - self.lines {
-            (self.lines, self.since) = (burst, now);
-        } else {
-            self.lines += earned;
-            self.since += every * earned;
-        }
-        let may = self.lines > 0;
-        self.lines = self.lines.saturating_sub(1);
-        may
+    /// The number of records left out since the last call.
+    pub(super) fn take_left_out(&self, kind: Flood) -> u64 {
+        self.lock().get_mut(&kind).map_or(0, |budget| {
+            budget.is_report_due = false;
+            std::mem::take(&mut budget.left_out)
+        })
     }
-}
 
-impl Floods {
-    pub(super) fn new(now: Instant) -> Self {
-        Self(KINDS.map(|flood| Kind {
-            flood,
-            earned: Mutex::new(Earned::full(flood.allowance(), now)),
-            left_out: AtomicU64::new(0),
-            is_report_due: AtomicBool::new(false),
-        }))
-    }
-}
-
-/// Whether a line of this kind may be written now; one that may not is counted, and told of later.
-pub(super) fn may_write(sending: &Arc<Sending>, flood: Flood) -> bool {
-    let Some(kind) = sending.floods.0.iter().find(|kind| kind.flood == flood) else { return true };
-    if kind.earned.lock().unwrap_or_else(PoisonError::into_inner).take(Instant::now()) {
-        return true;
-    }
-    kind.left_out.fetch_add(1, Ordering::AcqRel);
-    // Outside of a runtime nothing can be told later; the number stays for the next time.
-    if let Ok(runtime) = tokio::runtime::Handle::try_current()
-        && !kind.is_report_due.swap(true, Ordering::AcqRel)
-    {
-        runtime.spawn(report(Arc::clone(sending), flood));
-    }
-    false
-}
-
-async fn report(sending: Arc<Sending>, flood: Flood) {
-    tokio::time::sleep(REPORT_AFTER).await;
-    let Some(kind) = sending.floods.0.iter().find(|kind| kind.flood == flood) else { return };
-    // First, so that a line left out from here on has a report of its own.
-    kind.is_report_due.store(false, Ordering::Release);
-    let count = kind.left_out.swap(0, Ordering::AcqRel);
-    if count > 0 {
-        let reason = format!("{count} further lines: {}", flood.what());
-        sending.note(&Event::new(&Actor::node(), Operation::LeftOut, Outcome::Done, &reason));
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Flood, Budget>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn a_burst_and_then_one_in_each_period() {
         let start = Instant::now();
-        let Allowance { burst, every } = STRANGERS;
-        let mut earned = Earned::full(STRANGERS, start);
-        let written = |earned: &mut Earned, after: Duration| (0..1000).filter(|_| earned.take(start + after)).count();
-        assert_eq!(written(&mut earned, Duration::ZERO), burst as usize);
-        assert_eq!(written(&mut earned, every / 2), 0);
-        assert_eq!(written(&mut earned, every * 3 / 2), 1);
-        assert_eq!(written(&mut earned, every * 2), 1, "half a period was not lost");
-        assert_eq!(written(&mut earned, every * 1_000_000), burst as usize, "never more than a burst");
+        let budgets = Budgets::default();
+        let every = Duration::from_secs(1);
+        let written = |after| (0..1000).filter(|_| budgets.take(Flood::Hosts, start + after, || true)).count();
+        assert_eq!(written(Duration::ZERO), STRANGERS.burst as usize);
+        assert_eq!(written(every / 2), 0);
+        assert_eq!(written(every * 3 / 2), 1);
+        assert_eq!(written(every * 2), 1, "half a period was not lost");
+        assert_eq!(written(every * 1_000_000), STRANGERS.burst as usize, "never more than a burst");
     }
 }

@@ -1,17 +1,19 @@
-//! One line as it leaves this crate, and where it goes.
+//! An audit record as it leaves this crate, and the sink that takes it.
 
-use super::{Event, TARGET};
+use super::event::{Event, Outcome};
 use consigner_rules::PublicKey;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The target of audit records in the log, for filters.
+pub const TARGET: &str = "audit";
 
 /// One line of the audit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditLine {
-    /// When it was told, in milliseconds since 1970.
+    /// When it happened, in milliseconds since 1970.
     pub time_ms: u64,
-    /// Through which door the caller came, if any.
+    /// The listener that the caller came through, if any.
     pub door: Option<String>,
     /// Who; see [`super::Actor::identity`].
     pub identity: String,
@@ -31,10 +33,23 @@ pub struct AuditLine {
     pub reason: String,
 }
 
-/// Where lines go to stay.
+/// Why the record of a change is not known to be on disk.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AuditError {
+    /// The intent was not recorded, so nothing was tried.
+    #[error("nothing was changed, because the audit of this node cannot be written: {0}")]
+    NotBegun(String),
+    /// What was begun was done (or not), and the audit has its beginning only.
+    #[error(
+        "what was asked for was tried, but the audit of this node could not be completed; repeat the call to learn \
+         what became of it: {0}"
+    )]
+    NotConcluded(String),
+}
+
+/// Stores records.
 pub trait AuditSink: Send + Sync {
-    /// Takes a line, to be on disk soon. Never blocks: on the way of a signature nobody waits for the disk. A sink that
-    /// cannot take it leaves it out, counts that, and says so in its next line.
+    /// Queues a record without blocking. A sink that is full drops it, and reports the count in its next record.
     fn note(&self, line: AuditLine);
 
     /// Takes a line, and resolves when it is on disk; the error says why it is not (known to be).
@@ -50,9 +65,8 @@ const IDENTITY_BYTES_MAX: usize = 256;
 impl AuditLine {
     pub(super) fn of(event: &Event<'_>) -> Self {
         let Event { actor, operation, key, log_index, outcome, reason } = *event;
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
-            time_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+            time_ms: consigner_base::time::now_ms(),
             door: actor.door.map(str::to_owned),
             identity: cut(&actor.identity, IDENTITY_BYTES_MAX).to_owned(),
             proof: actor.proof.name(),
@@ -71,15 +85,11 @@ fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
-/// The same line in the log of the process.
-pub(super) fn log(event: &Event<'_>) {
-    use super::Outcome;
-    let Event { actor, operation, key, log_index, outcome, reason } = event;
-    let (identity, reason) = (cut(&actor.identity, IDENTITY_BYTES_MAX), cut(reason, REASON_BYTES_MAX));
-    let (proof, door) = (actor.proof.name(), actor.door);
-    let address = actor.address.map(tracing::field::display);
-    let key = key.map(tracing::field::display);
-    let (operation, word) = (operation.name(), outcome.name());
+/// Writes the record to the log of the process.
+pub(super) fn log(line: &AuditLine, outcome: Outcome) {
+    let AuditLine { identity, proof, door, operation, log_index, outcome: word, reason, .. } = line;
+    let address = line.address.map(tracing::field::display);
+    let key = line.key.map(tracing::field::display);
     match outcome {
         Outcome::Begun | Outcome::Done | Outcome::Unchanged => {
             tracing::info!(
@@ -99,7 +109,7 @@ pub(super) fn log(event: &Event<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::{Actor, Operation, Outcome};
+    use crate::audit::{Actor, Operation};
     use consigner_rules::SigningType;
 
     #[test]

@@ -1,7 +1,7 @@
 //! The operator's calls below `/admin/v1`.
 
 use super::{CallError, ClusterClient, LOOK, OPERATE};
-use crate::admission::{CLUSTER_HEADER, INSTANCE_HEADER};
+use crate::admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER};
 use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportLine, InitCluster, InitMember, path};
 use bytes::Bytes;
 use http::Method;

@@ -1,7 +1,7 @@
 //! Which endpoint's answer counts, when some are down, wiped, removed or out of contact.
 
 use super::{CallError, ClusterClient};
-use crate::admission::STALE_HEADER;
+use crate::admission::instance::STALE_HEADER;
 use http::{HeaderMap, StatusCode};
 use std::sync::PoisonError;
 

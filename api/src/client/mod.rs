@@ -7,7 +7,7 @@ pub mod keys;
 pub mod members;
 pub mod records;
 
-use crate::admission::INSTANCE_HEADER;
+use crate::admission::instance::INSTANCE_HEADER;
 use crate::wire::path;
 use bytes::Bytes;
 use consigner_base::error::one_line;

@@ -88,7 +88,7 @@ impl Survey {
         }
         for (node, member) in &self.members {
             let reason = match member {
-                Ok(told) => told
+                Ok(description) => description
                     .sealing
                     .as_ref()
                     .and_then(|sealing| sealing.error.as_ref())
@@ -137,15 +137,17 @@ impl Survey {
 }
 
 fn obstacle(member: &Result<Description, String>, held: &Held) -> Option<Obstacle> {
-    let told = match member {
-        Ok(told) => told,
+    let description = match member {
+        Ok(description) => description,
         Err(why) => return Some(Obstacle::Unknown(why.clone())),
     };
     let not_arrived = || Some(Obstacle::Unknown("it has not arrived there".to_owned()));
-    let Some(sealing) = &told.sealing else {
+    let Some(sealing) = &description.sealing else {
         // An earlier version tells only whether all data keys of a sealer are open, and how many keys are not.
-        let Some(sealer) = told.sealers.iter().find(|sealer| sealer.kind == held.sealer) else { return not_arrived() };
-        let why = sealer.error.clone().filter(|_| held.keys == 0 || told.keys_waiting > 0)?;
+        let Some(sealer) = description.sealers.iter().find(|sealer| sealer.kind == held.sealer) else {
+            return not_arrived();
+        };
+        let why = sealer.error.clone().filter(|_| held.keys == 0 || description.keys_waiting > 0)?;
         return Some(if why == BEING_OPENED { Obstacle::Opening } else { Obstacle::Closed(why) });
     };
     let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(held.id)) else {

@@ -2,14 +2,13 @@
 
 mod choice;
 
-use crate::eth2::BARRIER_DEADLINE;
-use crate::key_import::{BATCH_DEADLINE, rejection};
+use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use choice::{BEING_OPENED, Held, Survey};
 use consigner_base::error::one_line;
 use consigner_keys::{Custody, DataKeyStatus};
 use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
-use consigner_rules::command::DataKey;
-use consigner_rules::{Command, Outcome, State};
+use consigner_rules::State;
+use consigner_rules::command::{DataKey, proposal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -54,16 +53,14 @@ pub fn describe_custody(custody: &Custody) -> Description {
     }
 }
 
-/// As [`current_data_key`], with everything seen that was agreed until now: the removal of the last one, too.
+/// [`current_data_key`] behind a barrier, so that the removal of the last one is seen.
 pub(crate) async fn renewed_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
     cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
     current_data_key(cluster, custody).await
 }
 
-/// The data key to seal new keys under. While the members are on their way to another master key, that is the old one.
-///
-/// # Errors
-/// Which members cannot open what, and what to do.
+/// The data key to seal new keys under: the old one while members are moving to another master key. The error says
+/// which members cannot open what, and what to do.
 pub async fn current_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
     let mut seen = survey(cluster, custody).await;
     let mut failure = None;
@@ -74,7 +71,7 @@ pub async fn current_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Resu
                 cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
                 seen = survey(cluster, custody).await;
                 if seen.held.iter().any(|held| held.id == id && !seen.is_usable(held)) {
-                    let _left_to_rewrap = cluster.propose(vec![Command::RemoveDataKey(id)], BATCH_DEADLINE).await;
+                    let _left_to_rewrap = cluster.commit(proposal::remove_data_key(id), COMMIT_DEADLINE).await;
                 }
             }
             Err(why) => failure = Some(format!("node {} cannot make a data key: {why}", cluster.node_id())),
@@ -98,7 +95,7 @@ pub(crate) async fn objection(cluster: &Cluster, custody: &Custody) -> Option<St
     (seen.best().is_none() && !seen.wants_new()).then(|| seen.refusal(None))
 }
 
-/// Asks all members, again while it is worth waiting for one of them.
+/// Asks all members, and again while one of them is opening a better data key.
 async fn survey(cluster: &Cluster, custody: &Custody) -> Survey {
     let until = Instant::now() + OPENING_DEADLINE;
     loop {
@@ -108,16 +105,16 @@ async fn survey(cluster: &Cluster, custody: &Custody) -> Survey {
         if held.iter().any(|held| held.keys == 0) {
             settled = Some(cluster.settle(ARRIVAL_DEADLINE).await.map(|done| done.settled).unwrap_or_default());
         }
-        let told = |(id, status): (u64, Result<NodeStatus, String>)| {
+        let described = |(id, status): (u64, Result<NodeStatus, String>)| {
             let is_behind = settled.as_ref().is_some_and(|settled| !settled.contains(&id));
-            let told = match status {
+            let described = match status {
                 _ if id == cluster.node_id() => Ok(describe_custody(custody)),
                 Ok(status) if is_behind && status.description.sealing.is_none() => Err("it is behind".to_owned()),
                 other => other.map(|status| status.description),
             };
-            (id, told)
+            (id, described)
         };
-        let seen = Survey { members: cluster.cluster_status().await.into_iter().map(told).collect(), held };
+        let seen = Survey { members: cluster.cluster_status().await.into_iter().map(described).collect(), held };
         if !seen.is_pending() || Instant::now() >= until {
             return seen;
         }
@@ -136,10 +133,7 @@ fn held(state: &State) -> Vec<Held> {
     state.data_keys().map(held).collect()
 }
 
-/// Makes a data key by the sealer of a kind (or the one in use) and adds it to the state; its id.
-///
-/// # Errors
-/// What the sealer or the cluster said.
+/// Generates a data key with the sealer of `kind` (or the one in use), adds it to the state, and returns its id.
 pub(crate) async fn add_data_key(
     cluster: &Cluster,
     custody: &Arc<Custody>,
@@ -147,19 +141,10 @@ pub(crate) async fn add_data_key(
 ) -> Result<[u8; 16], String> {
     let data_key = custody.generate_data_key(kind).await.map_err(|why| one_line(&why))?;
     let id = data_key.id;
-    if let Err(why) = custody.try_data_key(&data_key).await {
-        custody.discard_data_key(&id);
-        return Err(one_line(&why));
-    }
-    let outcomes = cluster.propose(vec![Command::AddDataKey(data_key)], BATCH_DEADLINE).await;
-    let refused = match outcomes {
-        Err(why) => one_line(&why),
-        Ok(outcomes) => match outcomes.first() {
-            Some(Outcome::DataKeyHeld) => return Ok(id),
-            other => other.and_then(rejection).unwrap_or_else(|| "the cluster answered another question".to_owned()),
-        },
+    let added = match custody.try_data_key(&data_key).await {
+        Ok(()) => cluster.commit(proposal::add_data_key(data_key), COMMIT_DEADLINE).await.map_err(|why| one_line(&why)),
+        Err(why) => Err(one_line(&why)),
     };
     // If the state gets it after all, it is opened again from there.
-    custody.discard_data_key(&id);
-    Err(refused)
+    added.map(|_| id).inspect_err(|_| custody.discard_data_key(&id))
 }

@@ -1,18 +1,11 @@
-//! What is counted, logged and told to the audit about one sign request, so that the handler can stay its few lines.
+//! Metrics, log lines and audit records of one sign request. None holds a body, a refused root or a signature.
 //!
-//! The audit hears of signatures that are more than a duty (blocks, exits, deposits, registrations) and of one in N of the
-//! others; of what slashing protection refused, with the conflicting record, and of what the policy denied; of the failure
-//! of what is more than a duty. All of it within budgets ([`Flood`]), so that a client cannot fill a disk; what is left out
-//! is told by its number. Nothing here waits for the audit's disk.
-//!
-//! Log levels: WARN for what slashing protection refused (with the conflicting record, which the violation names) and for
-//! what this node could not do, INFO for what was not asked properly (all within budgets: a client can cause them at will),
-//! DEBUG for the daily round.
-//! Never: bodies, roots of refused messages, signatures.
+//! The audit records every block, exit, deposit and registration, one in N other signatures, and every refusal. A client
+//! can cause all of these at will, so records and log lines are rate-limited. Nothing here waits for a disk.
 
 use crate::admission::Client;
 use crate::app::Shared;
-use crate::audit::{Actor, Event, Flood, Operation, Outcome};
+use crate::audit::{Event, Flood, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
@@ -22,7 +15,6 @@ use std::time::Instant;
 pub(super) struct Attempt<'a> {
     client: &'a Client,
     key: PublicKey,
-    shared: &'a Shared,
     started: Instant,
     signing_type: Option<SigningType>,
     /// Since when it waits for the cluster's verdict.
@@ -33,13 +25,13 @@ pub(super) struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    pub(super) fn begin(client: &'a Client, key: PublicKey, shared: &'a Shared) -> Self {
+    pub(super) fn begin(client: &'a Client, key: PublicKey) -> Self {
         let started = Instant::now();
-        Self { client, key, shared, started, signing_type: None, asked: None, log_index: None, is_answered: false }
+        Self { client, key, started, signing_type: None, asked: None, log_index: None, is_answered: false }
     }
 
-    /// The body was understood.
-    pub(super) const fn understood(&mut self, request: &SignRequest) {
+    /// The body was parsed.
+    pub(super) const fn parsed(&mut self, request: &SignRequest) {
         self.signing_type = Some(request.signing_type);
     }
 
@@ -54,7 +46,7 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// The cluster gave leave.
+    /// The cluster permitted the signature.
     pub(super) fn permitted(&mut self, permit: &SignPermit) {
         self.time_agreement();
         self.log_index = permit.log_index();
@@ -72,61 +64,46 @@ impl<'a> Attempt<'a> {
         }
         metrics::sign_answered(self.signing_type, error, self.started.elapsed());
         self.log(error);
-        self.tell(error);
+        self.audit(error);
     }
 
-    /// Tells the audit.
-    fn tell(&self, error: Option<&ApiError>) {
-        let audit = &self.shared.app.audit;
-        let is_more = self.signing_type.is_some_and(is_more_than_a_duty);
-        match error {
-            None if is_more => {
-                audit.record_within(self.flood(), &self.event(&self.actor(), Outcome::Done, "signed"));
-            }
-            None if audit.is_sampled() => audit.record(&self.event(&self.actor(), Outcome::Done, "signed")),
-            None => {}
-            // The log has a line of its own, within a budget.
-            Some(refused @ (ApiError::Refused { .. } | ApiError::OtherChain { .. })) => {
-                let (actor, why) = (self.actor(), refused.sentence());
-                audit.record_quietly_within(Flood::Slashable, &self.event(&actor, Outcome::Refused, &why));
-            }
-            Some(denied @ (ApiError::Forbidden(_) | ApiError::Unauthorized(_))) => {
-                audit.record_within(Flood::Denied, &self.event(&self.actor(), Outcome::Refused, &denied.sentence()));
-            }
-            Some(ApiError::SeeLeader { .. }) => {}
-            Some(failed) if is_more => {
-                audit.record_within(Flood::Failed, &self.event(&self.actor(), Outcome::Failed, &failed.sentence()));
-            }
-            Some(_) => {}
+    fn audit(&self, error: Option<&ApiError>) {
+        let audit = &self.client.shared.app.audit;
+        let limit = self.signing_type.and_then(limit_if_always_recorded);
+        let (outcome, limit) = match error {
+            None if limit.is_some() || audit.is_sampled() => (Outcome::Done, limit),
+            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => (Outcome::Refused, Some(Flood::Slashable)),
+            Some(ApiError::Forbidden(_) | ApiError::Unauthorized(_)) => (Outcome::Refused, Some(Flood::Denied)),
+            Some(ApiError::NotLeader { .. }) => return,
+            Some(_) if limit.is_some() => (Outcome::Failed, Some(Flood::Failed)),
+            None | Some(_) => return,
+        };
+        let actor = self.client.caller.actor();
+        let reason = error.map_or_else(|| "signed".to_owned(), ApiError::to_string);
+        let event = Event::new(&actor, Operation::Sign(self.signing_type), outcome, &reason);
+        let event = Event { key: Some(&self.key), log_index: self.log_index, ..event };
+        match limit {
+            // The log has a line of its own for these.
+            Some(Flood::Slashable) => audit.record_unlogged_within(Flood::Slashable, &event),
+            Some(limit) => audit.record_within(limit, &event),
+            None => audit.record(&event),
         }
     }
 
-    /// Which budget a signature that is more than a duty comes out of.
-    fn flood(&self) -> Flood {
-        let registers = matches!(self.signing_type, Some(SigningType::ValidatorRegistration | SigningType::Deposit));
-        if registers { Flood::Registered } else { Flood::Signed }
-    }
-
-    fn actor(&self) -> Actor {
-        Actor { identity: self.client.name.clone(), ..self.client.caller.actor() }
-    }
-
-    const fn event<'e>(&'e self, actor: &'e Actor, outcome: Outcome, reason: &'e str) -> Event<'e> {
-        let event = Event::new(actor, Operation::Sign(self.signing_type), outcome, reason).about(Some(&self.key));
-        Event { log_index: self.log_index, ..event }
-    }
-
     fn log(&self, error: Option<&ApiError>) {
+        let shared = &self.client.shared;
         let may_write = match error {
-            None | Some(ApiError::SeeLeader { .. }) => true,
-            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => self.shared.lines.slashing.may_write(),
-            Some(failed) if failed.is_our_failure() => self.shared.lines.unanswered.may_write(),
-            Some(_) => self.shared.lines.not_signed.may_write(),
+            None | Some(ApiError::NotLeader { .. }) => true,
+            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => shared.slashing_log.may_write(),
+            Some(failed) if failed.is_our_failure() => shared.unanswered_log.may_write(),
+            Some(_) => shared.not_signed_log.may_write(),
         };
         if !may_write {
             return;
         }
-        let (key, peer, client) = (&self.key, &self.client.peer.addr, &self.client.name);
+        let key = &self.key;
+        let peer = &self.client.caller.peer.addr;
+        let client = &self.client.name;
         let kind = self.signing_type.map_or("unknown", SigningType::name);
         match error {
             None => tracing::debug!(%key, kind, %peer, client, "signed"),
@@ -136,11 +113,11 @@ impl<'a> Attempt<'a> {
             Some(ApiError::OtherChain { expected, got }) => {
                 tracing::warn!(%key, kind, %peer, client, %expected, %got, "refused to sign for another chain");
             }
-            Some(ApiError::SeeLeader { api_url, .. }) => {
+            Some(ApiError::NotLeader { api_url, .. }) => {
                 tracing::debug!(%key, kind, %peer, client, api_url, "redirected");
             }
             Some(failed) if failed.is_our_failure() => {
-                tracing::warn!(%key, kind, %peer, client, reason = failed.sentence(), "a duty is not answered");
+                tracing::warn!(%key, kind, %peer, client, reason = failed.to_string(), "a duty is not answered");
             }
             Some(other) => {
                 tracing::info!(%key, kind, %peer, client, outcome = other.outcome(), error = ?other, "not signed");
@@ -152,33 +129,19 @@ impl<'a> Attempt<'a> {
 /// Counts a sign request whose caller was not admitted. The audit has heard of a refusal already.
 pub(super) fn not_admitted(shared: &Shared, error: &ApiError) {
     metrics::sign_not_admitted(error);
-    if error.is_our_failure() && shared.lines.unanswered.may_write() {
-        tracing::warn!(reason = error.sentence(), "a duty is not answered");
+    if error.is_our_failure() && shared.unanswered_log.may_write() {
+        tracing::warn!(reason = error.to_string(), "a duty is not answered");
     }
 }
 
-/// What is worth a line each time: a signature that proposes, leaves, or moves value. Duties come by the thousand.
-const fn is_more_than_a_duty(signing_type: SigningType) -> bool {
-    match signing_type {
-        SigningType::Block
-        | SigningType::BlockV2
-        | SigningType::VoluntaryExit
-        | SigningType::Deposit
-        | SigningType::ValidatorRegistration => true,
-        SigningType::Attestation
-        | SigningType::AggregationSlot
-        | SigningType::AggregateAndProof
-        | SigningType::AggregateAndProofV2
-        | SigningType::RandaoReveal
-        | SigningType::SyncCommitteeMessage
-        | SigningType::SyncCommitteeSelectionProof
-        | SigningType::SyncCommitteeContributionAndProof
-        | SigningType::ExecutionPayloadBid
-        | SigningType::ExecutionPayloadEnvelope
-        | SigningType::PayloadAttestationMessage
-        | SigningType::ProposerPreferences
-        | SigningType::BuilderRequestAuth
-        | SigningType::InclusionList => false,
+/// Signatures that propose, exit or move value are recorded each time, under this limit. Duties come by the thousand.
+const fn limit_if_always_recorded(signing_type: SigningType) -> Option<Flood> {
+    if matches!(signing_type, SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit) {
+        Some(Flood::Signed)
+    } else if matches!(signing_type, SigningType::Deposit | SigningType::ValidatorRegistration) {
+        Some(Flood::Registered)
+    } else {
+        None
     }
 }
 

@@ -28,7 +28,6 @@ fn parse(text: &str) -> Result<PublicKey, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

@@ -1,19 +1,16 @@
 //! The list of public keys in the body of a deletion.
 
 use crate::error::ApiError;
-use crate::secrets::understand;
+use crate::secrets;
 use crate::wire::DeleteKeys;
 use consigner_rules::PublicKey;
 
 /// Characters of a wrong key that the answer repeats: a little more than a right one has.
 const QUOTED_MAX: usize = 110;
 
-/// Reads `{"pubkeys": ["0x..", ..]}`.
-///
-/// # Errors
-/// 400 that names the first item that is not `0x` and 96 hexadecimal digits, as the specification's pattern asks.
+/// Parses `{"pubkeys": ["0x..", ..]}`. The error names the first item that does not match the specification's pattern.
 pub(crate) fn read(body: &[u8]) -> Result<Vec<PublicKey>, ApiError> {
-    let DeleteKeys { pubkeys } = understand(body, "{\"pubkeys\": [\"0x..\", ..]}")?;
+    let DeleteKeys { pubkeys } = secrets::parse(body, "{\"pubkeys\": [\"0x..\", ..]}")?;
     let parsed = pubkeys.iter().enumerate().map(|(index, text)| {
         parse(text).map_err(|why| ApiError::BadRequest(format!("pubkeys[{index}] {}: {why}", quoted(text))))
     });
@@ -38,7 +35,6 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]
@@ -54,7 +50,7 @@ mod tests {
             ("é".repeat(5000), "..."),
         ] {
             let error = read(format!("{{\"pubkeys\":[\"0x{digits}\", \"{wrong}\"]}}").as_bytes()).unwrap_err();
-            let text = error.sentence();
+            let text = error.to_string();
             assert!(text.starts_with("pubkeys[1] ") && text.contains(named) && text.len() < 600, "{text}");
         }
         for wrong in ["", "[]", "{}", "{\"pubkeys\":null}", "{\"pubkeys\":[1]}", "{\"pubkeys\":[],\"pubkeys\":[]}"] {

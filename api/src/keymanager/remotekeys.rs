@@ -2,12 +2,12 @@
 //!
 //! The specification asks for one answer per item even of a signer that never has any.
 
-use super::{Manager, SharedState, pubkeys, read_names};
+use super::pubkeys;
+use crate::admission::{BodyRules, Manager, read_body};
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::secrets::understand;
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse as _, Response};
+use crate::secrets;
+use axum::extract::Request;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -25,30 +25,22 @@ struct RemoteKey {
     _url: String,
 }
 
-pub(crate) async fn get(_shared: SharedState, _manager: Manager) -> Response {
-    Json(json!({"data": []})).into_response()
+pub(crate) async fn list(_manager: Manager) -> Json<Value> {
+    Json(json!({"data": []}))
 }
 
-pub(crate) async fn post(
-    State(_shared): SharedState,
-    _manager: Manager,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let body = read_names(request).await?;
-    let Import { remote_keys } = understand(&body, "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}")?;
-    let lines = remote_keys.iter().map(|remote| match pubkeys::parse(&remote.pubkey) {
+pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
+    let body = read_body(request, BodyRules::PUBLIC_KEYS, None).await?;
+    let Import { remote_keys } =
+        secrets::parse(&body, "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}")?;
+    let statuses = remote_keys.iter().map(|remote| match pubkeys::parse(&remote.pubkey) {
         Ok(_) => json!({"status": "error", "message": NOT_HERE}),
         Err(why) => json!({"status": "error", "message": format!("pubkey: {why}")}),
     });
-    Ok(Json(json!({"data": lines.collect::<Vec<Value>>()})).into_response())
+    Ok(Json(json!({"data": statuses.collect::<Value>()})))
 }
 
-pub(crate) async fn delete(
-    State(_shared): SharedState,
-    _manager: Manager,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let keys = pubkeys::read(&read_names(request).await?)?;
-    let lines: Vec<Value> = keys.iter().map(|_| json!({"status": "not_found"})).collect();
-    Ok(Json(json!({ "data": lines })).into_response())
+pub(crate) async fn delete(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
+    let keys = pubkeys::read(&read_body(request, BodyRules::PUBLIC_KEYS, None).await?)?;
+    Ok(Json(json!({"data": vec![json!({"status": "not_found"}); keys.len()]})))
 }

@@ -1,7 +1,4 @@
-//! The bearer token of the key manager API: only its hash is kept, and comparing takes the same time for any guess.
-//!
-//! In: the text of the operator's token file; what a request shows. Out: whether they agree. Deliberately absent:
-//! reading the file (`node`), headers (`admission`), and the token itself after [`TokenHash::of`].
+//! The bearer token of the key manager API. Only its hash is kept, and compared in constant time.
 
 use sha2::{Digest as _, Sha256};
 use std::fmt;
@@ -43,10 +40,7 @@ pub enum TokenError {
 }
 
 impl TokenHash {
-    /// Takes the content of a token file; white space around it, as an editor leaves it, does not belong to the token.
-    ///
-    /// # Errors
-    /// [`TokenError`] for a token that is too short, too long, or cannot stand in a header.
+    /// Takes the content of a token file, without the white space around it.
     pub fn of(text: &str) -> Result<Self, TokenError> {
         let token = text.trim();
         if token.chars().any(|character| !character.is_ascii_graphic()) {
@@ -86,7 +80,6 @@ impl fmt::Debug for TokenHash {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     const TOKEN: &str = "0123456789abcdef0123456789abcdef";

@@ -1,11 +1,9 @@
 //! How long an address waits after failed credentials.
 //!
-//! In: failed credentials of callers without a certificate. Out: whether an address may show credentials now. After a
-//! few failures each further one doubles the wait, up to a cap; an attempt during the wait is answered before anything
-//! is checked, and neither counts nor prolongs it. Only time forgives: whoever holds one valid credential must not be
-//! able to guess others faster. Deliberately absent: callers with a certificate, whom nothing here delays (behind one
-//! address there may be many), and what a credential is.
+//! After a few failures each further one doubles the wait, up to a cap. An attempt during the wait is refused unchecked,
+//! and does not prolong it. Only time resets the count, so that holding one valid credential is no help in guessing others.
 
+use consigner_base::backoff::Backoff;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
@@ -14,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Addresses remembered at one time: under 100 bytes each. Beyond, those whose wait ends first are forgotten.
 const ADDRESSES_MAX: usize = 16_384;
 
-/// Bits of an IPv6 address that tell sites apart: whoever has one address has its /64.
+/// The prefix of an IPv6 address that counts: whoever has one address has its /64.
 const SITE_BITS: u32 = 64;
 
 /// How failed credentials are answered.
@@ -53,10 +51,7 @@ impl Failures {
         Self { rules, addresses: Mutex::default() }
     }
 
-    /// Whether the address may show credentials.
-    ///
-    /// # Errors
-    /// How long it has to wait, at least 1 ns.
+    /// Fails with the time that the address must still wait.
     pub(super) fn check(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
         let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
         match addresses.get(&site(address)) {
@@ -83,17 +78,18 @@ impl Failures {
 
     /// After so many failures.
     fn wait(&self, count: u32) -> Duration {
-        let Some(doublings) = count.checked_sub(self.rules.free.saturating_add(1)) else { return Duration::ZERO };
-        let factor = 2_u32.checked_pow(doublings).unwrap_or(u32::MAX);
-        self.rules.first.saturating_mul(factor).min(self.rules.longest)
+        match count.saturating_sub(self.rules.free) {
+            0 => Duration::ZERO,
+            beyond => Backoff::new(self.rules.first, self.rules.longest).pause_after(beyond),
+        }
     }
 
     fn is_forgiven(&self, failed: &Failed, now: Instant) -> bool {
         now.saturating_duration_since(failed.until) > self.rules.longest
     }
 
-    /// Makes room: who is forgiven anyhow, else the half whose wait ends first. Then nobody can shut out newcomers by
-    /// filling the memory, and the cost is spread over as many failures.
+    /// Makes room by dropping expired entries, else the half whose wait ends first. So nobody can shut out newcomers by
+    /// filling the memory, and the cost is spread over many failures.
     fn forget(&self, addresses: &mut HashMap<IpAddr, Failed>, now: Instant) {
         addresses.retain(|_, failed| !self.is_forgiven(failed, now));
         if addresses.len() < ADDRESSES_MAX {
@@ -124,7 +120,6 @@ fn site(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use std::net::Ipv4Addr;
 

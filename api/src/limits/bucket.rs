@@ -1,15 +1,11 @@
-//! How often one caller may call.
-//!
-//! In: who calls, and when. Out: leave, or after how many seconds to come again. One token bucket per caller: the name of
-//! a client, of a certificate or of a token, else an address. Deliberately absent: who the caller is, and whether it may
-//! call at all. That no token is guessed is due to its length; the bucket bounds what calls cost.
+//! Token buckets: how often one caller may call.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Callers told apart at one time. Beyond, the ones that have not called for long enough to have a full bucket are
-/// forgotten; if there is none, newcomers share one bucket, so that nobody can fill the memory with addresses.
+/// Callers that are tracked at one time. Beyond, those with a full bucket are forgotten; if there is none, newcomers
+/// share one bucket, so that nobody can fill the memory.
 const CALLERS_MAX: usize = 1024;
 
 /// The name of the bucket that newcomers share then; no certificate and no address has it.
@@ -40,77 +36,60 @@ pub(crate) struct Buckets {
 
 /// What one caller has left.
 #[derive(Debug, Clone, Copy)]
-struct Bucket {
+pub(crate) struct Bucket {
     limit: RateLimit,
     calls: f64,
     filled: Instant,
 }
 
 impl Buckets {
-    /// `limit` is for callers of whom nothing else is said.
+    /// `limit` applies to callers without one of their own.
     pub(crate) fn new(limit: RateLimit) -> Self {
         Self { limit, callers: Mutex::default() }
     }
 
-    /// Takes a call out of the caller's bucket.
-    ///
-    /// # Errors
-    /// Whole seconds after which there is one again, at least 1.
+    /// Takes one call from the caller's bucket, or says after how many seconds there is one again.
     pub(crate) fn take(&self, caller: &str, now: Instant) -> Result<(), u64> {
         self.take_within(caller, self.limit, now)
     }
 
-    /// [`Self::take`] for a caller with a limit of its own, which may be another one than at its last call.
-    ///
-    /// # Errors
-    /// As there.
+    /// [`Self::take`] for a caller with a limit of its own, which may have changed since its last call.
     pub(crate) fn take_within(&self, caller: &str, limit: RateLimit, now: Instant) -> Result<(), u64> {
-        let limit = limit.sensible();
+        // A bucket that holds nothing, or never fills, would refuse everybody for ever.
+        let limit = RateLimit { burst: limit.burst.max(1), per_second: limit.per_second.max(1) };
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
-        if !callers.contains_key(caller) && callers.len() >= CALLERS_MAX {
-            callers.retain(|_, bucket| !bucket.filled(bucket.limit, now).is_full());
+        if let Some(bucket) = callers.get_mut(caller) {
+            return bucket.take(limit, now);
         }
-        let known = callers.contains_key(caller) || callers.len() < CALLERS_MAX;
-        let name = if known { caller } else { SHARED };
-        if let Some(bucket) = callers.get_mut(name) {
-            *bucket = bucket.filled(limit, now);
-            return bucket.take();
+        if callers.len() >= CALLERS_MAX {
+            callers.retain(|_, bucket| bucket.calls_at(now) < f64::from(bucket.limit.burst));
         }
-        callers.entry(name.to_owned()).or_insert(Bucket::full(limit, now)).take()
+        let name = if callers.len() < CALLERS_MAX { caller } else { SHARED };
+        callers.entry(name.to_owned()).or_insert(Bucket::full(limit, now)).take(limit, now)
     }
 }
 
 impl Bucket {
-    fn full(limit: RateLimit, now: Instant) -> Self {
+    pub(crate) fn full(limit: RateLimit, now: Instant) -> Self {
         Self { limit, calls: f64::from(limit.burst), filled: now }
     }
 
-    fn is_full(&self) -> bool {
-        self.calls >= f64::from(self.limit.burst)
-    }
-
-    /// As it is now, under this limit from now on.
-    fn filled(&self, limit: RateLimit, now: Instant) -> Self {
-        let since = now.saturating_duration_since(self.filled).as_secs_f64();
-        let calls = f64::from(self.limit.per_second).mul_add(since, self.calls).min(f64::from(limit.burst));
-        Self { limit, calls, filled: now }
-    }
-
-    fn take(&mut self) -> Result<(), u64> {
+    /// Takes one call, with `limit` holding from now on; or says after how many seconds there is one again.
+    pub(crate) fn take(&mut self, limit: RateLimit, now: Instant) -> Result<(), u64> {
+        *self = Self { limit, calls: self.calls_at(now).min(f64::from(limit.burst)), filled: now.max(self.filled) };
         if self.calls < 1.0 {
-            let seconds = (1.0 - self.calls) / f64::from(self.limit.per_second);
+            let seconds = (1.0 - self.calls) / f64::from(limit.per_second);
             // At most one call is missing, so this is a small number.
             return Err((seconds.ceil() as u64).max(1));
         }
         self.calls -= 1.0;
         Ok(())
     }
-}
 
-impl RateLimit {
-    /// A bucket that holds nothing, or never fills, would refuse everybody for ever.
-    fn sensible(self) -> Self {
-        Self { burst: self.burst.max(1), per_second: self.per_second.max(1) }
+    /// Not capped at the burst.
+    fn calls_at(&self, now: Instant) -> f64 {
+        let since = now.saturating_duration_since(self.filled).as_secs_f64();
+        f64::from(self.limit.per_second).mul_add(since, self.calls)
     }
 }
 

@@ -1,118 +1,117 @@
-//! The limits of one door: who asks too often is told when to come again.
+//! The rate limits of one listener.
 
-use super::back_off::Failures;
-use super::{Buckets, DoorRates, Limits, RateLimit};
-use crate::admission::Door;
-use crate::error::ApiError;
+use super::back_off::{BackOff, Failures};
+use super::bucket::{Buckets, RateLimit};
+use crate::admission::listener::Listener;
+use crate::error::{ApiError, Exhausted};
 use crate::metrics;
 use consigner_net::Peer;
 use std::time::{Duration, Instant};
 
-/// The one bucket of a door.
+/// How much of the node the HTTP surface may use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Limits {
+    /// Sign requests between their type known and their answer; beyond, 503. Of these, other duties take at most
+    /// 60 %, attestations 85 %, RANDAO reveals and payload envelopes 95 %, blocks all.
+    pub sign_requests_max: usize,
+    /// Bytes of request bodies held in memory, all sign requests together; beyond, 503.
+    pub body_bytes_in_flight_max: usize,
+    /// Calls of one identity through one listener: a client of the policy that has no `rate` of its own, without a policy a
+    /// certificate's name. `None`: no limit.
+    pub per_identity: Option<RateLimit>,
+    /// Calls of everybody together, by listener.
+    pub per_door: DoorRates,
+    /// Failed credentials of callers without a certificate, by address. `None`: no back-off.
+    pub failed_credentials: Option<BackOff>,
+}
+
+/// Calls of everybody together through each listener; `None`: no limit.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DoorRates {
+    /// `api.listen`.
+    pub api: Option<RateLimit>,
+    /// `keymanager.listen`.
+    pub keymanager: Option<RateLimit>,
+    /// `admin.listen`.
+    pub admin: Option<RateLimit>,
+    /// `token-door.listen`.
+    pub token_door: Option<RateLimit>,
+}
+
+impl Default for Limits {
+    /// As a development cluster has them: no rates, no back-off.
+    fn default() -> Self {
+        Self {
+            // About 1.7 s of BLS signing on one core: what waits longer than that, its client has given up.
+            sign_requests_max: 4096,
+            // Sixteen bodies of the greatest size, or every one of the sign requests with 64 KiB.
+            body_bytes_in_flight_max: 256 << 20,
+            per_identity: None,
+            per_door: DoorRates::default(),
+            failed_credentials: None,
+        }
+    }
+}
+
+/// The one bucket of a listener.
 const EVERYBODY: &str = "everybody";
 
-/// What one door counts.
+/// What one listener counts.
 pub(crate) struct Limiter {
     per_identity: Option<RateLimit>,
     identities: Buckets,
-    door: Option<Buckets>,
+    total: Option<Buckets>,
     failures: Option<Failures>,
 }
 
-/// What was used up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum UsedUp {
-    /// The calls of one identity.
-    Identity,
-    /// The calls of all who come through one door.
-    Door,
-    /// The patience with an address that showed wrong credentials.
-    FailedCredentials,
-    /// The calls of one caller of the key manager API.
-    KeyManager,
-}
-
-impl UsedUp {
-    /// A word for metrics.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Identity => "identity",
-            Self::Door => "door",
-            Self::FailedCredentials => "failed_credentials",
-            Self::KeyManager => "keymanager",
-        }
-    }
-
-    /// For the caller.
-    pub(crate) const fn sentence(self) -> &'static str {
-        match self {
-            Self::Identity => "too many calls of this identity",
-            Self::Door => "too many calls through this door",
-            Self::FailedCredentials => "too many failed credentials from this address, and no certificate",
-            Self::KeyManager => "too many calls",
-        }
-    }
-}
-
 impl Limiter {
-    pub(crate) fn new(limits: &Limits, door: Door) -> Self {
+    pub(crate) fn new(limits: &Limits, listener: Listener) -> Self {
+        let total = match listener {
+            Listener::Api => limits.per_door.api,
+            Listener::KeyManager { .. } => limits.per_door.keymanager,
+            Listener::Admin { .. } => limits.per_door.admin,
+            Listener::Token => limits.per_door.token_door,
+        };
         Self {
             per_identity: limits.per_identity,
-            // Who has no limit is not counted, so this one is never used by itself.
+            // A caller without a limit is not counted, so the default is never used.
             identities: Buckets::new(limits.per_identity.unwrap_or_default()),
-            door: limits.per_door.of(door).map(Buckets::new),
+            total: total.map(Buckets::new),
             failures: limits.failed_credentials.map(Failures::new),
         }
     }
 
-    /// Before the credentials of a request are looked at.
-    ///
-    /// # Errors
-    /// 429 while its address has to wait after failed credentials; never for a caller with a certificate.
+    /// Answers 429 while an address must wait after failed credentials, unless the caller has a certificate.
     pub(crate) fn before_credentials(&self, peer: &Peer) -> Result<(), ApiError> {
         let Some(failures) = self.failures.as_ref().filter(|_| peer.certificate.is_none()) else { return Ok(()) };
         let waits = failures.check(peer.addr.ip(), Instant::now());
-        waits.map_err(|wait| too_many(UsedUp::FailedCredentials, whole_seconds(wait)))
+        waits.map_err(|wait| too_many(Exhausted::FailedCredentials, whole_seconds(wait)))
     }
 
-    /// The credentials of a request were wrong: an unknown or revoked token, a forged or expired access token. Not: none.
+    /// Counts an unknown or revoked token, or a forged or expired access token. A missing one does not count.
     pub(crate) fn credentials_failed(&self, peer: &Peer) {
         if let Some(failures) = self.failures.as_ref().filter(|_| peer.certificate.is_none()) {
             failures.failed(peer.addr.ip(), Instant::now());
         }
     }
 
-    /// A call of somebody who is known. `own` is the rate that the policy has for `identity`. The identity's calls are
-    /// taken first, so that who asks too often takes nothing from the others.
-    ///
-    /// # Errors
-    /// 429.
+    /// Counts a call of a known caller; `own` is its rate in the policy. Its own bucket comes first, so that a caller
+    /// over its limit takes nothing from the others.
     pub(crate) fn admit(&self, identity: &str, own: Option<RateLimit>) -> Result<(), ApiError> {
         let now = Instant::now();
         if let Some(limit) = own.or(self.per_identity) {
             let taken = self.identities.take_within(identity, limit, now);
-            taken.map_err(|seconds| too_many(UsedUp::Identity, seconds))?;
+            taken.map_err(|seconds| too_many(Exhausted::Identity, seconds))?;
         }
-        let Some(door) = &self.door else { return Ok(()) };
-        door.take(EVERYBODY, now).map_err(|seconds| too_many(UsedUp::Door, seconds))
+        let Some(total) = &self.total else { return Ok(()) };
+        total.take(EVERYBODY, now).map_err(|seconds| too_many(Exhausted::Listener, seconds))
     }
 }
 
-/// The answer to who asks too often, counted.
-pub(crate) fn too_many(used_up: UsedUp, seconds: u64) -> ApiError {
-    metrics::limited(used_up);
-    ApiError::TooMany { seconds, used_up }
-}
-
-impl DoorRates {
-    fn of(&self, door: Door) -> Option<RateLimit> {
-        match door {
-            Door::Api => self.api,
-            Door::KeyManager { .. } => self.keymanager,
-            Door::Admin { .. } => self.admin,
-            Door::Token => self.token_door,
-        }
-    }
+/// Counts a call beyond a limit, and answers it.
+pub(crate) fn too_many(exhausted: Exhausted, seconds: u64) -> ApiError {
+    metrics::limited(exhausted);
+    ApiError::TooMany { seconds, exhausted }
 }
 
 /// For `Retry-After`: rounded up, at least 1.

@@ -1,11 +1,8 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::*;
-use crate::limits::BackOff;
 use consigner_net::PeerCertificate;
 use std::sync::Arc;
 
-fn limiter(limits: &Limits, door: Door) -> Limiter {
+fn limiter(limits: &Limits, door: Listener) -> Limiter {
     Limiter::new(limits, door)
 }
 
@@ -36,7 +33,7 @@ fn admitted(limiter: &Limiter, identity: &str, own: Option<RateLimit>) -> bool {
 
 #[test]
 fn without_limits_nobody_waits() {
-    let limiter = limiter(&Limits::default(), Door::Api);
+    let limiter = limiter(&Limits::default(), Listener::Api);
     assert!((0..10_000).all(|_| admitted(&limiter, "alice", None)));
     for _ in 0..1000 {
         limiter.credentials_failed(&peer(None));
@@ -47,7 +44,7 @@ fn without_limits_nobody_waits() {
 #[test]
 fn an_identity_has_its_own_rate_else_the_nodes() {
     let limits = Limits { per_identity: Some(RateLimit { burst: 2, per_second: 1 }), ..Limits::default() };
-    let limiter = limiter(&limits, Door::Api);
+    let limiter = limiter(&limits, Listener::Api);
     let allowed = |identity: &str, own| (0..100).filter(|_| admitted(&limiter, identity, own)).count();
     assert!((2..50).contains(&allowed("alice", None)));
     assert!((20..90).contains(&allowed("bob", Some(RateLimit { burst: 20, per_second: 1 }))));
@@ -58,10 +55,10 @@ fn an_identity_has_its_own_rate_else_the_nodes() {
 fn a_door_has_one_rate_for_all_and_others_have_theirs() {
     let rate = Some(RateLimit { burst: 3, per_second: 1 });
     let limits = Limits { per_door: DoorRates { admin: rate, ..DoorRates::default() }, ..Limits::default() };
-    let admin = limiter(&limits, Door::Admin { certificate: true });
+    let admin = limiter(&limits, Listener::Admin { certificate: true });
     let passed = (0..100).filter(|number| admitted(&admin, &number.to_string(), None)).count();
     assert!((3..50).contains(&passed), "{passed}");
-    let api = limiter(&limits, Door::Api);
+    let api = limiter(&limits, Listener::Api);
     assert!((0..100).all(|_| admitted(&api, "alice", None)));
 }
 
@@ -72,7 +69,7 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
         per_door: DoorRates { api: Some(RateLimit { burst: 50, per_second: 1 }), ..DoorRates::default() },
         ..Limits::default()
     };
-    let limiter = limiter(&limits, Door::Api);
+    let limiter = limiter(&limits, Listener::Api);
     for _ in 0..500 {
         admitted(&limiter, "greedy", None);
     }
@@ -83,7 +80,7 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
 fn failed_credentials_delay_an_address_and_never_a_certificate() {
     let rules = BackOff { free: 2, first: Duration::from_secs(100), longest: Duration::from_secs(100) };
     let limits = Limits { failed_credentials: Some(rules), ..Limits::default() };
-    let limiter = limiter(&limits, Door::Token);
+    let limiter = limiter(&limits, Listener::Token);
     for _ in 0..50 {
         limiter.credentials_failed(&peer(Some("alice")));
     }

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use serde_json::json;
 
@@ -15,7 +13,7 @@ fn members(ids: &[u64]) -> serde_json::Value {
 }
 
 fn judged(body: &serde_json::Value) -> Result<BTreeMap<u64, Member>, String> {
-    understand(body.to_string().as_bytes(), 1)
+    parse_members(body.to_string().as_bytes(), 1)
 }
 
 #[test]

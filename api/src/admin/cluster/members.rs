@@ -1,122 +1,49 @@
-//! `POST /admin/v1/cluster/{members,members/promote,members/remove,members/replace,members/move,transfer-leader}`: who
-//! belongs to the cluster, and who leads it.
-//!
-//! In: `{"id":4,"peer_addr":"10.0.0.4:9001","api_url":"https://10.0.0.4:9000","promote":true,"catch_up_s":120}` (all but
-//! the first two may be absent), `{"id":4,"catch_up_s":120}`, `{"id":4}`, `{"id":2,"with":{..as the first..}}`,
-//! `{"to":3}` or `{}`. Out: the membership afterwards, `{"voters":[..],"learners":[..],"leader":1,"warnings":[".."]}`.
-//! Deliberately absent: how it is done; whichever node is asked, the leader does it (`raft/src/membership`).
+//! `/admin/v1/cluster/members` and `transfer-leader`. Whichever node is asked, the leader makes the change.
 
-use super::BODY;
 use super::init::{is_base_url, is_host_and_port};
-use crate::admin::policy::understood;
-use crate::admission::{Admin, read_body};
-use crate::app::{App, Shared};
-use crate::audit::{self, Actor};
+use crate::admin::request::parse;
+use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::offload::to_its_end;
 use crate::wire::{MemberId, MemberIds, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader};
-use axum::extract::{Request, State};
-use consigner_base::error::one_line;
+use axum::extract::Request;
 use consigner_raft::{AddMember, Change, MembershipChange};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest that a node may take to catch up: the whole call must end within the deadline of operators' calls, 300 s.
 const CATCH_UP_S_MAX: u64 = 200;
 
-pub(crate) async fn add(
-    shared: State<Arc<Shared>>,
-    admin: Admin,
-    body: Request,
-) -> Result<Json<MembershipChange>, ApiError> {
-    changed(shared, admin, body, read_add).await
-}
-
-pub(crate) async fn promote(
-    shared: State<Arc<Shared>>,
-    admin: Admin,
-    body: Request,
-) -> Result<Json<MembershipChange>, ApiError> {
-    changed(shared, admin, body, read_promote).await
-}
-
-pub(crate) async fn remove(
-    shared: State<Arc<Shared>>,
-    admin: Admin,
-    body: Request,
-) -> Result<Json<MembershipChange>, ApiError> {
-    changed(shared, admin, body, read_remove).await
-}
-
-pub(crate) async fn replace(
-    shared: State<Arc<Shared>>,
-    admin: Admin,
-    body: Request,
-) -> Result<Json<MembershipChange>, ApiError> {
-    changed(shared, admin, body, read_replace).await
-}
-
-pub(crate) async fn moved(
-    shared: State<Arc<Shared>>,
-    admin: Admin,
-    body: Request,
-) -> Result<Json<MembershipChange>, ApiError> {
-    changed(shared, admin, body, read_move).await
-}
-
-pub(crate) async fn transfer(
-    shared: State<Arc<Shared>>,
-    admin: Admin,
-    body: Request,
-) -> Result<Json<MembershipChange>, ApiError> {
-    changed(shared, admin, body, read_transfer).await
-}
-
-/// A change, and what the audit calls it.
+/// A change, and how the audit records it.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(crate) struct ChangeRequest {
     pub change: Change,
-    pub operation: audit::Operation,
-    pub sentence: String,
+    pub operation: Operation,
+    pub intent: String,
 }
 
-async fn changed(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-    read: fn(&[u8]) -> Result<Wanted, ApiError>,
-) -> Result<Json<MembershipChange>, ApiError> {
-    let wanted = read(&read_body(request, BODY, None).await?)?;
-    // Members that have all moved agree on nothing before they are told of each other.
-    if matches!(wanted.change, Change::Move { .. }) && shared.app.cluster.entry_waits_for().is_some() {
-        admin.is_still(&shared)?;
+/// Parses the body of one of these endpoints.
+pub(crate) type Reader = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
+
+/// The handler of all these endpoints.
+pub(crate) async fn change(admin: Admin, request: Request, read: Reader) -> Result<Json<MembershipChange>, ApiError> {
+    let ChangeRequest { change, operation, intent } = read(&read_body(request, BodyRules::SMALL, None).await?)?;
+    // Members that have all moved have no quorum until they learn each other's addresses.
+    if matches!(change, Change::Move { .. }) && admin.app.cluster.entry_waits_for().is_some() {
+        admin.recheck_locally()?;
     } else {
-        admin.still(&shared).await?;
+        admin.recheck_authorization().await?;
     }
-    to_its_end(async move { make(&shared.app, &admin.actor, wanted).await }).await.map(Json)
+    let changed = admin.audited(operation, intent.clone(), |admin| async move {
+        let membership = admin.app.cluster.change(change).await?;
+        let reason = format!("{intent}: voters are {:?} now", membership.voters);
+        Ok(Audited::done(membership).reason(reason))
+    });
+    changed.await.map(Json)
 }
 
-async fn make(app: &App, actor: &Actor, wanted: Wanted) -> Result<MembershipChange, ApiError> {
-    let Wanted { change, operation, sentence } = wanted;
-    let event = |outcome, reason| audit::Event::new(actor, operation, outcome, reason);
-    app.audit.begin(&event(audit::Outcome::Begun, &sentence)).await?;
-    match app.cluster.change(change).await {
-        Ok(made) => {
-            let reason = format!("{sentence}: voters are {:?} now", made.voters);
-            app.audit.conclude(&event(audit::Outcome::Done, &reason)).await?;
-            Ok(made)
-        }
-        Err(why) => {
-            let reason = format!("{sentence}: {}", one_line(&why));
-            app.audit.conclude(&event(audit::Outcome::Failed, &reason)).await?;
-            Err(why.into())
-        }
-    }
-}
-
-pub(super) fn read_add(body: &[u8]) -> Result<Wanted, ApiError> {
-    let asked: NewMember = understood(
+pub(crate) fn read_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+    let asked: NewMember = parse(
         body,
         "{\"id\": number, \"peer_addr\": \"host:port\", \"api_url\": \"..\", \"promote\": bool, \"catch_up_s\": number}",
     )?;
@@ -124,53 +51,53 @@ pub(super) fn read_add(body: &[u8]) -> Result<Wanted, ApiError> {
         return Err(ApiError::BadRequest("missing field `peer_addr`: must be host:port".to_owned()));
     }
     let new = new_member(asked, "")?;
-    let sentence = format!("node {} at {}", new.node, new.peer_addr);
-    Ok(Wanted { operation: audit::Operation::MemberAdd, sentence, change: Change::Add(new) })
+    let intent = format!("node {} at {}", new.node, new.peer_addr);
+    Ok(ChangeRequest { operation: Operation::MemberAdd, intent, change: Change::Add(new) })
 }
 
-pub(super) fn read_promote(body: &[u8]) -> Result<Wanted, ApiError> {
+pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let shape = "{\"id\": number or [number, ..], \"catch_up_s\": number or absent}";
-    let PromoteMembers { id, catch_up_s } = understood(body, shape)?;
+    let PromoteMembers { id, catch_up_s } = parse(body, shape)?;
     let catch_up = catch_up(catch_up_s, "")?;
-    let (change, sentence) = match id {
+    let (change, intent) = match id {
         MemberIds::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
         MemberIds::Many(nodes) if nodes.is_empty() => return Err(ApiError::BadRequest("id: names no node".to_owned())),
         MemberIds::Many(nodes) => {
-            let sentence = format!("nodes {nodes:?}");
-            (Change::PromoteTogether { nodes, catch_up }, sentence)
+            let intent = format!("nodes {nodes:?}");
+            (Change::PromoteTogether { nodes, catch_up }, intent)
         }
     };
-    Ok(Wanted { change, operation: audit::Operation::MemberPromote, sentence })
+    Ok(ChangeRequest { change, operation: Operation::MemberPromote, intent })
 }
 
-pub(super) fn read_remove(body: &[u8]) -> Result<Wanted, ApiError> {
-    let MemberId { id } = understood(body, "{\"id\": number}")?;
+pub(crate) fn read_remove(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+    let MemberId { id } = parse(body, "{\"id\": number}")?;
     let change = Change::Remove { node: id };
-    Ok(Wanted { change, operation: audit::Operation::MemberRemove, sentence: format!("node {id}") })
+    Ok(ChangeRequest { change, operation: Operation::MemberRemove, intent: format!("node {id}") })
 }
 
-pub(super) fn read_replace(body: &[u8]) -> Result<Wanted, ApiError> {
+pub(crate) fn read_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let ReplaceMember { id, with } =
-        understood(body, "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}")?;
+        parse(body, "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}")?;
     let new = new_member(with, "with.")?;
     let address = if new.peer_addr.is_empty() { "the same address" } else { &new.peer_addr };
-    let sentence = format!("node {id} by node {} at {address}", new.node);
-    Ok(Wanted { change: Change::Replace { old: id, new }, operation: audit::Operation::MemberReplace, sentence })
+    let intent = format!("node {id} by node {} at {address}", new.node);
+    Ok(ChangeRequest { change: Change::Replace { old: id, new }, operation: Operation::MemberReplace, intent })
 }
 
-pub(super) fn read_move(body: &[u8]) -> Result<Wanted, ApiError> {
-    let MoveMember { id, peer_addr } = understood(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
+pub(crate) fn read_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+    let MoveMember { id, peer_addr } = parse(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
     if !is_host_and_port(&peer_addr) {
         return Err(ApiError::BadRequest("peer_addr: must be host:port".to_owned()));
     }
-    let sentence = format!("node {id} at {peer_addr}");
-    Ok(Wanted { change: Change::Move { node: id, peer_addr }, operation: audit::Operation::MemberMove, sentence })
+    let intent = format!("node {id} at {peer_addr}");
+    Ok(ChangeRequest { change: Change::Move { node: id, peer_addr }, operation: Operation::MemberMove, intent })
 }
 
-pub(super) fn read_transfer(body: &[u8]) -> Result<Wanted, ApiError> {
-    let TransferLeader { to } = understood(body, "{\"to\": number or absent}")?;
-    let sentence = to.map_or_else(|| "the most advanced voter".to_owned(), |to| format!("node {to}"));
-    Ok(Wanted { change: Change::Transfer { to }, operation: audit::Operation::LeaderTransfer, sentence })
+pub(crate) fn read_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+    let TransferLeader { to } = parse(body, "{\"to\": number or absent}")?;
+    let intent = to.map_or_else(|| "the most advanced voter".to_owned(), |to| format!("node {to}"));
+    Ok(ChangeRequest { change: Change::Transfer { to }, operation: Operation::LeaderTransfer, intent })
 }
 
 fn new_member(asked: NewMember, prefix: &str) -> Result<AddMember, ApiError> {

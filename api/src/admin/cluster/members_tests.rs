@@ -1,15 +1,13 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-use super::members::{Wanted, read_add, read_move, read_promote, read_remove, read_replace, read_transfer};
+use super::members::{ChangeRequest, read_add, read_move, read_promote, read_remove, read_replace, read_transfer};
 use crate::error::ApiError;
 use consigner_raft::Change;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-type Read = fn(&[u8]) -> Result<Wanted, ApiError>;
+type Read = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
 
-fn read(read: Read, body: &Value) -> Result<Wanted, String> {
-    read(body.to_string().as_bytes()).map_err(|error| error.sentence())
+fn read(read: Read, body: &Value) -> Result<ChangeRequest, String> {
+    read(body.to_string().as_bytes()).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -18,7 +16,7 @@ fn what_is_absent_has_its_default() {
     let Change::Add(new) = wanted.change else { unreachable!() };
     assert_eq!((new.node, new.peer_addr.as_str(), new.api_url.as_str()), (4, "node4:9001", ""));
     assert_eq!((new.promote, new.catch_up), (true, Duration::from_secs(120)));
-    assert_eq!(wanted.sentence, "node 4 at node4:9001");
+    assert_eq!(wanted.intent, "node 4 at node4:9001");
     let wanted = read(read_replace, &json!({"id": 2, "with": {"id": 4, "peer_addr": "node4:9001", "promote": false}}));
     let Change::Replace { old: 2, new } = wanted.unwrap().change else { unreachable!() };
     assert!(!new.promote);

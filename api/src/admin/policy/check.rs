@@ -1,23 +1,19 @@
-//! `POST /admin/v1/policy/check`: what somebody else may do, and by which line of the policy.
+//! `POST /admin/v1/policy/check`: what somebody else may do under this node's policy, and as which client and role.
 //!
-//! In: `{"as": ["cn:vc-1", "dns:..", "uri:..", "fingerprint:..", "token:ID", "jwt:issuer=..", "jwt:groups=ops"], "key":
-//! "0x.." or absent, "operation": "ATTESTATION"}`. Out: `{"allowed", "client", "role", "reason"}`, by the policy that
-//! this node acts by. What the nodes' own configurations take away is not part of it, but for `api.clients` of the asked
-//! node, which `reason` names.
+//! Of what the nodes' own configurations take away, only this node's `api.clients` is considered.
 
-use super::{BODY, understood};
+use super::apply::BODY;
+use crate::admin::request::parse;
 use crate::admission::{Admin, read_body};
-use crate::app::{App, ClientPolicy, Shared};
+use crate::app::{App, ClientPolicy};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{CheckPolicy, ClientRate, PolicyChecked};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use consigner_rules::policy::{AdminVerb, Caller, CertificateNames, Claims, Operation, Permission, TokenRecord};
 use consigner_rules::{PublicKey, State as Agreed};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-/// What is asked for, as it is said in a refusal.
 const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"operation\": \"..\"}";
 
 /// The kinds of proof, as they are said in a refusal.
@@ -25,14 +21,14 @@ const KINDS: &str = "cn:, dns:, uri:, fingerprint:, token: and jwt:";
 
 /// A question that was understood.
 pub(crate) struct Question {
-    shown: Shown,
+    shown: Credentials,
     key: Option<PublicKey>,
     operation: Operation,
 }
 
 /// What the caller in question would show.
 #[derive(Default)]
-struct Shown {
+struct Credentials {
     common_name: Option<String>,
     dns_names: Vec<String>,
     uris: Vec<String>,
@@ -41,14 +37,10 @@ struct Shown {
     claims: Option<Claims>,
 }
 
-pub(crate) async fn post(
-    State(shared): State<Arc<Shared>>,
-    _admin: Admin,
-    request: Request,
-) -> Result<Json<PolicyChecked>, ApiError> {
+pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyChecked>, ApiError> {
     let body = read_body(request, BODY, None).await?;
     let question = read(&body)?;
-    let answer = shared.app.cluster.read(|state| answer(&shared.app, state, &question));
+    let answer = admin.app.cluster.read(|state| answer(&admin.app, state, &question));
     Ok(Json(match answer? {
         Ok((Permission { client, role, rate }, but)) => {
             let rate = rate.map(|rate| ClientRate { per_second: rate.per_second, burst: rate.burst });
@@ -65,9 +57,9 @@ pub(crate) async fn post(
 }
 
 /// What is granted, and with what reservation; or why not.
-type Judged = Result<(Permission, Option<&'static str>), String>;
+type Decision = Result<(Permission, Option<&'static str>), String>;
 
-fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Judged, ApiError> {
+fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Decision, ApiError> {
     let Question { shown, key, operation } = question;
     let token = match shown.token {
         None => None,
@@ -81,15 +73,15 @@ fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Judged, ApiE
     let Some(policy) = state.policy() else {
         return Ok(Err("there is no policy: api.admins of each node may do everything, api.clients sign".to_owned()));
     };
-    let judged = policy.decide(&caller, *operation, key.as_ref()).map_err(|denial| denial.to_string());
+    let decision = policy.decide(&caller, *operation, key.as_ref()).map_err(|denial| denial.to_string());
     let is_for_all = key.is_some()
         || policy
             .rights(&caller)
             .is_ok_and(|rights| state.validators().all(|(key, _)| rights.reaches(*operation, key)));
-    if *operation == Operation::Admin(AdminVerb::KeysRewrap) && !is_for_all && judged.is_ok() {
+    if *operation == Operation::Admin(AdminVerb::KeysRewrap) && !is_for_all && decision.is_ok() {
         return Ok(Err("the policy grants it for some keys only, and a rewrap is about every one".to_owned()));
     }
-    Ok(judged.and_then(|permission| match (&app.clients, operation) {
+    Ok(decision.and_then(|permission| match (&app.clients, operation) {
         (ClientPolicy::Named(names), Operation::Sign(_) | Operation::ListKeys)
             if caller.certificate.is_some() && !names.iter().any(|name| shown.common_name.as_ref() == Some(name)) =>
         {
@@ -102,19 +94,19 @@ fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Judged, ApiE
 
 /// Reads a question.
 pub(crate) fn read(body: &[u8]) -> Result<Question, ApiError> {
-    let asked: CheckPolicy = understood(body, SHAPE)?;
+    let asked: CheckPolicy = parse(body, SHAPE)?;
     let bad = |why: String| ApiError::BadRequest(why);
     let operation = Operation::parse(&asked.operation)
         .ok_or_else(|| bad(format!("operation: {:?} is none; see docs: Policy", asked.operation)))?;
     let key = asked.key.as_deref().map(str::parse).transpose().map_err(|why| bad(format!("key: {why}")))?;
-    let mut shown = Shown::default();
+    let mut shown = Credentials::default();
     for proof in &asked.r#as {
         shown.add(proof).map_err(|why| bad(format!("as: {proof:?}: {why}")))?;
     }
     Ok(Question { shown, key, operation })
 }
 
-impl Shown {
+impl Credentials {
     fn add(&mut self, proof: &str) -> Result<(), String> {
         let (kind, value) = proof.split_once(':').ok_or_else(|| format!("none of {KINDS}"))?;
         match kind {

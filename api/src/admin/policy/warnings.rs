@@ -1,6 +1,7 @@
 //! What a policy allows or denies that is probably not meant, as far as this node can tell.
 
-use crate::admission::{Bounds, Purpose, Recent, WINDOW};
+use crate::admission::bounds::Bounds;
+use crate::admission::recent::{Purpose, Recent, WINDOW};
 use crate::app::{App, ClientPolicy};
 use consigner_rules::message::SigningType;
 use consigner_rules::policy::{KeyScope, Operation, Policy, PolicyClient};
@@ -65,7 +66,7 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
         Some(format!(
             "this policy shuts out {} at {}, from which this node had {requests} {what}, the last within {} minutes: {why}",
             caller.name(),
-            caller.peer().addr.ip(),
+            caller.peer.addr.ip(),
             WINDOW.as_secs() / 60
         ))
     });
@@ -79,10 +80,10 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
 
 fn why_turned_away(app: &App, policy: &Policy, bounds: &Bounds, recent: &Recent) -> Option<String> {
     let Recent { purpose, caller, .. } = recent;
-    if let Some(host) = caller.hosts().iter().find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host))) {
+    if let Some(host) = caller.hosts.iter().find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host))) {
         return Some(format!("hosts does not hold {host:?}, by which it calls; add that name"));
     }
-    let address = caller.peer().addr.ip();
+    let address = caller.peer.addr.ip();
     let is_balancer = app.balancers.as_ref().is_some_and(|balancers| balancers.contains(address));
     let may_sign_from = bounds.addresses(Operation::ListKeys).allows(address);
     match purpose {
@@ -93,7 +94,7 @@ fn why_turned_away(app: &App, policy: &Policy, bounds: &Bounds, recent: &Recent)
         )),
         Purpose::Duties if !may_sign_from => Some(format!("addresses.sign does not hold {address}; add it")),
         Purpose::Duties => {
-            policy.decide(&caller.shown_proofs(), Operation::ListKeys, None).err().map(|denial| denial.to_string())
+            policy.decide(&caller.credentials(), Operation::ListKeys, None).err().map(|denial| denial.to_string())
         }
     }
 }
@@ -178,7 +179,7 @@ fn attesting_keys<'p>(
     Some(reached)
 }
 
-/// Keys by name that no validator of the cluster has: not imported yet, or a slip of the pen.
+/// Keys by name that no validator of the cluster has: not imported yet, or a typo.
 fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
     let tags = policy.tags.iter().map(|(tag, keys)| (format!("tag {tag}"), keys));
     let roles = policy.roles.iter().filter_map(|(role, rights)| match &rights.keys {

@@ -1,27 +1,27 @@
-//! Raising low watermarks: what the body asks for, what becomes of each validator, the commands.
+//! `POST /admin/v1/history/watermarks/raise`: raises low watermarks, each by itself, and never lowers one.
 
-use super::super::history_turn;
-use super::{BODY, Marks, understand};
-use crate::admission::{Admin, read_body};
-use crate::app::{App, Shared};
-use crate::audit;
+use super::marks::Marks;
+use crate::admin::request::parse;
+use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::app::App;
+use crate::audit::Operation;
+use crate::cluster::NOT_INITIALISED;
 use crate::error::ApiError;
-use crate::eth2::BARRIER_DEADLINE;
-use crate::history::{check_future, future_warning, merge};
+use crate::history::{check_future, future_warning, merge, tally};
 use crate::json::Json;
-use crate::offload::{compute, to_its_end};
+use crate::offload::compute;
 use crate::wire::{Number, RaiseWatermarks, Raised, RaisedLine};
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse as _, Response};
-use consigner_base::error::one_line;
+use axum::extract::Request;
 use consigner_rules::command::{ImportedAttestation, ImportedBlock};
 use consigner_rules::slashing::History;
 use consigner_rules::{HistoryImport, PublicKey};
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::time::Duration;
 
-/// What is asked for, as it is said in a refusal.
+/// A list of 100,000 public keys takes 10 MB.
+const BODY: BodyRules = BodyRules { bytes_max: 16 << 20, time_max: Duration::from_secs(60) };
+
 const RAISE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
                      true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
 
@@ -36,7 +36,7 @@ struct Raise {
 }
 
 impl RaiseWatermarks {
-    fn understood(self) -> Result<Raise, String> {
+    fn validate(self) -> Result<Raise, String> {
         let read = |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
         let slot = read(self.slot.as_ref(), "slot")?;
         let source = read(self.source_epoch.as_ref(), "source_epoch")?;
@@ -88,49 +88,47 @@ impl Plan {
     }
 }
 
-pub(crate) async fn post(
-    State(shared): State<Arc<Shared>>,
-    admin: Admin,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let turn = history_turn(&shared)?;
+pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Raised>, ApiError> {
+    admin.take_history_permit()?;
     let body = read_body(request, BODY, None).await?;
     let raise =
-        compute(move || understand::<RaiseWatermarks>(&body, RAISE).and_then(RaiseWatermarks::understood)).await?;
-    let raise = raise.map_err(ApiError::BadRequest)?;
-    shared.app.cluster.barrier(BARRIER_DEADLINE).await?;
-    admin.reach(&shared)?.only(raise.only.as_ref())?;
-    let plans = plans(&shared, &raise).map_err(ApiError::Conflict)?;
+        compute(move || parse::<RaiseWatermarks>(&body, RAISE)?.validate().map_err(ApiError::BadRequest)).await??;
+    admin.app.barrier().await?;
+    admin.reach()?.only(raise.only.as_ref())?;
+    let plans = plans(&admin.app, &raise).map_err(ApiError::Conflict)?;
     if !raise.allow_future {
-        check_future(&shared.app, &plans.iter().filter_map(Plan::import).collect::<Vec<_>>()).map_err(|why| {
+        check_future(&admin.app, &plans.iter().filter_map(Plan::import).collect::<Vec<_>>()).map_err(|why| {
             ApiError::BadRequest(format!("{why}; if that is meant, say so (--allow-future, \"allow_future\": true)"))
         })?;
     }
-    let dry_run = raise.dry_run;
-    let lines = if dry_run {
-        admin.is_still(&shared)?;
-        plans.iter().map(|plan| line(&shared.app, plan, Ok(plan.import().is_some()), true)).collect()
-    } else {
-        to_its_end(async move {
-            let _turn = turn;
-            raise_all(&shared, &admin, &raise, &plans).await
-        })
-        .await?
-    };
-    Ok(Json(Raised { dry_run, data: lines }).into_response())
+    if raise.dry_run {
+        admin.recheck_locally()?;
+        let data = plans.iter().map(|plan| line(&admin.app, plan, Ok(plan.import().is_some()), true)).collect();
+        return Ok(Json(Raised { dry_run: true, data }));
+    }
+    admin.recheck_authorization().await?;
+    let intent = format!("{} validators to {}", plans.len(), json!(raise.to.to_wire()));
+    let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
+        let imports = plans.iter().filter_map(Plan::import).collect();
+        let mut merged = merge(&admin, imports).await?;
+        let line = |plan: &Plan| line(&admin.app, plan, merged.remove(&plan.public_key).unwrap_or(Ok(false)), false);
+        let lines: Vec<RaisedLine> = plans.iter().map(line).collect();
+        let (outcome, reason) = tally("raised", lines.iter().map(|line| line.status.as_str()));
+        Ok(Audited::done(lines).outcome(outcome).reason(reason))
+    });
+    Ok(Json(Raised { dry_run: false, data: data.await? }))
 }
 
-fn plans(shared: &Shared, raise: &Raise) -> Result<Vec<Plan>, String> {
-    shared.app.cluster.read(|state| {
+fn plans(app: &App, raise: &Raise) -> Result<Vec<Plan>, String> {
+    app.cluster.read(|state| {
         if state.identity().is_none() {
-            return Err("the cluster is not initialised yet".to_owned());
+            return Err(NOT_INITIALISED.to_owned());
         }
         // As Web3Signer has it: between the two nothing could ever be signed, so it is a mistake.
         if let Some(high) = state.cluster().high_watermark
             && (raise.to.slot > Some(high.slot) || raise.to.target > Some(high.epoch))
         {
-            let (slot, epoch) = (high.slot, high.epoch);
-            return Err(format!("that lies above the high watermark (slot {slot}, epoch {epoch})"));
+            return Err(format!("that lies above the high watermark (slot {}, epoch {})", high.slot, high.epoch));
         }
         let plan = |public_key: PublicKey, history: &History| {
             let before = Marks::of(history);
@@ -142,31 +140,6 @@ fn plans(shared: &Shared, raise: &Raise) -> Result<Vec<Plan>, String> {
             None => state.validators().map(|(key, known)| plan(*key, &known.history)).collect(),
         })
     })
-}
-
-async fn raise_all(shared: &Shared, admin: &Admin, raise: &Raise, plans: &[Plan]) -> Result<Vec<RaisedLine>, ApiError> {
-    let (app, actor) = (&shared.app, &admin.actor);
-    admin.still(shared).await?;
-    let begun = &format!("{} validators to {}", plans.len(), json!(raise.to.to_wire()));
-    let event = audit::Event::new(actor, audit::Operation::WatermarkRaise, audit::Outcome::Begun, begun);
-    app.audit.begin(&event).await?;
-    let imports = plans.iter().filter_map(Plan::import).collect();
-    let mut merged = match merge(&app.cluster, &|| admin.is_still(shared), imports).await {
-        Ok(merged) => merged,
-        Err(why) => {
-            let reason = &one_line(&why);
-            app.audit.conclude(&audit::Event { outcome: audit::Outcome::Failed, reason, ..event }).await?;
-            return Err(why.into());
-        }
-    };
-    let mut result = |plan: &Plan| merged.remove(&plan.public_key).unwrap_or(Ok(false));
-    let lines: Vec<RaisedLine> = plans.iter().map(|plan| line(app, plan, result(plan), false)).collect();
-    let count = |status: &str| lines.iter().filter(|line| line.status == status).count();
-    let (raised, unchanged, failed) = (count("raised"), count("unchanged"), count("error"));
-    let outcome = if failed > 0 { audit::Outcome::Failed } else { audit::Outcome::Done };
-    let reason = &format!("raised {raised}, unchanged {unchanged}, failed {failed}");
-    app.audit.conclude(&audit::Event { outcome, reason, ..event }).await?;
-    Ok(lines)
 }
 
 fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> RaisedLine {
@@ -191,11 +164,10 @@ fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     fn asked(body: serde_json::Value) -> Result<Raise, String> {
-        serde_json::from_value::<RaiseWatermarks>(body).unwrap().understood()
+        serde_json::from_value::<RaiseWatermarks>(body).unwrap().validate()
     }
 
     #[test]

@@ -1,0 +1,48 @@
+//! What changes of the policy and of tokens share: none may lock everybody out, and each is enforced before it is answered.
+
+use crate::admission::Admin;
+use crate::audit::{self, Flood};
+use crate::cluster::wait_until_enforced;
+use crate::error::ApiError;
+use consigner_rules::policy::{AdminVerb, Operation, Policy, TokenRecord};
+
+/// A way to `admin.policy-write`, the worse ones first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum WriteAccess {
+    /// There is none.
+    None,
+    /// Tokens that end by themselves.
+    Expiring,
+    /// A client of the policy, or a token that does not end.
+    Lasting,
+}
+
+/// The best way to change `policy` again. A client counts whether or not anybody has its credentials.
+pub(super) fn write_access<'a>(
+    policy: &Policy,
+    tokens: impl Iterator<Item = &'a TokenRecord>,
+    now_ms: u64,
+) -> WriteAccess {
+    let writes = |roles| policy.grants(roles, Operation::Admin(AdminVerb::PolicyWrite));
+    let clients = policy.clients.iter().filter(|client| writes(&client.roles)).map(|_| WriteAccess::Lasting);
+    let tokens = tokens.filter(|token| !token.is_expired(now_ms) && writes(&token.roles));
+    let tokens =
+        tokens.map(|token| if token.expires_ms.is_none() { WriteAccess::Lasting } else { WriteAccess::Expiring });
+    clients.chain(tokens).max().unwrap_or(WriteAccess::None)
+}
+
+/// Records a change that would have granted too much, or locked somebody out.
+pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: &ApiError) {
+    let (ApiError::Forbidden(why) | ApiError::Conflict(why)) = error else { return };
+    admin.app.audit.record_refusal(Flood::Denied, &admin.actor, operation, why);
+}
+
+/// Waits until no node acts under an older policy.
+pub(super) async fn enforce(admin: &Admin, what: &str) -> Result<(), ApiError> {
+    wait_until_enforced(&admin.app.cluster, what).await.map_err(|why| {
+        ApiError::Unavailable(format!(
+            "it holds in the cluster, but not every node has confirmed that it acts by it; repeat the call to be \
+             certain: {why}"
+        ))
+    })
+}

@@ -1,0 +1,16 @@
+//! Parses JSON bodies that hold no secret, so that errors may quote them.
+
+use crate::admission::{BodyRules, read_body};
+use crate::error::ApiError;
+use axum::extract::Request;
+use serde::de::DeserializeOwned;
+
+/// Parses a body; `shape` is how a refusal describes what is expected.
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|why| ApiError::BadRequest(format!("the body is not {shape}: {why}")))
+}
+
+/// Reads and parses a body of a few fields.
+pub(super) async fn read_json<T: DeserializeOwned>(request: Request, shape: &str) -> Result<T, ApiError> {
+    parse(&read_body(request, BodyRules::SMALL, None).await?, shape)
+}

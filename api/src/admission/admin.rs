@@ -1,0 +1,186 @@
+//! The extractor that admits administrators, and the audit procedure that their changes go through.
+
+use super::authorize::{Needs, admit, authorize_locally};
+use super::caller::Caller;
+use super::listener::Listener;
+use super::permission::Authorizer;
+use super::reach::Reach;
+use crate::app::{App, Shared};
+use crate::audit::{Actor, Event, Flood, Operation, Outcome};
+use crate::error::ApiError;
+use crate::keymanager::auth::KeyManagerProof;
+use crate::metrics;
+use crate::offload::run_to_completion;
+use axum::extract::FromRequestParts;
+use http::request::Parts;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+
+const ADMIN_ELSEWHERE: &str = "administration has a listener of its own on this node: ask admin.listen";
+
+const TOKEN_FILE_WITH_POLICY: &str = "beside a policy the token of keymanager.token-file grants nothing by itself: make \
+                                      a token of the cluster (consigner policy token create), or use an access token or \
+                                      a certificate that the policy knows";
+
+/// How long a call that changes keys waits behind the others; then 503.
+const KEY_CALL_WAIT: Duration = Duration::from_secs(30);
+
+/// A caller that may use the administrative or key manager endpoint that it asks for.
+#[derive(Clone)]
+pub(crate) struct Admin {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) app: Arc<App>,
+    pub(crate) caller: Caller,
+    pub(crate) actor: Actor,
+    needs: Needs,
+    /// Returned with the last clone, so that it also bounds work that outlives its request.
+    permit: Option<Arc<OwnedSemaphorePermit>>,
+}
+
+impl FromRequestParts<Arc<Shared>> for Admin {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+        if shared.listener == Listener::Api && !shared.app.admin_on_api {
+            return Err(ApiError::NotOffered(ADMIN_ELSEWHERE));
+        }
+        let caller = admit(parts, shared, Operation::AdminAccess).await?;
+        Ok(Self::new(shared, caller, Needs::of(parts)?))
+    }
+}
+
+impl Admin {
+    pub(super) fn new(shared: &Arc<Shared>, caller: Caller, needs: Needs) -> Self {
+        let app = Arc::clone(&shared.app);
+        Self { shared: Arc::clone(shared), app, actor: caller.actor(), caller, needs, permit: None }
+    }
+
+    /// Waits for a permit to hold a body with keys in memory and to change keys.
+    pub(crate) async fn take_key_call_permit(&mut self) -> Result<(), ApiError> {
+        let waiting = tokio::time::timeout(KEY_CALL_WAIT, Arc::clone(&self.shared.key_calls).acquire_owned());
+        let Ok(Ok(permit)) = waiting.await else {
+            metrics::shed("key_calls");
+            return Err(ApiError::Unavailable("other calls that change keys are running on this node".to_owned()));
+        };
+        self.permit = Some(Arc::new(permit));
+        Ok(())
+    }
+
+    /// Takes the permit to hold a history file in memory, without waiting.
+    pub(crate) fn take_history_permit(&mut self) -> Result<(), ApiError> {
+        let Ok(permit) = Arc::clone(&self.shared.history_files).try_acquire_owned() else {
+            metrics::shed("history_files");
+            return Err(ApiError::Unavailable("another history import or export is running on this node".to_owned()));
+        };
+        self.permit = Some(Arc::new(permit));
+        Ok(())
+    }
+
+    /// Checks the permission again, behind a barrier: it may have been revoked while the body arrived or the call waited.
+    /// To be called before anything is changed (invariant S9).
+    pub(crate) async fn recheck_authorization(&self) -> Result<(), ApiError> {
+        self.app.barrier().await?;
+        self.recheck_locally()
+    }
+
+    /// [`Self::recheck_authorization`] without the barrier, for handlers that have just passed one.
+    pub(crate) fn recheck_locally(&self) -> Result<(), ApiError> {
+        let by_policy = || authorize_locally(&self.shared, &self.caller, self.needs).map(drop);
+        by_token_file(&self.shared, &self.caller).unwrap_or_else(by_policy).inspect_err(|error| {
+            let access = Operation::access_to(self.needs.operation());
+            self.app.audit.record_refusal(Flood::Denied, &self.actor, access, &format!("not any more: {error}"));
+        })
+    }
+
+    pub(crate) fn authorizer(&self) -> Authorizer<'_> {
+        Authorizer { shared: &self.shared, caller: &self.caller }
+    }
+
+    /// The keys that it may use this endpoint for.
+    pub(crate) fn reach(&self) -> Result<Reach<'_>, ApiError> {
+        Ok(Reach::new(self.authorizer(), self.needs.operation().ok_or(ApiError::Internal)?))
+    }
+
+    /// An audit event that names this caller.
+    pub(crate) const fn event<'a>(&'a self, operation: Operation, outcome: Outcome, reason: &'a str) -> Event<'a> {
+        Event::new(&self.actor, operation, outcome, reason)
+    }
+
+    /// Records `intent` durably, runs `action`, and records its outcome, even if the request is dropped meanwhile.
+    pub(crate) async fn audited<T, F>(
+        &self,
+        operation: Operation,
+        intent: String,
+        action: impl FnOnce(Self) -> F + Send + 'static,
+    ) -> Result<T, ApiError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<Audited<T>, ApiError>> + Send + 'static,
+    {
+        let admin = self.clone();
+        run_to_completion(async move {
+            let audit = &admin.app.audit;
+            audit.begin(&admin.event(operation, Outcome::Begun, &intent)).await?;
+            let audited = action(admin.clone()).await.unwrap_or_else(|error| Audited::of(Err(error)));
+            let reason = match &audited.result {
+                Ok(_) => audited.reason.unwrap_or(intent),
+                Err(error) => format!("{intent}: {error}"),
+            };
+            let event = admin.event(operation, audited.outcome, &reason);
+            audit.conclude(&Event { log_index: audited.log_index, ..event }).await?;
+            audited.result
+        })
+        .await
+    }
+}
+
+/// The result of an action, and what the audit records of it.
+pub(crate) struct Audited<T> {
+    result: Result<T, ApiError>,
+    outcome: Outcome,
+    reason: Option<String>,
+    log_index: Option<u64>,
+}
+
+impl<T> Audited<T> {
+    /// Recorded as done, with the intent as its reason.
+    pub(crate) const fn done(value: T) -> Self {
+        Self::of(Ok(value))
+    }
+
+    /// Recorded as done or as failed.
+    pub(crate) const fn of(result: Result<T, ApiError>) -> Self {
+        let outcome = if result.is_ok() { Outcome::Done } else { Outcome::Failed };
+        Self { result, outcome, reason: None, log_index: None }
+    }
+
+    /// Records a success with this reason instead of the intent.
+    pub(crate) fn reason(self, reason: String) -> Self {
+        Self { reason: Some(reason), ..self }
+    }
+
+    pub(crate) fn outcome(self, outcome: Outcome) -> Self {
+        Self { outcome, ..self }
+    }
+
+    /// Records a success as unchanged if there was nothing to do.
+    pub(crate) fn unchanged_if(self, is_unchanged: bool) -> Self {
+        if is_unchanged && self.result.is_ok() { self.outcome(Outcome::Unchanged) } else { self }
+    }
+
+    pub(crate) fn log_index(self, log_index: Option<u64>) -> Self {
+        Self { log_index, ..self }
+    }
+}
+
+/// What the key manager's token file decides by itself; `None` where the policy decides.
+pub(super) fn by_token_file(shared: &Shared, caller: &Caller) -> Option<Result<(), ApiError>> {
+    let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else { return None };
+    let has_policy = shared.app.cluster.read(|state| state.policy().is_some());
+    match (caller.has_node_token, has_policy) {
+        (true, false) => Some(Ok(())),
+        (true, true) if !caller.is_named() => Some(Err(ApiError::Unauthorized(TOKEN_FILE_WITH_POLICY.to_owned()))),
+        (true, true) | (false, _) => None,
+    }
+}

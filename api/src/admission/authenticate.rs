@@ -1,0 +1,140 @@
+//! Verifies the credentials of a request.
+//!
+//! An invalid credential is refused even if another one would do. Errors say what is wrong, never what was shown.
+
+use super::caller::Caller;
+use super::credentials::{self, Credential};
+use super::listener::Listener;
+use crate::app::Shared;
+use crate::error::ApiError;
+use crate::keymanager::token::TokenHash;
+use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
+use consigner_net::Peer;
+use consigner_rules::policy::{Claims, Operation, TokenRecord};
+use http::request::Parts;
+use std::sync::Arc;
+use subtle::ConstantTimeEq as _;
+
+const NO_POLICY: &str = "tokens count for nothing before a policy is applied: consigner policy apply";
+
+/// The caller, if `operation` may be asked from its address. `node_token` is the token file's, where that counts.
+///
+/// Only a node in contact with a quorum says that an address or a token is unknown; any other answers 503.
+pub(super) async fn authenticate(
+    parts: &Parts,
+    shared: &Shared,
+    operation: Option<Operation>,
+    node_token: Option<&TokenHash>,
+) -> Result<Caller, ApiError> {
+    let Some(peer) = parts.extensions.get::<Peer>() else {
+        return Err(ApiError::Forbidden("the caller is not known".to_owned()));
+    };
+    if shared.listener.requires_certificate() && peer.certificate.is_none() {
+        return Err(ApiError::Forbidden("a client certificate is required".to_owned()));
+    }
+    if let Some(operation) = operation
+        && let Err(why) = shared.bounds.now().check_address(operation, peer.addr.ip())
+    {
+        shared.app.cluster.ready()?;
+        return Err(ApiError::Forbidden(why));
+    }
+    shared.limiter.before_credentials(peer)?;
+    let shown = credentials::read(&parts.headers).map_err(|problem| ApiError::BadRequest(problem.to_string()))?;
+    let verifier = Verifier { shared, peer };
+    let mut caller = Caller::without_credentials(shared.listener, peer.clone(), parts);
+    match shown {
+        Credential::Nothing => {}
+        Credential::Basic(_) if shared.listener != Listener::Token => {
+            // Proxies add such headers, so they are ignored as long as there is no policy.
+            if verifier.has_policy() {
+                return refused("Basic credentials are taken on the token door only (token-door.listen)");
+            }
+        }
+        Credential::Bearer(text) if node_token.is_some_and(|expected| expected.agrees(text.as_bytes())) => {
+            caller.has_node_token = true;
+        }
+        Credential::Basic(text) | Credential::Bearer(text) if credentials::is_cluster_token(&text) => {
+            caller.token = Some(verifier.cluster_token(&text)?);
+        }
+        Credential::Basic(_) => return verifier.wrong("the password is no token of this cluster (cst_..)"),
+        Credential::Bearer(text) => caller.claims = verifier.access_token(&text, node_token.is_some()).await?,
+    }
+    Ok(caller)
+}
+
+struct Verifier<'a> {
+    shared: &'a Shared,
+    peer: &'a Peer,
+}
+
+impl Verifier<'_> {
+    fn cluster_token(&self, text: &str) -> Result<Arc<TokenRecord>, ApiError> {
+        let cluster = &self.shared.app.cluster;
+        let Some(claim) = credentials::token_claim(text) else {
+            return self.wrong("the token is not whole: cst_, 16 hexadecimal digits, _ and 64 hexadecimal digits");
+        };
+        let id = || hex::encode(claim.id);
+        let (has_policy, known) = cluster.read(|state| (state.policy().is_some(), state.token(&claim.id).cloned()));
+        let Some(known) = known.filter(|_| has_policy) else {
+            // A node out of contact may have missed a new token.
+            cluster.ready()?;
+            if !has_policy {
+                return refused(NO_POLICY);
+            }
+            return self.wrong(&format!("unknown token {}: it was revoked, or never made in this cluster", id()));
+        };
+        if !bool::from(known.hash.ct_eq(&claim.hash)) {
+            return self.wrong(&format!("the secret of token {} is another one", id()));
+        }
+        if known.is_expired(now_ms()) {
+            return refused(&format!("the token {} ({}) has expired", known.name, id()));
+        }
+        Ok(known)
+    }
+
+    /// `None`: the text is ignored, as it is on a node with neither a policy nor an issuer.
+    async fn access_token(&self, text: &str, wants_node_token: bool) -> Result<Option<Arc<Claims>>, ApiError> {
+        let app = &self.shared.app;
+        let has_policy = self.has_policy();
+        match &app.oauth {
+            _ if self.shared.listener == Listener::Token => {
+                refused("this door takes tokens of the cluster only (cst_..)")
+            }
+            Some(_) if !has_policy && !wants_node_token => {
+                app.cluster.ready()?;
+                refused(NO_POLICY)
+            }
+            Some(oauth) if has_policy => match oauth.verify(text).await {
+                Ok(claims) => {
+                    let claims = Claims { issuer: claims.issuer, subject: claims.subject, values: claims.values };
+                    Ok(Some(Arc::new(claims)))
+                }
+                Err(why) => {
+                    let neither = if wants_node_token { "this is not the token of this node; as an " } else { "" };
+                    let reason = format!("{neither}access token: {}", one_line(&why));
+                    if why.is_unavailable() { Err(ApiError::Unavailable(reason)) } else { self.wrong(&reason) }
+                }
+            },
+            _ if wants_node_token => self.wrong("this is not the token of this node"),
+            _ if has_policy => refused(
+                "this bearer text is no token of the cluster (cst_..), and this node has no oauth issuer configured",
+            ),
+            _ => Ok(None),
+        }
+    }
+
+    fn has_policy(&self) -> bool {
+        self.shared.app.cluster.read(|state| state.policy().is_some())
+    }
+
+    /// Refuses what may be a guess, and counts it against the caller's address.
+    fn wrong<T>(&self, why: &str) -> Result<T, ApiError> {
+        self.shared.limiter.credentials_failed(self.peer);
+        refused(why)
+    }
+}
+
+fn refused<T>(why: &str) -> Result<T, ApiError> {
+    Err(ApiError::Unauthorized(why.to_owned()))
+}

@@ -1,0 +1,141 @@
+//! Admits the caller of a route: authenticated, permitted by a policy that is fresh enough, and within its rate.
+
+use super::authenticate::authenticate;
+use super::caller::{Caller, unauthenticated};
+use super::permission::Authorizer;
+use crate::app::Shared;
+use crate::audit::{self, Actor, Flood};
+use crate::error::ApiError;
+use crate::limits::RateLimit;
+use consigner_rules::policy::{AdminVerb, Operation, Permission, Rate};
+use http::request::Parts;
+
+/// The answer to a caller without any credential, on a listener that requires no certificate.
+pub(super) const NO_CREDENTIALS: &str = "a client certificate or a bearer token is required: Authorization: Bearer ..";
+
+/// What the caller of an endpoint needs. The router puts it into the extensions of each request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Only to be let in by the listener.
+    Nothing,
+    /// To be known. What it may sign, and with which key, is checked once the request is parsed.
+    Signing,
+    /// This operation.
+    Operation(Operation),
+    /// This operation, by the node's own state: the endpoint is for when there is no quorum to ask.
+    WithoutQuorum(Operation),
+    /// One of these operations, from any address that either may be asked from.
+    Either(Operation, Operation),
+}
+
+impl Needs {
+    /// What the route that was chosen needs.
+    pub(super) fn of(parts: &Parts) -> Result<Self, ApiError> {
+        parts.extensions.get().copied().ok_or_else(|| {
+            tracing::error!(method = %parts.method, "a route that names no permission lets nobody in");
+            ApiError::Internal
+        })
+    }
+
+    /// The operation whose list of addresses applies, if one does.
+    pub(crate) const fn operation(self) -> Option<Operation> {
+        match self {
+            Self::Nothing | Self::Either(..) => None,
+            Self::Signing => Some(Operation::ListKeys),
+            Self::Operation(operation) | Self::WithoutQuorum(operation) => Some(operation),
+        }
+    }
+
+    /// Endpoints that only show status must answer without a quorum, which is when operators look.
+    const fn wants_barrier(self) -> bool {
+        match self.operation() {
+            None | Some(Operation::Sign(_) | Operation::ListKeys) => false,
+            Some(Operation::KeyManager(_)) => true,
+            Some(Operation::Admin(verb)) => {
+                !matches!(verb, AdminVerb::Status | AdminVerb::PolicyRead | AdminVerb::Audit)
+            }
+        }
+    }
+}
+
+/// The caller, if it may use the route. A refusal is recorded in the audit as `access`.
+pub(super) async fn admit(parts: &Parts, shared: &Shared, access: audit::Operation) -> Result<Caller, ApiError> {
+    let needs = Needs::of(parts)?;
+    let record = |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
+    let authenticated = authenticate(parts, shared, needs.operation(), None).await;
+    let caller = authenticated.inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
+    authorize(shared, &caller, needs).await.inspect_err(|error| record(caller.actor(), error))?;
+    Ok(caller)
+}
+
+/// Checks the caller's rate and permission.
+///
+/// Only a node in contact says no: any other may have an outdated policy. A call that changes something is permitted
+/// behind a barrier; a signature is checked again under the lease, in `raft`.
+pub(super) async fn authorize(shared: &Shared, caller: &Caller, needs: Needs) -> Result<(), ApiError> {
+    let cluster = &shared.app.cluster;
+    let permission = authorize_locally(shared, caller, needs);
+    let needs_no_quorum = permission.is_ok() && matches!(needs, Needs::WithoutQuorum(_));
+    let decision = permission.and_then(|permission| {
+        let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
+        shared.limiter.admit(&permission.client, rate)
+    });
+    // A cluster is made before there is one. But a node without state may also have lost it, so its own configuration
+    // permits nothing else: the cluster's policy might not.
+    let manages_cluster = needs.operation() == Some(Operation::Admin(AdminVerb::Cluster));
+    let is_empty = cluster.read(|state| state.identity().is_none());
+    if needs_no_quorum || (is_empty && (manages_cluster || decision.is_err())) {
+        return decision;
+    }
+    match decision {
+        // A node that waits to rejoin has no quorum to ask, and may have to be told where the others are.
+        Ok(()) if needs.wants_barrier() && !(manages_cluster && cluster.entry_waits_for().is_some()) => {
+            shared.app.barrier().await?;
+            authorize_locally(shared, caller, needs).map(drop)
+        }
+        Err(error @ (ApiError::Forbidden(_) | ApiError::Unauthorized(_))) => {
+            cluster.ready()?;
+            Err(error)
+        }
+        decision => decision,
+    }
+}
+
+/// Checks the caller's permission against the policy that this node has applied.
+pub(super) fn authorize_locally(shared: &Shared, caller: &Caller, needs: Needs) -> Result<Permission, ApiError> {
+    let authorizer = Authorizer { shared, caller };
+    let decision = shared.app.cluster.read(|state| match needs {
+        Needs::Operation(operation) | Needs::WithoutQuorum(operation) => authorizer.may(state, operation, None),
+        Needs::Either(one, other) => {
+            authorizer.may(state, one, None).or_else(|why| authorizer.may(state, other, None).map_err(|_| why))
+        }
+        Needs::Signing => authorizer.is_known(state),
+        Needs::Nothing => Err("an endpoint for everybody asks for no proof".to_owned()),
+    });
+    decision.map_err(|why| {
+        if caller.is_authenticated() {
+            ApiError::Forbidden(why)
+        } else {
+            ApiError::Unauthorized(NO_CREDENTIALS.to_owned())
+        }
+    })
+}
+
+/// Records that a caller was refused. A failure to decide is not recorded.
+pub(super) fn record_refusal(
+    parts: &Parts,
+    shared: &Shared,
+    actor: &Actor,
+    access: audit::Operation,
+    error: &ApiError,
+) {
+    let limit = match (error, access) {
+        (ApiError::Unauthorized(_) | ApiError::BadRequest(_), _) => Flood::Credentials,
+        (ApiError::Forbidden(_), audit::Operation::Access) => Flood::Denied,
+        (ApiError::Forbidden(_), _) => Flood::Administration,
+        (ApiError::TooMany { .. }, _) => Flood::TooMany,
+        _ => return,
+    };
+    let reason = format!("{} {}: {error}", parts.method, parts.uri.path());
+    shared.app.audit.record_refusal(limit, actor, access, &reason);
+}

@@ -1,0 +1,78 @@
+//! The extractor that admits validator clients.
+
+use super::authorize::{Needs, admit, authorize_locally};
+use super::caller::Caller;
+use super::permission::Authorizer;
+use super::recent::Purpose;
+use crate::app::Shared;
+use crate::audit;
+use crate::error::ApiError;
+use axum::extract::FromRequestParts;
+use consigner_base::time::now_ms;
+use consigner_rules::policy::Operation;
+use consigner_rules::{Network, SignRequest, Slot, State};
+use http::request::Parts;
+use std::sync::Arc;
+
+/// A caller that may use the endpoints of validator clients.
+pub(crate) struct Client {
+    pub(crate) shared: Arc<Shared>,
+    /// For records and logs.
+    pub(crate) name: String,
+    pub(crate) caller: Caller,
+    /// The slot of the clock when it was admitted. No safety rests on it.
+    slot: Option<Slot>,
+}
+
+impl Client {
+    pub(crate) fn authorizer(&self) -> Authorizer<'_> {
+        Authorizer { shared: &self.shared, caller: &self.caller }
+    }
+
+    /// Whether the policy of `state` lets the caller have this signed. Asked when the intent is made, whenever the policy
+    /// changes while it is under way, and before the signature leaves.
+    pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
+        self.authorizer().may_sign(state, request, self.slot).map(drop)
+    }
+
+    /// Whether the caller may still list keys: a barrier may have brought a new policy.
+    pub(crate) fn may_list(&self) -> Result<(), ApiError> {
+        authorize_locally(&self.shared, &self.caller, Needs::Operation(Operation::ListKeys)).map(drop)
+    }
+}
+
+impl FromRequestParts<Arc<Shared>> for Client {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+        let caller = admit(parts, shared, audit::Operation::Access).await?;
+        shared.app.recent_callers.note(Purpose::Duties, &caller);
+        let slot = slot_at(&shared.app.network, now_ms());
+        Ok(Self { shared: Arc::clone(shared), name: caller.name(), caller, slot })
+    }
+}
+
+/// `None` if the network does not say when its chain began.
+fn slot_at(network: &Network, unix_ms: u64) -> Option<Slot> {
+    let genesis_ms = network.genesis_time()?.saturating_mul(1000);
+    Some(unix_ms.saturating_sub(genesis_ms) / network.slot_duration_ms().max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clock_says_which_slot_it_is() {
+        let network = Network::by_name("mainnet").unwrap();
+        let genesis = network.genesis_time().unwrap();
+        let at = |seconds: u64| slot_at(&network, seconds * 1000);
+        for (seconds, slot) in [(0, 0), (genesis - 1, 0), (genesis, 0), (genesis + 11, 0), (genesis + 12, 1)] {
+            assert_eq!(at(seconds), Some(slot), "{seconds}");
+        }
+        assert_eq!(at(genesis + 12 * 1_000_000), Some(1_000_000));
+        let unknown =
+            Network::from_yaml("PRESET_BASE: minimal\nGENESIS_FORK_VERSION: 0x00000001\nSECONDS_PER_SLOT: 6\n", "x");
+        assert_eq!(slot_at(&unknown.unwrap(), genesis * 1000), None);
+    }
+}

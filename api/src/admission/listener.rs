@@ -1,0 +1,34 @@
+//! The listeners of the HTTP surface, and which credentials count on each.
+
+/// The listener that a router serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listener {
+    /// `api.listen`: the handshake requires a certificate; tokens count on top.
+    Api,
+    /// `keymanager.listen`; `certificate` is whether the handshake requires one.
+    KeyManager { certificate: bool },
+    /// `admin.listen`; likewise.
+    Admin { certificate: bool },
+    /// `token-door.listen`: signing with a token of the cluster, which may come as a Basic password. No access tokens.
+    Token,
+}
+
+impl Listener {
+    /// Its name in the audit.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Api => "api",
+            Self::KeyManager { .. } => "keymanager",
+            Self::Admin { .. } => "admin",
+            Self::Token => "token-door",
+        }
+    }
+
+    pub(crate) const fn requires_certificate(self) -> bool {
+        match self {
+            Self::Api => true,
+            Self::KeyManager { certificate } | Self::Admin { certificate } => certificate,
+            Self::Token => false,
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The extractor that admits callers of the key manager API.
+//!
+//! | listener | without a policy | with a policy |
+//! |---|---|---|
+//! | API port; own listener, certificates required | an administrator's certificate | who has the verb |
+//! | own listener, certificates optional, with a token file | its token | who has the verb |
+//! | own listener, certificates optional, without one | an administrator's certificate | who has the verb |
+//!
+//! Where certificates are required and there is a token file, its token is required on top.
+
+use super::admin::{Admin, by_token_file};
+use super::authenticate::authenticate;
+use super::authorize::{Needs, authorize, record_refusal};
+use super::caller::{Caller, unauthenticated};
+use crate::app::Shared;
+use crate::audit::{self, Actor};
+use crate::error::{ApiError, Exhausted};
+use crate::keymanager::auth::KeyManagerProof;
+use crate::limits::too_many;
+use axum::extract::FromRequestParts;
+use consigner_net::Peer;
+use http::request::Parts;
+use std::sync::Arc;
+use std::time::Instant;
+
+const DISABLED: &str = "the key manager API is not served here: set keymanager.enabled to true, and without \
+                        keymanager.listen it answers on this port to administrators; with it, ask that listener";
+
+const NO_TOKEN: &str = "a bearer token is required: Authorization: Bearer ..";
+
+/// A caller that may manage keys.
+pub(crate) struct Manager(pub(crate) Admin);
+
+impl FromRequestParts<Arc<Shared>> for Manager {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+        let auth = shared.keymanager.as_ref().ok_or(ApiError::NotOffered(DISABLED))?;
+        let address = parts.extensions.get::<Peer>().map(|peer| peer.addr.ip().to_string()).unwrap_or_default();
+        let needs = Needs::of(parts)?;
+        let admitted = admit(parts, shared, &auth.proof, needs).await;
+        let within_rate = match &admitted {
+            Ok(caller) if caller.is_named() => auth.admitted.take(&caller.name(), Instant::now()),
+            Ok(_) => auth.admitted.take(&address, Instant::now()),
+            Err(_) => auth.refused.take(&address, Instant::now()),
+        };
+        let (actor, error) = match (within_rate, admitted) {
+            (Ok(()), Ok(caller)) => return Ok(Self(Admin::new(shared, caller, needs))),
+            (Ok(()), Err(refused)) => refused,
+            (Err(seconds), Ok(caller)) => (caller.actor(), too_many(Exhausted::KeyManager, seconds)),
+            (Err(seconds), Err((actor, _))) => (actor, too_many(Exhausted::KeyManager, seconds)),
+        };
+        record_refusal(parts, shared, &actor, audit::Operation::KeyManagerAccess, &error);
+        Err(error)
+    }
+}
+
+/// The caller if it is permitted; else who it seems to be, and why not.
+async fn admit(
+    parts: &Parts,
+    shared: &Shared,
+    proof: &KeyManagerProof,
+    needs: Needs,
+) -> Result<Caller, (Actor, ApiError)> {
+    let authenticated = authenticate(parts, shared, needs.operation(), proof.token()).await;
+    let caller = authenticated.map_err(|error| (unauthenticated(parts, shared.listener), error))?;
+    check(shared, proof, &caller, needs).await.map_err(|error| (caller.actor(), error))?;
+    Ok(caller)
+}
+
+async fn check(shared: &Shared, proof: &KeyManagerProof, caller: &Caller, needs: Needs) -> Result<(), ApiError> {
+    let cluster = &shared.app.cluster;
+    let no_token = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
+    if let KeyManagerProof::Token(_) = proof {
+        if caller.has_node_token {
+            // This node may not have applied the policy that ends what the file grants.
+            shared.app.barrier().await?;
+            if let Some(decision) = by_token_file(shared, caller) {
+                return decision;
+            }
+        } else if cluster.read(|state| state.policy().is_none()) {
+            cluster.ready()?;
+            return no_token();
+        }
+    }
+    authorize(shared, caller, needs).await?;
+    let wants_token_on_top = matches!(proof, KeyManagerProof::AdminCertificate { token: Some(_) });
+    if wants_token_on_top && !caller.has_node_token { no_token() } else { Ok(()) }
+}

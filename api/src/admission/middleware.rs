@@ -1,0 +1,200 @@
+//! The steps around endpoints: host, cluster, path, deadline, panic, log line.
+
+use super::authenticate::authenticate;
+use super::authorize::{NO_CREDENTIALS, Needs, record_refusal};
+use super::caller::{Caller, unauthenticated};
+use super::drain::{DRAINS_MAX, drained};
+use super::host::{self, HostProblem};
+use super::instance;
+use super::listener::Listener;
+use super::path::{OriginalTarget, normalised};
+use super::recent::Purpose;
+use crate::app::Shared;
+use crate::audit::{Auditor, Flood, Operation};
+use crate::error::ApiError;
+use crate::health;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use consigner_net::door::HealthOnly;
+use consigner_net::{HostAllowlist, Peer};
+use futures::FutureExt as _;
+use http::header::CONNECTION;
+use http::request::Parts;
+use http::{Method, Version};
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
+
+/// Part of the path of every sign request. Hosts are checked before a route is chosen.
+const SIGN: &str = "/eth2/sign/";
+
+/// What the steps before routing need.
+pub(crate) struct Admission {
+    listener: Listener,
+    /// This node's own list; the policy's narrows it.
+    hosts: HostAllowlist,
+    /// One permit per unwanted body that is read to its end so that the client sees the answer.
+    drains: Arc<Semaphore>,
+    audit: Auditor,
+    /// `None` in tests without a cluster.
+    shared: Option<Arc<Shared>>,
+}
+
+impl Admission {
+    pub(crate) fn new(listener: Listener, hosts: HostAllowlist, audit: Auditor, shared: Option<Arc<Shared>>) -> Self {
+        Self { listener, hosts, drains: Arc::new(Semaphore::new(DRAINS_MAX)), audit, shared }
+    }
+
+    fn check_host(&self, parts: &Parts) -> Result<(), HostProblem> {
+        match host::check(parts, &self.hosts) {
+            // Balancers check health with HTTP/1.0, which has no Host. The lists are against browsers, which send one.
+            Err(HostProblem::Missing) if is_health_check(parts) => return Ok(()),
+            checked => checked?,
+        }
+        let bounds = self.shared.as_ref().map(|shared| shared.bounds.now());
+        bounds.as_ref().and_then(|bounds| bounds.hosts()).map_or(Ok(()), |hosts| host::check(parts, hosts))
+    }
+
+    /// Checks the host and the source address, and normalises the path.
+    fn check(&self, parts: &mut Parts) -> Result<(), ApiError> {
+        if let Err(problem) = self.check_host(parts) {
+            self.record_refusal(parts, Flood::Hosts, Operation::Host, &problem.to_string());
+            let error = ApiError::Host(problem);
+            if parts.uri.path().contains(SIGN) {
+                crate::metrics::sign_not_admitted(&error);
+            }
+            return Err(error);
+        }
+        if let Some(uri) = normalised(&parts.uri) {
+            parts.uri = uri;
+        }
+        if parts.extensions.get::<HealthOnly>().is_some() && !is_health_check(parts) {
+            let why = "the balancer's own address may check health only: ip-allowlist or the policy's addresses do not \
+                       hold it";
+            self.record_refusal(parts, Flood::Denied, Operation::Access, why);
+            return Err(ApiError::Forbidden(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn record_refusal(&self, parts: &Parts, limit: Flood, operation: Operation, why: &str) {
+        let reason = format!("{} {}: {why}", parts.method, parts.uri.path());
+        self.audit.record_refusal(limit, &unauthenticated(parts, self.listener), operation, &reason);
+    }
+}
+
+/// The outermost step: passes a request on to the router, or answers in its place.
+pub(crate) async fn admit(State(admission): State<Arc<Admission>>, request: Request, next: Next) -> Response {
+    let is_admin = request.uri().path().starts_with("/admin/");
+    let mut response = answer(&admission, request, next).await;
+    if let Some(shared) = &admission.shared {
+        instance::name(&shared.app, response.headers_mut());
+        if is_admin {
+            instance::mark_stale(&shared.app, response.headers_mut());
+        }
+    }
+    response
+}
+
+async fn answer(admission: &Admission, request: Request, next: Next) -> Response {
+    let started = Instant::now();
+    let (mut parts, body) = request.into_parts();
+    let body = drained(&parts, body, &admission.drains);
+    let target = OriginalTarget::of(&parts.uri);
+    if let Err(refusal) = admission.check(&mut parts) {
+        return refusal.into_response();
+    }
+    let method = parts.method.clone();
+    let version = parts.version;
+    let peer = parts.extensions.get::<Peer>().map(|peer| peer.addr);
+    parts.extensions.insert(target.clone());
+    // After a panic nothing of the request is used again, and shared state survives one: locks are held over reads and
+    // single assignments only.
+    let answered = match admission.shared.as_ref().map_or(Ok(()), |shared| instance::check(&shared.app, &parts.headers))
+    {
+        Ok(()) => AssertUnwindSafe(next.run(Request::from_parts(parts, body))).catch_unwind().await,
+        Err(elsewhere) => Ok(elsewhere.into_response()),
+    };
+    let mut response = answered.unwrap_or_else(|panic| {
+        tracing::error!(%method, path = target.0.path(), panic = message(&*panic), "a request handler panicked");
+        ApiError::Internal.into_response()
+    });
+    if version >= Version::HTTP_2 {
+        // RFC 9113, 8.2.2: connections are not managed by headers there.
+        response.headers_mut().remove(CONNECTION);
+    }
+    tracing::debug!(
+        %method,
+        path = target.0.path(),
+        status = response.status().as_u16(),
+        micros = started.elapsed().as_micros(),
+        peer = peer.map(tracing::field::display),
+        "answered"
+    );
+    response
+}
+
+fn is_health_check(parts: &Parts) -> bool {
+    let uri = normalised(&parts.uri);
+    let path = uri.as_ref().unwrap_or(&parts.uri).path();
+    matches!(parts.method, Method::GET | Method::HEAD) && health::PATHS.contains(&path)
+}
+
+fn message(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
+}
+
+/// How long an endpoint may take to answer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Deadline {
+    pub(crate) http1: Duration,
+    pub(crate) http2: Duration,
+}
+
+impl Deadline {
+    pub(crate) const fn from_secs(seconds: u64) -> Self {
+        Self { http1: Duration::from_secs(seconds), http2: Duration::from_secs(seconds) }
+    }
+}
+
+/// Runs an endpoint within its deadline, and tells its extractors what the caller needs.
+pub(crate) async fn enter(
+    State((needs, deadline)): State<(Needs, Deadline)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    request.extensions_mut().insert(needs);
+    let limit = if request.version() >= Version::HTTP_2 { deadline.http2 } else { deadline.http1 };
+    match tokio::time::timeout(limit, next.run(request)).await {
+        Ok(response) => response,
+        Err(_) => ApiError::Unavailable(format!("no answer within {} s", limit.as_secs())).into_response(),
+    }
+}
+
+/// Remembers who checks this node's health. The token listener requires no certificate, so there the caller must
+/// authenticate.
+pub(crate) async fn health_check(
+    State(shared): State<Arc<Shared>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let (parts, body) = request.into_parts();
+    if shared.listener == Listener::Token {
+        let authenticated = match authenticate(&parts, &shared, None, None).await {
+            Ok(caller) if !caller.is_authenticated() => Err(ApiError::Unauthorized(NO_CREDENTIALS.to_owned())),
+            other => other,
+        };
+        authenticated.inspect_err(|error| {
+            record_refusal(&parts, &shared, &unauthenticated(&parts, shared.listener), Operation::Access, error);
+        })?;
+    }
+    if let Some(peer) = parts.extensions.get::<Peer>() {
+        let caller = Caller::without_credentials(shared.listener, peer.clone(), &parts);
+        shared.app.recent_callers.note(Purpose::Health, &caller);
+    }
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}

@@ -1,0 +1,162 @@
+//! Whether a caller may perform an operation, by the policy of a given state.
+//!
+//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` sign and list. With one,
+//! only the policy grants; `api.clients` and the administrators' CA of this node only take away. The policy's addresses
+//! and hosts are part of every decision, so they come from the same state as its roles.
+
+use super::caller::Caller;
+use super::listener::Listener;
+use crate::app::Shared;
+use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
+use consigner_rules::{PublicKey, SignRequest, Slot, State};
+use std::sync::Arc;
+
+const NO_ADMIN: &str = "this client certificate is not an administrator's (api.admins)";
+const NO_CLIENT: &str = "this client certificate may not sign (api.clients)";
+const FOREIGN_CLIENT: &str = "api.clients of this node does not name this client";
+const FOREIGN_CA: &str = "this client certificate was not issued by the administrators' CA";
+
+/// A permission, or a refusal that names the identity that was seen.
+type Decision = Result<Permission, String>;
+
+/// Decides for one caller on one listener.
+#[derive(Clone, Copy)]
+pub(crate) struct Authorizer<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) caller: &'a Caller,
+}
+
+impl Authorizer<'_> {
+    /// Whether the caller may do this, with `key` if one is named.
+    pub(crate) fn may(&self, state: &State, operation: Operation, key: Option<&PublicKey>) -> Decision {
+        let Some(policy) = state.policy() else { return self.without_policy(operation) };
+        self.check_bounds(policy, operation)?;
+        self.may_under(policy, state, operation, key)
+    }
+
+    /// [`Self::may`] under another policy than the state's, from any address and host. Tokens are those of the state.
+    pub(crate) fn may_under(
+        &self,
+        policy: &Policy,
+        state: &State,
+        operation: Operation,
+        key: Option<&PublicKey>,
+    ) -> Decision {
+        self.decide(state, operation, |credentials| policy.decide(credentials, operation, key))
+    }
+
+    /// Whether the caller is known at all, so that its sign request is worth reading.
+    pub(super) fn is_known(&self, state: &State) -> Decision {
+        let Some(policy) = state.policy() else { return self.without_policy(Operation::ListKeys) };
+        self.check_bounds(policy, Operation::ListKeys)?;
+        self.decide(state, Operation::ListKeys, |credentials| {
+            let rights = policy.rights(credentials)?;
+            Ok(Permission { client: rights.client().to_owned(), role: String::new(), rate: rights.rate() })
+        })
+    }
+
+    /// Whether this may be signed for the caller. `now` is the slot of the clock when the request was admitted.
+    pub(super) fn may_sign(&self, state: &State, request: &SignRequest, now: Option<Slot>) -> Decision {
+        let operation = Operation::Sign(request.signing_type);
+        let Some(policy) = state.policy() else { return self.without_policy(operation) };
+        self.check_bounds(policy, operation)?;
+        self.decide(state, operation, |credentials| policy.admit(credentials, request, now))
+    }
+
+    /// Those of `keys` with which the caller may do this. Takes a while for 100,000 keys.
+    pub(crate) fn reached(
+        &self,
+        policy: &Arc<Policy>,
+        operation: Operation,
+        mut keys: Vec<PublicKey>,
+    ) -> Vec<PublicKey> {
+        let credentials = self.check_bounds(policy, operation).and_then(|()| self.credentials(operation));
+        match credentials.as_ref().map(|credentials| policy.rights(credentials)) {
+            Ok(Ok(rights)) => keys.retain(|key| rights.reaches(operation, key)),
+            Ok(Err(_)) | Err(_) => keys.clear(),
+        }
+        keys
+    }
+
+    fn decide(
+        &self,
+        state: &State,
+        operation: Operation,
+        by_policy: impl FnOnce(&policy::Caller<'_>) -> Result<Permission, Denial>,
+    ) -> Decision {
+        let credentials = self.credentials(operation)?;
+        self.caller.check_not_revoked(state)?;
+        by_policy(&credentials).map_err(|denial| {
+            let names_caller = matches!(denial, Denial::UnknownCaller { .. });
+            if names_caller { denial.to_string() } else { format!("{denial}; seen: {}", credentials.describe()) }
+        })
+    }
+
+    fn without_policy(&self, operation: Operation) -> Decision {
+        let app = &self.shared.app;
+        let name = self.common_name();
+        let is_admin = name.is_some_and(|name| app.admins.iter().any(|admin| admin == name));
+        let role = match operation {
+            Operation::Sign(_) | Operation::ListKeys if is_admin => "api.admins",
+            Operation::Sign(_) | Operation::ListKeys => {
+                if self.caller.certificate().is_none() || !app.clients.allows(name) {
+                    return Err(self.refusal(NO_CLIENT));
+                }
+                "api.clients"
+            }
+            Operation::KeyManager(_) | Operation::Admin(_) => {
+                if !is_admin {
+                    return Err(self.refusal(NO_ADMIN));
+                }
+                if !self.has_admin_issuer() {
+                    return Err(self.refusal(FOREIGN_CA));
+                }
+                "api.admins"
+            }
+        };
+        Ok(Permission { client: self.caller.name(), role: role.to_owned(), rate: None })
+    }
+
+    /// Checks the policy's addresses and hosts.
+    fn check_bounds(&self, policy: &Arc<Policy>, operation: Operation) -> Result<(), String> {
+        let bounds = self.shared.bounds.of(policy);
+        bounds.check_address(operation, self.caller.peer.addr.ip())?;
+        if bounds.hosts().is_some_and(|hosts| !self.caller.hosts.iter().all(|host| hosts.allows(host))) {
+            return Err("the policy does not let this be asked by this name of the host".to_owned());
+        }
+        Ok(())
+    }
+
+    /// The caller's credentials, less a certificate that this node's configuration rules out for `operation`. Where the
+    /// listener requires a certificate, such a caller is refused.
+    fn credentials(&self, operation: Operation) -> Result<policy::Caller<'_>, String> {
+        let (is_accepted, why_not) = match operation {
+            Operation::Sign(_) | Operation::ListKeys => {
+                (self.shared.app.clients.allows(self.common_name()), FOREIGN_CLIENT)
+            }
+            Operation::KeyManager(_) | Operation::Admin(_) => (self.has_admin_issuer(), FOREIGN_CA),
+        };
+        let is_required = match operation {
+            Operation::Sign(_) | Operation::ListKeys => self.shared.listener == Listener::Api,
+            Operation::KeyManager(_) | Operation::Admin(_) => self.shared.listener.requires_certificate(),
+        };
+        if is_required && !is_accepted {
+            return Err(self.refusal(why_not));
+        }
+        let credentials = self.caller.credentials();
+        Ok(policy::Caller { certificate: credentials.certificate.filter(|_| is_accepted), ..credentials })
+    }
+
+    fn common_name(&self) -> Option<&str> {
+        self.caller.certificate()?.common_name.as_deref()
+    }
+
+    /// Whether the administrators' CA issued the certificate, if this node asks for that.
+    fn has_admin_issuer(&self) -> bool {
+        !self.shared.app.admin_ca_required || self.caller.certificate().is_some_and(|shown| shown.from_admin_ca)
+    }
+
+    fn refusal(&self, why: &str) -> String {
+        format!("{why}; seen: {}", self.caller.credentials().describe())
+    }
+}

@@ -1,0 +1,33 @@
+//! A value that is computed at most once a second.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Monitors ask every second, some several times, and a walk over 100,000 validators holds up `apply` for a millisecond.
+const FRESH: Duration = Duration::from_secs(1);
+
+/// The last value, and when it was computed.
+#[derive(Debug, Default)]
+pub(crate) struct Cached<T>(Mutex<Option<(Instant, T)>>);
+
+impl<T: Clone> Cached<T> {
+    pub(crate) fn get(&self, now: Instant, compute: impl FnOnce() -> T) -> T {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(computed, _)| now.duration_since(*computed) >= FRESH);
+        last.get_or_insert_with(|| (now, compute())).1.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_again_only_after_a_second() {
+        let count = Cached::default();
+        let start = Instant::now();
+        assert_eq!(count.get(start, || 1), 1);
+        assert_eq!(count.get(start + FRESH / 2, || 2), 1);
+        assert_eq!(count.get(start + FRESH, || 3), 3);
+    }
+}

@@ -1,0 +1,56 @@
+//! How long handlers wait for the cluster, and the waits that several of them share.
+
+use crate::error::ApiError;
+use consigner_raft::{Cluster, ProposeError, Settlement};
+use consigner_rules::{PublicKey, Root};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long this node may take to catch up before an answer that must not be stale. Longer than an election.
+pub(crate) const BARRIER_DEADLINE: Duration = Duration::from_secs(3);
+
+/// How long one batch of commands may take, an election included.
+pub(crate) const COMMIT_DEADLINE: Duration = Duration::from_secs(10);
+
+/// How long an acknowledgement waits for every member, and for the lease of one that does not answer.
+const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
+
+/// The answer to calls that need a cluster before there is one.
+pub(crate) const NOT_INITIALISED: &str = "the cluster is not initialised yet";
+
+/// The genesis validators root of the cluster's chain; `fail` picks the status while there is none.
+pub(crate) fn genesis_root(cluster: &Cluster, fail: fn(String) -> ApiError) -> Result<Root, ApiError> {
+    let root = cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
+    root.ok_or_else(|| fail(NOT_INITIALISED.to_owned()))
+}
+
+/// Those of `keys` that the cluster holds.
+pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
+    cluster.read(|state| keys.iter().filter(|key| state.holds(key)).copied().collect())
+}
+
+/// The answer to a failed proposal: 409 for a rejection, else 503 with `advice`, since it may have been committed.
+pub(crate) fn commit_failed(advice: &str, error: ProposeError) -> ApiError {
+    if let ProposeError::Rejected(rejection) = error {
+        return rejection.into();
+    }
+    ApiError::Unavailable(format!("{advice}: {}", consigner_base::error::one_line(&error)))
+}
+
+/// Waits until every member in contact has applied what was committed so far.
+pub(crate) async fn wait_until_applied(cluster: &Cluster, what: &str) -> Result<(), String> {
+    log_unreached(cluster.settle(SETTLE_DEADLINE).await, what)
+}
+
+/// As [`wait_until_applied`], and until the leases of all other members have run out: then no node acts on older state.
+pub(crate) async fn wait_until_enforced(cluster: &Cluster, what: &str) -> Result<(), String> {
+    log_unreached(cluster.settle_strictly(SETTLE_DEADLINE).await, what)
+}
+
+fn log_unreached(settled: Result<Settlement, impl ToString>, what: &str) -> Result<(), String> {
+    let unreached = settled.map_err(|why| why.to_string())?.unreached;
+    if !unreached.is_empty() {
+        tracing::warn!(nodes = ?unreached, what, "nodes out of contact; they catch up before they serve");
+    }
+    Ok(())
+}

@@ -1,0 +1,161 @@
+//! The table of endpoints: path, permission, deadline and handler.
+
+use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
+use crate::admin::policy::{apply, check, show, tokens};
+use crate::admin::{
+    archive, audit_anchors, backup, data_keys, history_export, history_import, history_recorded, keys, keys_idle,
+    reload, resume, rewrap, watermarks,
+};
+use crate::admission::authorize::Needs;
+use crate::admission::middleware::Deadline;
+use crate::app::Shared;
+use crate::keymanager::{keystores, remotekeys};
+use crate::wire::path;
+use crate::{eth2, health, key_delete};
+use axum::routing::{MethodRouter, delete, get, post};
+use consigner_rules::policy::{AdminVerb, KeyManagerVerb, Operation};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For signing and for everything that only looks. Teku gives up after 5 s and Nimbus after 3 s, but a large body on a
+/// slow link may need longer.
+const SHORT: Deadline = Deadline::from_secs(10);
+
+/// For changes that an operator waits for: a file of hundreds of MiB must cross, or every node must confirm.
+const LONG: Deadline = Deadline::from_secs(300);
+
+/// For calls that change keys: hundreds of scrypt keystores take minutes to decrypt. The listener cuts an HTTP/1.1
+/// connection that is silent for 120 s, so there "try again" comes first; what was imported is not decrypted again.
+const KEYS: Deadline = Deadline { http1: Duration::from_secs(110), http2: Duration::from_secs(600) };
+
+const KEYSTORES: &str = "/eth/v1/keystores";
+const REMOTE_KEYS: &str = "/eth/v1/remotekeys";
+
+type Handler = MethodRouter<Arc<Shared>>;
+
+/// One method on one path.
+pub(crate) struct Endpoint {
+    pub(crate) path: &'static str,
+    pub(crate) needs: Needs,
+    pub(crate) deadline: Deadline,
+    pub(crate) handler: Handler,
+}
+
+const fn endpoint(path: &'static str, needs: Needs, deadline: Deadline, handler: Handler) -> Endpoint {
+    Endpoint { path, needs, deadline, handler }
+}
+
+/// Everything; the API port refuses what it is not configured to offer.
+pub(crate) fn all() -> Vec<Endpoint> {
+    [validator_clients(), key_manager(), administration()].into_iter().flatten().collect()
+}
+
+pub(crate) fn validator_clients() -> Vec<Endpoint> {
+    let list_keys = Needs::Operation(Operation::ListKeys);
+    vec![
+        endpoint("/api/v1/eth2/sign/{identifier}", Needs::Signing, SHORT, post(eth2::sign::post)),
+        endpoint("/api/v1/eth2/publicKeys", list_keys, SHORT, get(eth2::list::public_keys)),
+        endpoint("/api/v1/eth2/highWatermark", list_keys, SHORT, get(eth2::list::high_watermark)),
+        endpoint(health::UPCHECK, Needs::Nothing, SHORT, get(health::upcheck)),
+        endpoint(health::HEALTHCHECK, Needs::Nothing, SHORT, get(health::healthcheck)),
+        endpoint(health::LEADER, Needs::Nothing, SHORT, get(health::leader)),
+        endpoint(health::READINESS, Needs::Nothing, SHORT, get(health::ready)),
+    ]
+}
+
+pub(crate) fn key_manager() -> Vec<Endpoint> {
+    let manage = |path, verb, handler| endpoint(path, Needs::Operation(Operation::KeyManager(verb)), KEYS, handler);
+    vec![
+        manage(KEYSTORES, KeyManagerVerb::List, get(keystores::list)),
+        manage(KEYSTORES, KeyManagerVerb::Import, post(keystores::import)),
+        manage(KEYSTORES, KeyManagerVerb::Delete, delete(keystores::delete)),
+        manage(REMOTE_KEYS, KeyManagerVerb::List, get(remotekeys::list)),
+        manage(REMOTE_KEYS, KeyManagerVerb::Import, post(remotekeys::import)),
+        manage(REMOTE_KEYS, KeyManagerVerb::Delete, delete(remotekeys::delete)),
+    ]
+}
+
+pub(crate) fn administration() -> Vec<Endpoint> {
+    use AdminVerb::{
+        Audit, Cluster, HistoryExport, HistoryImport, KeysDelete, KeysImport, KeysList, KeysRewrap, PolicyRead,
+        PolicyWrite, Reload, Status, Tokens,
+    };
+    let admin =
+        |path, verb, deadline, handler| endpoint(path, Needs::Operation(Operation::Admin(verb)), deadline, handler);
+    let membership = |path, read: members::Reader| {
+        admin(path, Cluster, LONG, post(move |admin, request| members::change(admin, request, read)))
+    };
+    vec![
+        // Validator clients may ask how the last reload went, as in Web3Signer.
+        endpoint("/reload", Needs::Either(Operation::ListKeys, Operation::Admin(Reload)), SHORT, get(reload::get)),
+        admin("/reload", Reload, SHORT, post(reload::post)),
+        admin(path::CLUSTER_STATUS, Status, SHORT, get(status::get)),
+        admin(path::CLUSTER_INIT, Cluster, LONG, post(init::post)),
+        membership(path::MEMBERS_ADD, members::read_add),
+        membership(path::MEMBERS_PROMOTE, members::read_promote),
+        membership(path::MEMBERS_REMOVE, members::read_remove),
+        membership(path::MEMBERS_REPLACE, members::read_replace),
+        membership(path::MEMBERS_MOVE, members::read_move),
+        membership(path::TRANSFER_LEADER, members::read_transfer),
+        // It changes nothing on a node that has a quorum.
+        endpoint(
+            path::ACCEPT_RESTART,
+            Needs::WithoutQuorum(Operation::Admin(Cluster)),
+            LONG,
+            post(accept_restart::post),
+        ),
+        admin(path::JOIN_TOKENS, Cluster, LONG, get(join_tokens::list)),
+        admin(path::JOIN_TOKENS, Cluster, LONG, post(join_tokens::create)),
+        admin(path::JOIN_TOKENS_REVOKE, Cluster, LONG, post(join_tokens::revoke)),
+        admin(path::BACKUP, Cluster, LONG, get(backup::get)),
+        admin(path::RESUME, Cluster, LONG, post(resume::post)),
+        admin(path::HISTORY_EXPORT, HistoryExport, LONG, get(history_export::get)),
+        admin(path::HISTORY_IMPORT, HistoryImport, LONG, post(history_import::post)),
+        admin(path::HISTORY_RECORDED, HistoryExport, LONG, get(history_recorded::get)),
+        admin(path::WATERMARKS, HistoryExport, LONG, get(watermarks::show)),
+        admin(path::WATERMARKS_RAISE, HistoryImport, LONG, post(watermarks::raise::post)),
+        // The only calls about histories that can allow again what was refused.
+        admin(path::HIGH_WATERMARK, Cluster, LONG, post(watermarks::high::set)),
+        admin(path::HIGH_WATERMARK_CLEAR, Cluster, LONG, post(watermarks::high::clear)),
+        admin(path::KEYS, KeysList, SHORT, get(keys::list)),
+        admin(path::KEYS_IDLE, KeysList, SHORT, get(keys_idle::get)),
+        admin(path::KEYS_IMPORT, KeysImport, KEYS, post(keys::import)),
+        admin(path::KEYS_DELETE, KeysDelete, KEYS, post(key_delete::delete)),
+        admin(path::KEYS_REWRAP, KeysRewrap, KEYS, post(rewrap::post)),
+        // Only a rewrap needs this list, and it names master keys.
+        admin(path::DATA_KEYS, KeysRewrap, KEYS, get(data_keys::list)),
+        admin(path::DATA_KEYS, KeysRewrap, KEYS, post(data_keys::create)),
+        admin(path::DATA_KEYS_REMOVE, KeysRewrap, KEYS, post(data_keys::remove)),
+        admin(path::POLICY, PolicyRead, SHORT, get(show::get)),
+        admin(path::POLICY_CHECK, PolicyRead, SHORT, post(check::post)),
+        admin(path::POLICY_APPLY, PolicyWrite, LONG, post(apply::post)),
+        admin(path::TOKENS, Tokens, LONG, get(tokens::list)),
+        admin(path::TOKENS, Tokens, LONG, post(tokens::create)),
+        admin(path::TOKENS_REVOKE, Tokens, LONG, post(tokens::revoke)),
+        admin(path::AUDIT_ANCHORS, Audit, SHORT, get(audit_anchors::get)),
+        admin(path::ARCHIVE, Status, SHORT, get(archive::show)),
+        // It can declare rows lost for ever.
+        admin(path::ARCHIVE_BACKFILL, Cluster, LONG, post(archive::backfill)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn only_health_is_for_everybody() {
+        let free = all().into_iter().filter(|endpoint| endpoint.needs == Needs::Nothing);
+        let free: BTreeSet<&str> = free.map(|endpoint| endpoint.path).collect();
+        assert_eq!(free, BTreeSet::from(["/healthcheck", "/leader", "/ready", "/upcheck"]));
+        assert_eq!(free, BTreeSet::from(health::PATHS));
+    }
+
+    #[test]
+    fn every_verb_is_asked_for_by_some_endpoint() {
+        let asked: BTreeSet<Operation> = all().iter().filter_map(|endpoint| endpoint.needs.operation()).collect();
+        let verbs = Operation::all().filter(|operation| !matches!(operation, Operation::Sign(_)));
+        assert_eq!(verbs.collect::<BTreeSet<_>>(), asked);
+    }
+}

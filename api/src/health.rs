@@ -1,0 +1,172 @@
+//! Answers for load balancers and monitors. Any accepted certificate may ask; nothing here waits for the cluster.
+//!
+//! With `?cluster=ID`, all but `/upcheck` answer 503 on a node of another cluster or instance.
+
+use crate::admission::instance::asked_for;
+use crate::app::{App, NodeReadiness, Shared};
+use crate::cached::Cached;
+use crate::error::ApiError;
+use crate::json::{Json, TEXT};
+use crate::metrics::{READY, SIGNERS_LOADED};
+use crate::reload::BulkLoad;
+use axum::extract::{RawQuery, State};
+use axum::response::IntoResponse;
+use consigner_raft::Leadership;
+use http::header::CONTENT_TYPE;
+use metrics::gauge;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Instant;
+
+pub(crate) const UPCHECK: &str = "/upcheck";
+pub(crate) const HEALTHCHECK: &str = "/healthcheck";
+pub(crate) const LEADER: &str = "/leader";
+pub(crate) const READINESS: &str = "/ready";
+pub(crate) const PATHS: [&str; 4] = [UPCHECK, HEALTHCHECK, LEADER, READINESS];
+
+/// The process answers.
+pub(crate) async fn upcheck() -> impl IntoResponse {
+    ([(CONTENT_TYPE, TEXT)], "OK")
+}
+
+/// Whether a load balancer should send requests here.
+pub(crate) async fn ready(
+    State(shared): State<Arc<Shared>>,
+    RawQuery(query): RawQuery,
+) -> Result<Json<Value>, ApiError> {
+    match readiness(&shared, query.as_deref()) {
+        Ok(()) => Ok(Json(json!({"ready": true}))),
+        Err(reason) => Err(ApiError::NotServing(json!({"ready": false, "error": reason}))),
+    }
+}
+
+/// 200 on the serving leader only. Never a redirect, which load balancers count as up.
+pub(crate) async fn leader(
+    State(shared): State<Arc<Shared>>,
+    RawQuery(query): RawQuery,
+) -> Result<Json<Value>, ApiError> {
+    let node = shared.app.cluster.node_id();
+    let (leader, problem) = match shared.app.cluster.leadership() {
+        Leadership::This => (json!({"id": node}), readiness(&shared, query.as_deref()).err()),
+        Leadership::Other { id, member } => {
+            let problem = Some("this node does not lead".to_owned());
+            (json!({"id": id, "name": member.name, "api_url": member.api_url}), problem)
+        }
+        Leadership::Unknown => (Value::Null, Some("no leader is known".to_owned())),
+    };
+    match problem {
+        None => Ok(Json(json!({"node": node, "leader": leader}))),
+        Some(problem) => Err(ApiError::NotServing(json!({"node": node, "leader": leader, "error": problem}))),
+    }
+}
+
+/// Readiness in the shape and with the ids of Web3Signer, which monitors look for (Vero polls it every second).
+pub(crate) async fn healthcheck(
+    State(shared): State<Arc<Shared>>,
+    RawQuery(query): RawQuery,
+) -> Result<Json<Value>, ApiError> {
+    let app = &shared.app;
+    let protection = app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
+    let node = asked_for(app, query.as_deref()).and_then(|()| (shared.node_ready)());
+    let ready = readiness(&shared, query.as_deref());
+    let missing = app.custody.status().closed_keys() + app.reload.as_ref().map_or(0, |sources| sources.failures());
+    let bulk = app.reload.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default();
+    let mut body = report(&node, &protection, ready.is_ok(), app.keyring.len(), missing, &bulk);
+    let Err(reason) = ready else { return Ok(Json(body)) };
+    body["error"] = json!(reason);
+    Err(ApiError::NotServing(body))
+}
+
+/// Sets the gauge that says what `/ready` says; call before each scrape.
+pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
+    gauge!(READY).set(f64::from(can_serve(app, node_ready, &Cached::default()).is_ok()));
+}
+
+/// Sets the gauges that have no event of their own; call before each scrape.
+pub fn record_gauges(app: &App) {
+    gauge!(SIGNERS_LOADED).set(app.keyring.len() as f64);
+}
+
+fn readiness(shared: &Shared, query: Option<&str>) -> Result<(), String> {
+    asked_for(&shared.app, query)?;
+    can_serve(&shared.app, &shared.node_ready, &shared.key_count)
+}
+
+/// One key that cannot be unsealed fails alike on all nodes and must not take them out of service; no key at all does.
+fn can_serve(app: &App, node_ready: &NodeReadiness, key_count: &Cached<usize>) -> Result<(), String> {
+    node_ready()?;
+    app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
+    let known = key_count.get(Instant::now(), || app.cluster.read(|state| state.keys().count()));
+    if known > 0 && app.keyring.is_empty() {
+        let why = app.custody.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
+        return Err(format!("none of the {known} keys is open on this node: {why}"));
+    }
+    Ok(())
+}
+
+/// Slashing protection is the cluster itself: its "database" is healthy when this node can serve.
+fn report(
+    node: &Result<(), String>,
+    protection: &Result<(), String>,
+    is_up: bool,
+    held: usize,
+    missing: usize,
+    bulk: &[BulkLoad],
+) -> Value {
+    // Keys that are missing while others serve are reported as errors, but do not take the node out of service.
+    let keys = word(held > 0 || missing == 0);
+    let mut loads = vec![loading("config-files-loading", keys, held, missing)];
+    loads.extend(bulk.iter().map(|load| loading(load.id, word(load.errors == 0), load.loaded, load.errors)));
+    json!({
+        "status": word(is_up),
+        "checks": [
+            check("default-check", node),
+            check("slashing-protection-db-health-check", protection),
+            {"id": "keys-check", "status": keys, "checks": loads},
+        ],
+        "outcome": word(is_up),
+    })
+}
+
+fn loading(id: &str, status: &str, loaded: usize, errors: usize) -> Value {
+    json!({"id": id, "status": status, "data": {"keys-loaded": loaded, "error-count": errors}})
+}
+
+fn check(id: &str, result: &Result<(), String>) -> Value {
+    match result {
+        Ok(()) => json!({"id": id, "status": word(true)}),
+        Err(reason) => json!({"id": id, "status": word(false), "data": {"reason": reason}}),
+    }
+}
+
+const fn word(is_up: bool) -> &'static str {
+    if is_up { "UP" } else { "DOWN" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn has_the_shape_that_monitors_read() {
+        let body = report(&Ok(()), &Ok(()), true, 4, 0, &[]);
+        assert_eq!((&body["status"], &body["outcome"]), (&json!("UP"), &json!("UP")));
+        assert_eq!(body["checks"][0], json!({"id": "default-check", "status": "UP"}));
+        assert_eq!(body["checks"][1], json!({"id": "slashing-protection-db-health-check", "status": "UP"}));
+        assert_eq!(body["checks"][2]["id"], "keys-check");
+        let loading =
+            json!({"id": "config-files-loading", "status": "UP", "data": {"keys-loaded": 4, "error-count": 0}});
+        assert_eq!(body["checks"][2]["checks"][0], loading);
+    }
+
+    #[test]
+    fn says_what_is_down() {
+        let body = report(&Err("stopping".to_owned()), &Err("no quorum".to_owned()), false, 0, 4, &[]);
+        assert_eq!((&body["status"], &body["outcome"]), (&json!("DOWN"), &json!("DOWN")));
+        let node = json!({"id": "default-check", "status": "DOWN", "data": {"reason": "stopping"}});
+        assert_eq!(body["checks"][0], node);
+        assert_eq!(body["checks"][1]["data"]["reason"], "no quorum");
+        assert_eq!(body["checks"][2]["status"], "DOWN");
+        assert_eq!(body["checks"][2]["checks"][0]["data"]["error-count"], 4);
+    }
+}

@@ -1,0 +1,296 @@
+//! An import that a caller asked for, through either API: which keys are taken, and a result for each.
+//!
+//! Histories are merged before any key is enabled.
+
+use crate::admission::reach::Reach;
+use crate::admission::{Admin, Audited};
+use crate::audit::{Event, Operation, Outcome};
+use crate::cluster::wait_until_applied;
+use crate::error::ApiError;
+use crate::history::{check_future, merge, rises};
+use crate::key_floor::{Candidate, KeyFloor};
+use crate::key_import::{self, Deletions, ImportResult, ImportStatus, Origin, Wish};
+use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
+use consigner_keys::SecretKey;
+use consigner_rules::interchange::{Interchange, InterchangeError};
+use consigner_rules::policy::{self, AdminVerb};
+use consigner_rules::slashing::History;
+use consigner_rules::{HistoryImport, PublicKey, Root, State};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One key of a request.
+pub(crate) enum Item {
+    /// A keystore whose key is held already, so it was not decrypted.
+    Held(PublicKey),
+    Secret(PublicKey, SecretKey),
+    /// The key that it names, if any, and why there is no secret.
+    Unreadable(Option<PublicKey>, String),
+}
+
+impl Item {
+    const fn public_key(&self) -> Option<PublicKey> {
+        match self {
+            Self::Held(key) | Self::Secret(key, _) => Some(*key),
+            Self::Unreadable(key, _) => *key,
+        }
+    }
+}
+
+/// What happened to one key. Only the admin API shows `pubkey`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct KeyResult {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pubkey: Option<PublicKey>,
+    status: Status,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
+    /// For the audit.
+    #[serde(skip)]
+    log_index: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Status {
+    Imported,
+    Duplicate,
+    Error,
+}
+
+impl KeyResult {
+    pub(crate) const fn error(pubkey: Option<PublicKey>, why: String) -> Self {
+        Self { pubkey, status: Status::Error, message: Some(why), log_index: None }
+    }
+}
+
+/// Keys that are not taken, and why.
+type Objections = BTreeMap<PublicKey, String>;
+
+/// The slashing protection that comes with the keys of a request.
+#[derive(Debug, Default)]
+pub(crate) struct Protection {
+    /// What the keys signed elsewhere.
+    histories: BTreeMap<PublicKey, HistoryImport>,
+    has_file: bool,
+    /// Keys whose records prove that two signers ran.
+    two_signers: BTreeSet<PublicKey>,
+    /// Keys to take despite objections: the caller knows that no other signer has them.
+    accepted: BTreeSet<PublicKey>,
+}
+
+impl Protection {
+    /// Answers 400 for a text that is not EIP-3076, or is for another chain.
+    pub(crate) fn parse(text: Option<&str>, accepted: BTreeSet<PublicKey>, root: &Root) -> Result<Self, ApiError> {
+        let Some(text) = text else { return Ok(Self { accepted, ..Self::default() }) };
+        let refuse = |why: InterchangeError| ApiError::BadRequest(format!("slashing_protection: {}", one_line(&why)));
+        let file = Interchange::parse(text.as_bytes()).map_err(refuse)?;
+        file.check_genesis(root).map_err(refuse)?;
+        let two_signers = file.report().into_iter().filter(|report| report.two_signers);
+        Ok(Self {
+            histories: file.reduce().into_iter().map(|history| (history.public_key, history)).collect(),
+            has_file: true,
+            two_signers: two_signers.map(|report| report.public_key).collect(),
+            accepted,
+        })
+    }
+
+    /// Those of `keys` that the caller may not import, or that may be signing elsewhere.
+    pub(crate) fn objections(&self, admin: &Admin, keys: &[PublicKey]) -> Result<Objections, ApiError> {
+        let reach = admin.reach()?;
+        let reached: BTreeSet<PublicKey> = reach.among(keys.to_vec()).into_iter().collect();
+        Ok(admin.app.cluster.read(|state| {
+            let objection = |key: &PublicKey| {
+                if reached.contains(key) {
+                    self.objection(&admin.app.key_floor, state, key)
+                } else {
+                    Some(reach.denial(state, key))
+                }
+            };
+            keys.iter().filter_map(|key| Some((*key, objection(key)?))).collect()
+        }))
+    }
+
+    fn objection(&self, floor: &KeyFloor, state: &State, key: &PublicKey) -> Option<String> {
+        if self.accepted.contains(key) || state.holds(key) {
+            return None;
+        }
+        let is_up_to_date = |signed: &History| match self.histories.get(key) {
+            Some(history) => signed.is_covered_by(history) && floor.too_old(history, now_ms()).is_none(),
+            // It never signed, so the file exported by its deletion could not name it.
+            None => self.has_file && *signed == History::default(),
+        };
+        if state.validator(key).is_some_and(|known| known.deletions > 0 && !is_up_to_date(&known.history)) {
+            return Some(
+                "it was deleted here and may sign elsewhere by now: import it with what it has signed since \
+                 (slashing_protection); if no other signer has it, name it in \"accept\" (--accept)"
+                    .to_owned(),
+            );
+        }
+        self.second_signer(key).map(|warning| format!("{warning}, then name the key in \"accept\" (--accept)"))
+    }
+
+    fn second_signer(&self, key: &PublicKey) -> Option<String> {
+        let is_proved = self.two_signers.contains(key) && !self.accepted.contains(key);
+        is_proved.then(|| "its slashing protection proves that two signers ran with it: stop the other one".to_owned())
+    }
+}
+
+/// What all batches of one request share.
+pub(crate) struct ImportRequest {
+    pub(crate) admin: Admin,
+    protection: Protection,
+    wish: Wish,
+    /// Where the keys come from, for the audit.
+    source: &'static str,
+}
+
+impl ImportRequest {
+    /// A key that is deleted after this call stays deleted, however long the import takes.
+    pub(crate) async fn begin(admin: Admin, protection: Protection, source: &'static str) -> Result<Self, ApiError> {
+        admin.recheck_authorization().await?;
+        let wish = Wish::Asked(Deletions::seen(&admin.app.cluster));
+        Ok(Self { admin, protection, wish, source })
+    }
+
+    /// Imports the keys that nothing speaks against; one result per item, in order. The caller has just rechecked the
+    /// authorization.
+    pub(crate) async fn import(&self, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
+        let app = &self.admin.app;
+        let origin = Origin { audit: &app.audit, actor: &self.admin.actor, reason: self.source };
+        let held = items.iter().filter_map(|item| if let Item::Held(key) = item { Some(key) } else { None });
+        origin.begin(held).await?;
+        let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
+        let not_merged = self.merge_histories(&keys).await?;
+        let objections = self.protection.objections(&self.admin, &keys)?;
+        let mut candidates = Vec::new();
+        // `None` stands for the next candidate.
+        let mut decided = Vec::with_capacity(items.len());
+        for item in items {
+            let key = item.public_key();
+            let why_not_merged = key.and_then(|key| not_merged.get(&key));
+            let objection = why_not_merged.or_else(|| objections.get(&key?));
+            decided.push(match (item, objection) {
+                (Item::Unreadable(_, why), _) => {
+                    let also = why_not_merged.map(|why| format!("; what it has signed was not merged: {why}"));
+                    Some(KeyResult::error(None, why + &also.unwrap_or_default()))
+                }
+                (_, Some(why)) => Some(KeyResult::error(key, why.clone())),
+                (Item::Held(public_key), None) => {
+                    let status = ImportStatus::Duplicate;
+                    Some(self.result(ImportResult { public_key, status, log_index: None, note: None }))
+                }
+                (Item::Secret(public_key, secret), None) => {
+                    let history = self.protection.histories.get(&public_key).cloned();
+                    candidates.push(Candidate { public_key, secret, history });
+                    None
+                }
+            });
+        }
+        let imported = key_import::import(&app.cluster, &app.custody, &app.key_floor, &self.wish, &origin, candidates);
+        let mut imported = imported.await?.into_iter().map(|result| self.result(result));
+        let missing = || KeyResult::error(None, "no outcome".to_owned());
+        let results = decided.into_iter().map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
+        self.record(results.collect()).await
+    }
+
+    /// Reports and records every item as failed, importing none.
+    pub(crate) async fn refuse(&self, items: Vec<Item>, error: &ApiError) -> Result<Vec<KeyResult>, ApiError> {
+        let result = |item| match item {
+            Item::Unreadable(_, why) => KeyResult::error(None, why),
+            Item::Held(key) | Item::Secret(key, _) => KeyResult::error(Some(key), error.to_string()),
+        };
+        self.record(items.into_iter().map(result).collect()).await
+    }
+
+    /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file must not find them
+    /// without one. Returns the keys whose history was not merged.
+    ///
+    /// Whoever may import a key may say what it signed. For a key that is held already this could stop it from signing,
+    /// and takes the right to import histories.
+    async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
+        let Self { admin, protection, .. } = self;
+        let cluster = &admin.app.cluster;
+        let mut not_merged = Objections::new();
+        let mut rising = BTreeSet::new();
+        for history in keys.iter().filter_map(|key| protection.histories.get(key)) {
+            if !cluster.read(|state| rises(state, history)) {
+                continue;
+            }
+            if let Err(why) = check_future(&admin.app, [history]) {
+                let advice = "if that is meant, merge it first: consigner history import --allow-future";
+                not_merged.insert(history.public_key, format!("{why}; {advice}"));
+            } else {
+                rising.insert(history.public_key);
+            }
+        }
+        let (held, new): (Vec<_>, Vec<_>) = cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
+        let mut permitted = admin.reach()?.among(new);
+        let history_import = Reach::new(admin.authorizer(), policy::Operation::Admin(AdminVerb::HistoryImport));
+        permitted.extend(history_import.among(held.clone()));
+        let why = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
+                   admin.history-import";
+        not_merged.extend(held.into_iter().filter(|key| !permitted.contains(key)).map(|key| (key, why.to_owned())));
+        if permitted.is_empty() {
+            return Ok(not_merged);
+        }
+        let intent = format!("{} validators, with their keys", permitted.len());
+        let histories = permitted.iter().filter_map(|key| protection.histories.get(key)).cloned().collect();
+        let merged = admin.audited(Operation::HistoryImport, intent, |admin| async move {
+            Ok(Audited::done(merge(&admin, histories).await?))
+        });
+        not_merged.extend(merged.await?.into_iter().filter_map(|(key, merged)| Some((key, merged.err()?))));
+        Ok(not_merged)
+    }
+
+    fn result(&self, result: ImportResult) -> KeyResult {
+        let ImportResult { public_key, status, log_index, note } = result;
+        let is_missing = self.protection.has_file && !self.protection.histories.contains_key(&public_key);
+        let no_record = is_missing.then(|| "the slashing protection has no record of it".to_owned());
+        let (status, message) = match status {
+            ImportStatus::Imported => (Status::Imported, note.or(no_record)),
+            ImportStatus::Duplicate => (Status::Duplicate, self.protection.second_signer(&public_key)),
+            ImportStatus::Failed(why) => (Status::Error, Some(why)),
+        };
+        KeyResult { pubkey: Some(public_key), status, message, log_index }
+    }
+
+    /// Records the outcome of each key in the audit.
+    async fn record(&self, results: Vec<KeyResult>) -> Result<Vec<KeyResult>, ApiError> {
+        let events = results.iter().map(|result| {
+            let (outcome, reason) = match result.status {
+                Status::Imported => (Outcome::Done, "imported"),
+                Status::Duplicate => (Outcome::Unchanged, "held already"),
+                Status::Error => (Outcome::Failed, result.message.as_deref().unwrap_or_default()),
+            };
+            let event = self.admin.event(Operation::KeyImport, outcome, reason);
+            Event { key: result.pubkey.as_ref(), log_index: result.log_index, ..event }
+        });
+        self.admin.app.audit.conclude_all(events).await?;
+        Ok(results)
+    }
+
+    /// Waits until every member in contact holds the keys, so that the next request may go to any of them. A member whose
+    /// sealer is down does not hold up the others; the results say which keys this node could not unseal.
+    pub(crate) async fn acknowledge(&self, results: &mut [KeyResult]) -> Result<(), ApiError> {
+        let app = &self.admin.app;
+        let count = results.iter().filter(|result| result.status != Status::Error).count();
+        if count == 0 {
+            return Ok(());
+        }
+        wait_until_applied(&app.cluster, "import").await.map_err(|why| {
+            ApiError::Unavailable(format!(
+                "{count} keys are held by the cluster, but not every member in contact has opened them yet; repeat the \
+                 call: {why}"
+            ))
+        })?;
+        let Some(trouble) = app.custody.status().trouble() else { return Ok(()) };
+        for result in results.iter_mut().filter(|result| result.status != Status::Error) {
+            if result.pubkey.is_some_and(|key| !app.keyring.contains(&key)) {
+                result.message = Some(format!("the cluster holds it, but this node has not opened it: {trouble}"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! `/eth/v1/keystores`: lists, imports and deletes keys.
+//!
+//! A history that is malformed or for another chain refuses a whole import; a keystore that does not decrypt fails
+//! alone. An import that broke off can be repeated, and skips what is held already.
+
+use crate::admission::{BodyRules, Manager};
+use crate::app::App;
+use crate::cluster::genesis_root;
+use crate::error::ApiError;
+use crate::import_request::{ImportRequest, Item, Protection};
+use crate::json::Json;
+use crate::key_delete::{self, Deletion};
+use crate::offload::{compute, run_to_completion};
+use crate::secrets::{self, SecretText};
+use crate::wire::Data;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use consigner_base::error::one_line;
+use consigner_keys::keystore::{Keystore, Password};
+use consigner_keys::secret_file::Reading;
+use consigner_rules::{PublicKey, Root};
+use futures::future::join_all;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Keystores that are decrypted and imported together, even if the client hangs up. With scrypt they take a dozen
+/// seconds on one core.
+const CHUNK: usize = 16;
+
+/// People's passwords have some dozens of bytes, and normalising one takes eleven times its memory.
+const PASSWORD_BYTES_MAX: usize = 4096;
+
+/// Characters of an unknown field that a refusal repeats.
+const NAME_SHOWN_MAX: usize = 40;
+
+const SHAPE: &str = "{\"keystores\": [\"..\"], \"passwords\": [\"..\"], \"slashing_protection\": \"..\" or absent}";
+
+#[derive(Deserialize)]
+struct ImportKeystores {
+    keystores: Vec<String>,
+    passwords: Vec<SecretText>,
+    slashing_protection: Option<String>,
+    /// Not in the specification.
+    #[serde(default)]
+    accept: BTreeSet<PublicKey>,
+}
+
+/// The list is the replicated state's after a barrier, so it is complete even while this node still unseals keys.
+pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> {
+    admin.app.barrier().await?;
+    let keys = admin.app.cluster.read(|state| state.keys().map(|sealed| sealed.public_key).collect());
+    admin.recheck_locally()?;
+    // 100,000 keys are 15 MB of text.
+    compute(move || {
+        // Every key can be deleted. A sealed key does not keep its derivation path.
+        let entry = |key| json!({"validating_pubkey": key, "readonly": false});
+        let data: Vec<Value> = admin.reach()?.among(keys).into_iter().map(entry).collect();
+        Ok(Json(Data { data }).into_response())
+    })
+    .await?
+}
+
+pub(crate) async fn delete(Manager(admin): Manager, request: Request) -> Result<Json<Deletion>, ApiError> {
+    key_delete::delete(admin, request).await
+}
+
+pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Result<Json<Value>, ApiError> {
+    admin.take_key_call_permit().await?;
+    let body = secrets::read(request, BodyRules::SECRET_KEYS).await?;
+    let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
+    let (keystores, protection) = compute(move || parse_import(&body, &root)).await??;
+    let request = Arc::new(ImportRequest::begin(admin, protection, "from a keystore").await?);
+    let mut results = Vec::with_capacity(keystores.len());
+    let mut keystores = keystores.into_iter().peekable();
+    while keystores.peek().is_some() {
+        let chunk: Vec<_> = keystores.by_ref().take(CHUNK).collect();
+        let request = Arc::clone(&request);
+        let imported = run_to_completion(async move {
+            let items = join_all(chunk.into_iter().map(|locked| decrypt(&request.admin.app, locked))).await;
+            // That took seconds, or minutes.
+            request.admin.recheck_authorization().await?;
+            request.import(items).await
+        });
+        results.extend(imported.await?);
+    }
+    request.acknowledge(&mut results).await?;
+    // The specification's items name no key.
+    results.iter_mut().for_each(|result| result.pubkey = None);
+    Ok(Json(json!({ "data": results })))
+}
+
+/// The text of a keystore, and its password.
+type Locked = (String, SecretText);
+
+pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Locked>, Protection), ApiError> {
+    let ImportKeystores { keystores, passwords, slashing_protection, accept } = secrets::parse(body, SHAPE)?;
+    if keystores.len() != passwords.len() {
+        return Err(ApiError::BadRequest(format!(
+            "keystores and passwords: {} and {} items; passwords[i] must unlock keystores[i]",
+            keystores.len(),
+            passwords.len()
+        )));
+    }
+    if slashing_protection.is_none() {
+        refuse_misspelt_history(body)?;
+    }
+    let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
+    Ok((keystores.into_iter().zip(passwords).collect(), protection))
+}
+
+/// Unknown fields are ignored, but one that looks like the history must not pass for no history.
+fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
+    let fields: BTreeMap<String, IgnoredAny> = secrets::parse(body, SHAPE)?;
+    let is_history = |name: &&String| {
+        let lower = name.to_lowercase();
+        name.as_str() != "slashing_protection"
+            && ["slash", "protection", "history", "interchange"].iter().any(|word| lower.contains(word))
+    };
+    let Some(name) = fields.keys().find(is_history) else { return Ok(()) };
+    let name: String = name.chars().take(NAME_SHOWN_MAX).collect();
+    Err(ApiError::BadRequest(format!(
+        "the field {name:?} is not known: what the keys have signed comes in \"slashing_protection\""
+    )))
+}
+
+async fn decrypt(app: &App, (text, password): Locked) -> Item {
+    let parse = move || parse_keystore(&text, &password).map_err(|why| (Keystore::named_in(text.as_bytes()), why));
+    let (keystore, password) = match compute(parse).await {
+        Ok(Ok(parsed)) => parsed,
+        Ok(Err((name, why))) => return Item::Unreadable(name, why),
+        Err(error) => return Item::Unreadable(None, error.to_string()),
+    };
+    let name = keystore.public_key();
+    if let Some(public_key) = name.filter(|name| app.cluster.read(|state| state.holds(name))) {
+        return Item::Held(public_key);
+    }
+    match app.decrypt.decrypt(keystore, password).await {
+        Ok((secret, reading)) => {
+            if reading != Reading::Plain {
+                tracing::warn!(validator = name.map(tracing::field::display), "a keystore opens with {reading}");
+            }
+            let derived = compute(move || Item::Secret(secret.public_key(), secret)).await;
+            derived.unwrap_or_else(|error| Item::Unreadable(name, error.to_string()))
+        }
+        Err(why) if name.is_none() => {
+            Item::Unreadable(None, format!("{}; it names no key, so no history was merged for it", one_line(&why)))
+        }
+        Err(why) => Item::Unreadable(name, one_line(&why)),
+    }
+}
+
+pub(crate) fn parse_keystore(text: &str, SecretText(password): &SecretText) -> Result<(Keystore, Password), String> {
+    if password.len() > PASSWORD_BYTES_MAX {
+        return Err(format!("password longer than {PASSWORD_BYTES_MAX} bytes"));
+    }
+    let keystore = Keystore::parse(text.as_bytes()).map_err(|why| one_line(&why))?;
+    Ok((keystore, Password::new(password)))
+}
