@@ -18,6 +18,7 @@ pub mod keys;
 pub mod output;
 pub mod policy;
 pub mod progress;
+mod records;
 pub mod run;
 #[cfg(test)]
 mod tests;

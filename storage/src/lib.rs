@@ -24,6 +24,7 @@ pub mod network;
 pub mod outbox;
 #[cfg(feature = "postgres")]
 mod postgres;
+pub mod records;
 pub mod segments;
 pub mod snapshot;
 pub mod start;

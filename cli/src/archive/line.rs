@@ -1,7 +1,6 @@
 //! One row for people and for scripts.
 
-use crate::audit::escaped;
-use consigner_base::time;
+use crate::records::escaped;
 use consigner_rules::AgreedDuty;
 use consigner_rules::archive::ArchiveRow;
 use consigner_storage::archive::project::{Marks, Projection, unescape};
@@ -62,7 +61,7 @@ impl Line {
             lineage: lineage.to_owned(),
             log_index: row.index,
             ordinal: row.ordinal,
-            time: time::format_with_millis(row.proposed_at_ms),
+            time: consigner_base::time::format_with_millis(row.proposed_at_ms),
             time_ms: row.proposed_at_ms,
             what,
             duty: asked.map(|asked| duty(asked.duty)),

@@ -25,7 +25,8 @@ mod status;
 mod verify;
 mod wanted;
 
-use super::{Exit, output};
+use super::Exit;
+use crate::records::printed_json;
 use clap::{Args, Subcommand};
 
 /// `consigner archive`.
@@ -79,15 +80,4 @@ pub async fn main(args: ArchiveArgs) -> Exit {
         ArchiveCommand::Backfill(args) => backfill::main(&args).await,
         ArchiveCommand::Migrate(args) => migrate::main(&args).await,
     }
-}
-
-/// Prints a value as JSON, if asked for; whether it was.
-fn printed_json<T: serde::Serialize>(json: bool, value: &T) -> bool {
-    if json {
-        match serde_json::to_string_pretty(value) {
-            Ok(text) => output::line(&super::audit::escaped_json(&text)),
-            Err(error) => output::complain(&error.to_string()),
-        }
-    }
-    json
 }

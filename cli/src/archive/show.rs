@@ -86,7 +86,7 @@ fn print(lines: &[Line], json: bool) {
     if json {
         for line in lines {
             match serde_json::to_string(line) {
-                Ok(text) => output::line(&crate::audit::escaped_json(&text)),
+                Ok(text) => output::line(&crate::records::escaped_json(&text)),
                 Err(error) => output::complain(&error.to_string()),
             }
         }

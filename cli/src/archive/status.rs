@@ -2,8 +2,8 @@
 
 use super::printed_json;
 use crate::access::AccessArgs;
-use crate::audit::escaped;
 use crate::progress::human;
+use crate::records::escaped;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive::{self, Look};

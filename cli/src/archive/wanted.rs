@@ -1,6 +1,6 @@
 //! Which rows somebody wants to see: the same question for a database and for segments.
 
-use crate::audit::moment;
+use crate::records::time_or_age;
 use clap::{Args, ValueEnum};
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{Network, PublicKey};
@@ -63,7 +63,7 @@ pub(super) struct WantedArgs {
     #[arg(long, value_name = "SLOT", value_parser = range, conflicts_with = "epoch")]
     slot: Option<RangeInclusive<u64>>,
     /// Not before: a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d)
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
     since: Option<u64>,
     /// Rows of these kinds, with commas
     #[arg(long, value_name = "KIND", value_delimiter = ',')]

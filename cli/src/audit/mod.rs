@@ -1,15 +1,10 @@
-//! `consigner audit verify|show`: the record of a node, proved and read.
+//! `consigner audit verify|show`: verifies and reads the audit log of a node.
 
-pub(crate) mod anchors;
-mod escape;
-mod place;
 mod show;
+mod source;
 #[cfg(test)]
 mod tests;
 mod verify;
-
-pub(crate) use escape::{escaped, escaped_json};
-pub(crate) use show::moment;
 
 use super::Exit;
 use clap::{Args, Subcommand};
@@ -42,8 +37,9 @@ enum AuditCommand {
 
 /// Runs the command.
 pub async fn main(args: AuditArgs) -> Exit {
-    match args.command {
+    let ended = match args.command {
         AuditCommand::Verify(args) => verify::main(&args).await,
         AuditCommand::Show(args) => show::main(&args),
-    }
+    };
+    ended.unwrap_or_else(|exit| exit)
 }

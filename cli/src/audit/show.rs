@@ -1,21 +1,19 @@
 //! `consigner audit show`.
 
-use super::escape::{escaped, escaped_json, value};
-use super::place::{self, Place, PlaceArgs};
+use super::source::SourceArgs;
+use crate::records::{CommandResult, escaped, escaped_json, failed, keep_newest, time_or_age, usage};
 use crate::{Exit, output};
 use clap::Args;
-use consigner_base::time;
-use consigner_storage::AuditError;
-use consigner_storage::audit::{Filter, show};
+use consigner_storage::audit::{AuditError, read_lines};
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    source: SourceArgs,
     /// Directory of `consigner dev`: the lines of all its nodes
     #[arg(long, value_name = "DIR", conflicts_with_all = ["data_dir", "config"])]
     dir: Option<PathBuf>,
@@ -23,10 +21,10 @@ pub(super) struct ShowArgs {
     #[arg(long, value_name = "PUBKEY", value_parser = validator)]
     key: Option<String>,
     /// Not before: a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d)
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
     since: Option<u64>,
     /// Not after: as --since
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
     until: Option<u64>,
     /// Lines with this operation, e.g. BLOCK_V2, key_delete; key_* for all that begin so
     #[arg(long, value_name = "NAME")]
@@ -41,7 +39,7 @@ pub(super) struct ShowArgs {
     #[arg(long)]
     all: bool,
     /// The newest so many; 0 for all of them
-    #[arg(long, value_name = "N", default_value_t = LAST_DEFAULT)]
+    #[arg(long, value_name = "N", default_value_t = 1000)]
     last: usize,
     /// Print the lines as JSON, one object each, unseen characters spelled as \uXXXX
     #[arg(long)]
@@ -56,91 +54,80 @@ pub(super) const EXAMPLES: &str = "Examples:
 Lines are sorted by time. That none is missing is what `consigner audit verify` says.
 Exit codes: 0 done (also when nothing fits), 1 some lines cannot be read, 2 usage.";
 
-/// More than anybody reads, and bounded.
-const LAST_DEFAULT: usize = 1000;
+/// The fields that the flags select by.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct FilterFields {
+    time_ms: u64,
+    kind: String,
+    key: Option<String>,
+    operation: String,
+    outcome: String,
+    identity: String,
+}
 
-pub(super) fn main(args: &ShowArgs) -> Exit {
-    let places = match place::find(&args.place, args.dir.as_deref()) {
-        Ok(places) => places,
-        Err(exit) => return exit,
-    };
-    let filter = Filter {
-        key: args.key.clone(),
-        since_ms: args.since,
-        until_ms: args.until,
-        operation: args.operation.clone(),
-        outcome: args.outcome.clone(),
-        identity: args.identity.clone(),
-        all: args.all,
-    };
+impl ShowArgs {
+    fn selects(&self, line: &FilterFields) -> bool {
+        (line.kind == "event" || self.all)
+            && self.since.is_none_or(|since| line.time_ms >= since)
+            && self.until.is_none_or(|until| line.time_ms <= until)
+            && (self.key.is_none() || self.key == line.key)
+            && self.operation.as_ref().is_none_or(|pattern| matches(pattern, &line.operation))
+            && self.outcome.as_ref().is_none_or(|pattern| matches(pattern, &line.outcome))
+            && self.identity.as_ref().is_none_or(|part| line.identity.to_lowercase().contains(&part.to_lowercase()))
+    }
+}
+
+fn matches(pattern: &str, text: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)),
+        None => pattern.eq_ignore_ascii_case(text),
+    }
+}
+
+pub(super) fn main(args: &ShowArgs) -> CommandResult {
     let mut exit = Exit::Done;
-    let mut found = Found { lines: VecDeque::new(), last: args.last, fitted: 0 };
-    for place in places {
-        match found.gather(&place, &filter) {
-            Ok(0) => {}
-            Ok(unreadable) => {
-                let dir = place.dir.display();
-                output::complain(&format!(
-                    "{dir}: {unreadable} lines are not shown: they cannot be read, or do not give their own hash; see \
-                     `consigner audit verify`"
-                ));
-                exit = Exit::Failed;
+    let mut lines = Vec::new();
+    let mut selected = 0;
+    for source in args.source.find(args.dir.as_deref())? {
+        let mut newest = VecDeque::new();
+        let read = read_lines(&source.dir, args.since, |line: FilterFields, text| {
+            if args.selects(&line) {
+                selected += 1;
+                keep_newest(&mut newest, (line.time_ms, text.to_owned()), args.last);
             }
-            Err(error) => {
-                output::complain(&error.full_text());
-                return if matches!(error, AuditError::Nothing(_)) { Exit::Usage } else { Exit::Failed };
-            }
+        });
+        let withheld =
+            read.map_err(|error| if matches!(error, AuditError::Nothing(_)) { usage(error) } else { failed(error) })?;
+        if withheld > 0 {
+            output::complain(&format!(
+                "{}: {withheld} lines are not shown: they cannot be read, or do not match their own hash; see \
+                 `consigner audit verify`",
+                source.dir.display()
+            ));
+            exit = Exit::Failed;
         }
+        lines.extend(newest);
     }
-    found.print(args.json);
-    exit
+    // The sort is stable: lines of one log with the same time keep their order.
+    lines.sort_by_key(|(time, _)| *time);
+    if args.last > 0 {
+        lines.drain(..lines.len().saturating_sub(args.last));
+    }
+    for (_, text) in &lines {
+        output::line(&if args.json { escaped_json(text) } else { sentence(text) });
+    }
+    if selected > lines.len() {
+        output::complain(&format!("{} older lines match too; --last {selected} shows them", selected - lines.len()));
+    }
+    Ok(exit)
 }
 
-/// Lines that fit, by time.
-struct Found {
-    /// With their time; in a single log, already in its order.
-    lines: VecDeque<(u64, String)>,
-    /// How many are kept of each log; 0: all.
-    last: usize,
-    fitted: usize,
-}
-
-impl Found {
-    /// Adds the lines of one log; how many of its lines could not be read.
-    fn gather(&mut self, place: &Place, filter: &Filter) -> Result<u64, AuditError> {
-        let mut shows = show(&place.dir, filter.clone())?;
-        let mut here = VecDeque::new();
-        for shown in shows.by_ref() {
-            let text = shown?.text;
-            let time = serde_json::from_str::<Value>(&text).ok().and_then(|line| line["time_ms"].as_u64());
-            here.push_back((time.unwrap_or_default(), text));
-            self.fitted += 1;
-            if self.last > 0 && here.len() > self.last {
-                here.pop_front();
-            }
-        }
-        self.lines.extend(here);
-        Ok(shows.unreadable)
-    }
-
-    fn print(mut self, json: bool) {
-        // Stable: lines of one log stay in their order where their times are equal.
-        self.lines.make_contiguous().sort_by_key(|(time, _)| *time);
-        let skipped = if self.last == 0 { 0 } else { self.lines.len().saturating_sub(self.last) };
-        for (_, text) in self.lines.iter().skip(skipped) {
-            output::line(&if json { escaped_json(text) } else { sentence(text) });
-        }
-        let left = self.fitted - (self.lines.len() - skipped);
-        if left > 0 {
-            output::complain(&format!("{left} older lines fit as well; --last {} shows them", self.fitted));
-        }
-    }
-}
-
-/// One line for people: time, node, operation, outcome, who, on what, why.
+/// Renders a line for people.
 pub(super) fn sentence(text: &str) -> String {
     let Ok(line) = serde_json::from_str::<Value>(text) else { return escaped(text) };
     let word = |name: &str| escaped(line[name].as_str().unwrap_or_default());
+    let value = |value: &Value| escaped_json(&value.to_string());
     let head = format!("{} node {} seq {}", word("time"), value(&line["node"]), value(&line["seq"]));
     let kind = word("kind");
     if kind != "event" {
@@ -165,37 +152,9 @@ pub(super) fn sentence(text: &str) -> String {
     format!("{}{reason}", parts.join(" "))
 }
 
-/// A public key in the form of the lines.
+/// Normalises a public key to the form that lines have.
 pub(super) fn validator(text: &str) -> Result<String, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text).to_ascii_lowercase();
     let fits = digits.len() == 96 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     if fits { Ok(format!("0x{digits}")) } else { Err("96 hexadecimal digits are expected".to_owned()) }
-}
-
-/// Milliseconds since 1970 of what `--since` was given.
-pub(crate) fn moment(text: &str) -> Result<u64, String> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    moment_at(text, u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
-/// Milliseconds since 1970 of a time, or of so long before `now_ms`.
-pub(super) fn moment_at(text: &str, now_ms: u64) -> Result<u64, String> {
-    if let Some(time) = time::parse(text) {
-        return Ok(time);
-    }
-    let ago = text.find(|c: char| !c.is_ascii_digit()).and_then(|at| {
-        let (count, unit) = text.split_at(at);
-        let seconds: u64 = match unit {
-            "s" => 1,
-            "m" | "min" => 60,
-            "h" => 3600,
-            "d" => 24 * 3600,
-            _ => return None,
-        };
-        // Longer than there has been time is since ever; a number that is none is a slip of the finger.
-        Some(count.parse::<u64>().ok()?.saturating_mul(seconds).saturating_mul(1000))
-    });
-    let wrong =
-        || "a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d) is expected".to_owned();
-    ago.map(|ago| now_ms.saturating_sub(ago)).ok_or_else(wrong)
 }

@@ -1,7 +1,7 @@
 //! `consigner keys list --idle`: validators that have not attested lately.
 
 use crate::access::AccessArgs;
-use crate::audit::moment;
+use crate::records::time_or_age;
 use crate::{Exit, fail, output};
 use consigner_api::client::ClusterClient;
 use consigner_api::client::keys::{self, IdleFor};
@@ -15,8 +15,8 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
     let idle_for = match text.strip_suffix("epochs").or_else(|| text.strip_suffix("epoch")) {
         Some(count) => count.trim().parse().ok().filter(|count| *count > 0).map(IdleFor::Epochs),
         None => {
-            // Rounded: `moment` reads the clock a little later.
-            let seconds = moment(text).ok().and_then(ago).map(|ago| (ago + Duration::from_millis(500)).as_secs());
+            // Rounded: `time_or_age` reads the clock a little later.
+            let seconds = time_or_age(text).ok().and_then(ago).map(|ago| (ago + Duration::from_millis(500)).as_secs());
             seconds.filter(|seconds| *seconds > 0).map(IdleFor::Seconds)
         }
     };

@@ -1,12 +1,7 @@
-//! The audit of a node: lines from `api` to the chain on disk, and the chain's end to the replicated state.
+//! The audit of a node: writes the lines that `api` produces, and anchors the end of their chain in the cluster.
 //!
-//! ```text
-//! AuditLine -> NodeAudit (AuditSink) -> storage::AuditLog -> files
-//!                      \-> anchoring: AnchorAudit { node, public_key, sequence, hash } -> every node
-//! ```
-//! Whoever owns the disk of a node owns the key that signs its chain, too; what the other nodes remember of it he does not
-//! own. So the end of the chain is anchored soon after every change, and every few minutes while lines are added.
-//! Deliberately absent: which events are lines (`api`), and the chain (`storage`).
+//! Whoever owns a node's disk also owns the key that signs its chain, but not what the other nodes remember. So the chain
+//! is anchored soon after every change, and every few minutes while lines are added.
 
 mod opening;
 
@@ -17,10 +12,10 @@ use consigner_rules::command::{AuditAnchor, Rejection};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Outcome};
 use consigner_storage::audit::Lookup;
-use consigner_storage::{AuditEntry, AuditError, AuditHead, AuditOptions, AuditStats};
+use consigner_storage::{AuditEntry, AuditError, AuditHead, AuditOptions};
 use futures::future::{self, BoxFuture};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
-use opening::{Patience, Slot};
+use opening::LazyLog;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -39,6 +34,9 @@ const BARRIER: Duration = Duration::from_secs(5);
 /// Between two tries while there is no leader.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// Between two attempts to open the log: somebody must free or mount a disk first.
+const REOPEN_PAUSE: Duration = Duration::from_secs(30);
+
 const LINES: &str = "consigner_audit_lines_total";
 const LEFT_OUT: &str = "consigner_audit_left_out_total";
 const WRITE_ERRORS: &str = "consigner_audit_write_errors_total";
@@ -51,7 +49,7 @@ const ANCHORED: &str = "consigner_audit_anchored_sequence";
 
 /// The audit of this node.
 pub struct NodeAudit {
-    log: Arc<Slot>,
+    log: Arc<LazyLog>,
     node: u64,
     /// A change was recorded.
     changed: Arc<Notify>,
@@ -60,11 +58,8 @@ pub struct NodeAudit {
 }
 
 impl NodeAudit {
-    /// Opens the record as configured. Blocks on the disk, for a bounded time. Where the disk cannot be used the node
-    /// starts all the same: changes are refused, and it is tried again until it can.
-    ///
-    /// # Errors
-    /// See [`Slot::open`]. A broken chain is no error: it is recorded, logged and counted.
+    /// Opens the audit log, blocking for a bounded time. If the disk is unusable the node starts anyway, and refuses
+    /// changes until a retry succeeds.
     pub fn open(audit: &AuditConfig, node: u64, cluster_id: ClusterId) -> Result<Arc<Self>, AuditError> {
         let options = AuditOptions {
             rotate_bytes: audit.rotate_bytes,
@@ -73,11 +68,11 @@ impl NodeAudit {
             checkpoint_every: audit.checkpoint_interval,
             ..AuditOptions::new(audit.dir.clone(), node, cluster_id.0)
         };
-        let log = Slot::open(options, Patience::default())?;
+        let log = LazyLog::open(options, REOPEN_PAUSE)?;
         Ok(Arc::new(Self { log, node, changed: Arc::default(), anchored: AtomicU64::new(0) }))
     }
 
-    /// Anchors the chain until it is cancelled: first looks whether the chain holds what the cluster remembers of it.
+    /// Compares the chain with the cluster's anchors once, then keeps anchoring it until cancelled.
     pub async fn anchor(self: Arc<Self>, cluster: Cluster, every: Duration) {
         while !self.clone().compare(&cluster).await {
             sleep(RETRY).await;
@@ -93,8 +88,7 @@ impl NodeAudit {
         }
     }
 
-    /// Whether the chain could be compared with what the cluster remembers. Where it lacks a line, a new segment begins
-    /// behind that line, which says so.
+    /// Starts a new segment if the chain lacks an anchored line. Returns `false` if it must be tried again.
     async fn compare(self: Arc<Self>, cluster: &Cluster) -> bool {
         if self.log.log().is_err() || cluster.ready().is_err() || cluster.barrier(BARRIER).await.is_err() {
             return false;
@@ -105,16 +99,13 @@ impl NodeAudit {
         };
         let mut anchors = cluster.read(own);
         anchors.sort_by_key(|anchor| anchor.sequence);
-        let (audit, looked) = (self.clone(), anchors.clone());
-        let missing = tokio::task::spawn_blocking(move || audit.first_missing(&looked)).await;
-        match missing {
+        let last = anchors.last().map_or(0, |anchor| anchor.sequence);
+        let audit = self.clone();
+        match tokio::task::spawn_blocking(move || audit.first_missing(&anchors)).await {
             Ok(Ok(None)) => true,
-            Ok(Ok(Some(why))) => {
-                let last = anchors.last().map_or(0, |anchor| anchor.sequence);
-                self.begin_segment(last, why).await
-            }
+            Ok(Ok(Some(why))) => self.begin_segment(last, why).await,
             Ok(Err(error)) => {
-                tracing::error!(error = error.full_text(), "the audit cannot be compared with the cluster's anchors");
+                tracing::error!(%error, "the audit cannot be compared with the cluster's anchors");
                 false
             }
             Err(_) => false,
@@ -143,8 +134,7 @@ impl NodeAudit {
         matches!(answered.await, Ok(Ok(_)))
     }
 
-    /// Tells the cluster where the chain is, if it does not know. Whether it knows now. `deadline` bounds all of it: a
-    /// new segment waits for the disk.
+    /// Anchors the end of the chain, if it has moved. Returns `false` if it must be tried again.
     pub async fn anchor_now(self: Arc<Self>, cluster: &Cluster, deadline: Duration) -> bool {
         timeout(deadline, self.anchor_end(cluster, deadline)).await.unwrap_or(false)
     }
@@ -173,7 +163,7 @@ impl NodeAudit {
                 true
             }
             Err(error) => {
-                tracing::debug!(%error, sequence, "the audit could not be anchored; tried again");
+                tracing::debug!(%error, sequence, "the audit could not be anchored; will retry");
                 false
             }
         }
@@ -187,17 +177,15 @@ impl NodeAudit {
     /// Sets the metrics, before a scrape.
     #[expect(clippy::cast_precision_loss, reason = "lines of an audit are far fewer than 2^52")]
     pub fn record(&self) {
-        let (log, (missed, errors)) = (self.log.log().ok(), self.log.missed());
-        let not_open = AuditStats { failing: true, ..AuditStats::default() };
-        let stats = log.as_ref().map_or(not_open, |log| log.stats());
+        let stats = self.log.stats();
         counter!(LINES).absolute(stats.lines);
-        counter!(LEFT_OUT).absolute(missed + stats.left_out);
-        counter!(WRITE_ERRORS).absolute(errors + stats.write_errors);
+        counter!(LEFT_OUT).absolute(stats.left_out);
+        counter!(WRITE_ERRORS).absolute(stats.write_errors);
         counter!(BREAKS).absolute(stats.breaks);
         counter!(TORN).absolute(stats.torn);
         gauge!(FAILING).set(f64::from(u8::from(stats.failing)));
         gauge!(QUEUE).set(stats.queued as f64);
-        gauge!(SEQUENCE).set(log.map_or(0, |log| log.head().sequence) as f64);
+        gauge!(SEQUENCE).set(self.log.log().map_or(0, |log| log.head().sequence) as f64);
         gauge!(ANCHORED).set(self.anchored.load(Ordering::Relaxed) as f64);
     }
 }
@@ -244,7 +232,7 @@ impl AuditSink for NodeAudit {
         log.append_durably(entry(line), done);
         Box::pin(async move {
             let written = answered.await.map_err(|_| "the writer of the audit is gone".to_owned())?;
-            written.map(drop).map_err(|error| error.full_text())
+            written.map(drop).map_err(|error| error.to_string())
         })
     }
 }

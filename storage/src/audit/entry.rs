@@ -1,8 +1,9 @@
-//! What goes into the audit log, and what it says about itself.
+//! The entries of the audit log, and its counters.
 
 use serde::Serialize;
 
-use super::line::Hash;
+/// Longer than any certificate subject in use, and ten such fields fit in a line.
+const FIELD_BYTES_MAX: usize = 2048;
 
 /// One decision. Never a secret: what is written here is shipped elsewhere and read by many.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -10,29 +11,29 @@ pub struct AuditEntry {
     /// When it happened, milliseconds since 1970 by this machine's clock; information only.
     #[serde(skip)]
     pub time_ms: u64,
-    /// Through which door, if through one.
+    /// The listener that the request came through.
     pub door: Option<String>,
-    /// Who.
+    /// The caller.
     pub identity: String,
     /// What the identity rests on: `certificate`, `token`, `node`, ...
     pub proof: String,
-    /// From where.
+    /// The caller's address.
     pub address: Option<String>,
-    /// What was to be done.
+    /// What was requested.
     pub operation: String,
     /// Public key of the validator it is about, `0x` and 96 hexadecimal digits.
     pub key: Option<String>,
     /// Position in the replicated log of what decided it.
     pub log_index: Option<u64>,
-    /// What became of it: `done`, `refused`, ...
+    /// `done`, `refused`, ...
     pub outcome: String,
-    /// Why, in words.
+    /// The reason for the outcome.
     pub reason: String,
 }
 
 impl AuditEntry {
-    /// Cuts every text to [`FIELD_BYTES_MAX`]: a caller chooses some of them, and a line must stay a line.
-    pub(crate) fn bounded(mut self) -> AuditEntry {
+    /// Truncates every text: callers choose some of them.
+    pub(super) fn bounded(mut self) -> AuditEntry {
         let texts = [&mut self.identity, &mut self.proof, &mut self.operation, &mut self.outcome, &mut self.reason];
         let optional = [&mut self.door, &mut self.address, &mut self.key];
         for text in texts.into_iter().chain(optional.into_iter().flatten()) {
@@ -55,7 +56,7 @@ pub struct AuditHead {
     /// Its number.
     pub sequence: u64,
     /// Its hash.
-    pub hash: Hash,
+    pub hash: [u8; 32],
     /// The key that signs this node's checkpoints.
     pub public_key: [u8; 32],
 }
@@ -65,15 +66,13 @@ pub struct AuditHead {
 pub struct AuditStats {
     /// Lines on the disk, checkpoints and notes included.
     pub lines: u64,
-    /// Signed checkpoints among them.
-    pub checkpoints: u64,
     /// Writes with their fdatasync.
     pub batches: u64,
     /// Lines that were not written: the queue was full, or the disk failed.
     pub left_out: u64,
     /// Writes, fsyncs or other file operations that failed.
     pub write_errors: u64,
-    /// Segments that were begun because the chain was not whole: somebody should look.
+    /// Segments started because the chain was broken.
     pub breaks: u64,
     /// Torn tails that were cut at open.
     pub torn: u64,
@@ -82,6 +81,3 @@ pub struct AuditStats {
     /// Whether the last write failed and the log waits to try a fresh file.
     pub failing: bool,
 }
-
-/// Longest text of one field, bytes: longer than any certificate subject in use, and ten of them fit in a line.
-pub(crate) const FIELD_BYTES_MAX: usize = 2048;

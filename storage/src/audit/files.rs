@@ -1,83 +1,85 @@
-//! Names in the audit directory, and how its small files are replaced.
+//! The numbered files of an audit directory, read line by line in bounded memory.
 
-use std::io;
+use std::io::{self, BufRead as _, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
+use super::error::{AuditError, failed_on};
+use super::line::{LINE_BYTES_MAX, RawLine};
+use crate::disk::{Disk, DiskFile, OpenMode};
 
-/// Whether a directory holds lines of an audit log.
-///
-/// # Errors
-/// The directory cannot be read.
-pub fn holds_lines(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
-    Ok(disk.exists(dir)? && !list(disk, dir)?.is_empty())
-}
+const READ_BUFFER_BYTES: usize = 256 * 1024;
 
-/// Name of a file of lines.
-pub(crate) fn name(number: u64) -> String {
-    format!("{PREFIX}{number:08}{SUFFIX}")
+pub(super) fn name(number: u64) -> String {
+    format!("audit-{number:08}.jsonl")
 }
 
 /// Numbers of the files of lines, ascending.
-pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<u64>> {
-    let mut numbers: Vec<u64> = disk.list(dir)?.iter().filter_map(|name| number(name)).collect();
+pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, AuditError> {
+    let names = disk.list(dir).map_err(failed_on("listing", dir))?;
+    let mut numbers: Vec<u64> = names.iter().filter_map(|name| number(name)).collect();
     numbers.sort_unstable();
     Ok(numbers)
 }
 
-/// The number in a name that [`name`] made.
 fn number(file: &str) -> Option<u64> {
-    let number = file.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()?;
+    let number = file.strip_prefix("audit-")?.strip_suffix(".jsonl")?.parse().ok()?;
     (name(number) == file).then_some(number)
 }
 
-/// What was cut from a file before the line `sequence`: a name that is free.
-pub(crate) fn torn_name(disk: &dyn Disk, dir: &Path, number: u64, sequence: u64) -> io::Result<String> {
-    let base = format!("{}.torn-{sequence}", name(number));
-    let mut free = base.clone();
-    let mut further = 1;
-    while disk.exists(&dir.join(&free))? {
-        further += 1;
-        free = format!("{base}-{further}");
-    }
-    Ok(free)
+pub(super) fn first_line(disk: &dyn Disk, dir: &Path, number: u64) -> Result<Option<RawLine>, AuditError> {
+    LineReader::open(disk, dir, number)?.next().transpose()
 }
 
-/// Removes what an interrupted replacement left.
-pub(crate) fn remove_temporary(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    for name in disk.list(dir)? {
-        if Path::new(&name).extension().is_some_and(|extension| extension == TEMPORARY_EXTENSION) {
-            disk.remove(&dir.join(name))?;
+/// The lines of one file, up to the length that it had when it was opened.
+pub(super) struct LineReader {
+    path: PathBuf,
+    reader: BufReader<FileReader>,
+    pub(super) len: u64,
+    offset: u64,
+    lines: u64,
+}
+
+impl LineReader {
+    pub(super) fn open(disk: &dyn Disk, dir: &Path, number: u64) -> Result<Self, AuditError> {
+        let path = dir.join(name(number));
+        let file = disk.open(&path, OpenMode::Read).map_err(failed_on("opening", &path))?;
+        let len = file.len().map_err(failed_on("opening", &path))?;
+        let reader = BufReader::with_capacity(READ_BUFFER_BYTES, FileReader { file, offset: 0, len });
+        Ok(Self { path, reader, len, offset: 0, lines: 0 })
+    }
+
+    fn read_line(&mut self) -> io::Result<RawLine> {
+        let mut bytes = Vec::new();
+        self.offset += self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut bytes)? as u64;
+        let has_newline = bytes.pop_if(|last| *last == b'\n').is_some();
+        let is_too_long = bytes.len() > LINE_BYTES_MAX;
+        if is_too_long {
+            self.offset += self.reader.skip_until(b'\n')? as u64;
         }
+        self.lines += 1;
+        Ok(RawLine { bytes, number: self.lines, end: self.offset, is_cut: !has_newline && !is_too_long })
     }
-    Ok(())
 }
 
-/// Creates a file with its first bytes, content and name durable when this returns.
-pub(crate) fn create(disk: &dyn Disk, path: &Path, bytes: &[u8], mode: u32) -> io::Result<Box<dyn DiskFile>> {
-    let file = disk.open(path, OpenMode::ReplaceWith(mode))?;
-    file.write_all_at(bytes, 0)?;
-    file.sync_data()?;
-    disk.sync_dir(disk::parent(path)?)?;
-    Ok(file)
+impl Iterator for LineReader {
+    type Item = Result<RawLine, AuditError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (self.offset < self.len).then(|| self.read_line().map_err(failed_on("reading", &self.path)))
+    }
 }
 
-/// As [`disk::write_file_durably`], with permission bits.
-pub(crate) fn write_durably(disk: &dyn Disk, path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".");
-    temporary.push(TEMPORARY_EXTENSION);
-    let temporary = PathBuf::from(temporary);
-    let file = disk.open(&temporary, OpenMode::ReplaceWith(mode))?;
-    file.write_all_at(bytes, 0)?;
-    file.sync_data()?;
-    drop(file);
-    disk.rename(&temporary, path)?;
-    disk.sync_dir(disk::parent(path)?)
+struct FileReader {
+    file: Box<dyn DiskFile>,
+    offset: u64,
+    len: u64,
 }
 
-const PREFIX: &str = "audit-";
-const SUFFIX: &str = ".jsonl";
-
-/// Locked by the process that writes.
-pub(crate) const LOCK: &str = "lock";
+impl Read for FileReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = usize::try_from(self.len - self.offset).unwrap_or(usize::MAX).min(buffer.len());
+        self.file.read_exact_at(&mut buffer[..count], self.offset)?;
+        self.offset += count as u64;
+        Ok(count)
+    }
+}

@@ -1,32 +1,34 @@
-//! The head file: which checkpoint was the newest, so that lines cannot be cut from the end without it saying so.
+//! The head file names the newest checkpoint, so that lines cannot be cut from the end unnoticed.
 //!
-//! One line: `{"format":1,"cluster":..,"node":..,"seq":..,"hash":..,"public_key":..,"signature":..}`; what is signed is
-//! [`HEAD_PURPOSE`], a newline, and its bytes up to `,"signature":"`. Replaced after the checkpoint is durable: it may
-//! be older than the newest checkpoint, never newer.
+//! It is replaced after the checkpoint is durable: it may be older than the newest checkpoint, never newer.
 
 use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::files::write_durably;
-use super::key::{AuditKey, READABLE, is_signed};
+use super::builder::RecordSigner;
+use super::error::{AuditError, failed};
+use super::key::{GROUP_READABLE, SIGNATURE_FIELD, is_signed, unhex};
 use super::line::{FORMAT, Hash, SEQ_MAX};
-use super::text::unhex;
-use crate::disk::{self, Disk};
+use crate::disk::Disk;
+use crate::records::{ChainHead, files};
 
-/// What the head file says, its signature checked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Head {
-    pub(crate) cluster: [u8; 16],
-    pub(crate) node: u64,
-    pub(crate) seq: u64,
-    pub(crate) hash: Hash,
-    pub(crate) public_key: [u8; 32],
+pub(super) const HEAD: &str = "head";
+const PURPOSE: &str = "consigner audit head 1";
+
+/// A head file with a valid signature.
+#[derive(Clone, Copy)]
+pub(super) struct HeadFile {
+    pub(super) cluster: [u8; 16],
+    pub(super) node: u64,
+    pub(super) seq: u64,
+    pub(super) hash: Hash,
+    pub(super) public_key: [u8; 32],
 }
 
 #[derive(Serialize, Deserialize)]
-struct Text {
+struct HeadJson {
     format: u32,
     cluster: String,
     node: u64,
@@ -35,53 +37,45 @@ struct Text {
     public_key: String,
 }
 
-/// Replaces the head file.
-pub(crate) fn write(
-    disk: &dyn Disk,
-    dir: &Path,
-    key: &AuditKey,
-    (cluster, node): ([u8; 16], u64),
-    (seq, hash): (u64, &Hash),
-) -> io::Result<()> {
-    let (hash, public_key) = (hex::encode(hash), hex::encode(key.public()));
-    let text = Text { format: FORMAT, cluster: hex::encode(cluster), node, seq, hash, public_key };
-    let mut text = serde_json::to_string(&text)?;
+pub(super) fn write(disk: &dyn Disk, dir: &Path, signer: &RecordSigner, head: ChainHead) -> io::Result<()> {
+    let mut text = serde_json::to_string(&HeadJson {
+        format: FORMAT,
+        cluster: hex::encode(signer.cluster),
+        node: signer.node,
+        seq: head.seq,
+        hash: hex::encode(head.hash),
+        public_key: hex::encode(signer.key.public),
+    })?;
     text.pop(); // the closing brace
-    let signature = hex::encode(key.sign(HEAD_PURPOSE, &text));
-    let text = format!("{text}{SIGNATURE_FIELD}{signature}\"}}\n");
-    write_durably(disk, &dir.join(HEAD), text.as_bytes(), READABLE)
+    signer.key.sign(PURPOSE, &mut text);
+    text.push_str("}\n");
+    files::replace(disk, dir, HEAD, text.as_bytes(), GROUP_READABLE)
 }
 
-/// Reads the head file; `Ok(None)`: there is none. The inner error says why it is not one.
-pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Result<Head, &'static str>>> {
-    let path = dir.join(HEAD);
-    if !disk.exists(&path)? {
-        return Ok(None);
-    }
-    Ok(Some(parse(&disk::read_file(disk, &path)?)))
+/// Reads the head file, if there is one. The inner error says how it is damaged.
+pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Result<Option<HeadFile>, &'static str>, AuditError> {
+    let bytes = files::read_optional(disk, &dir.join(HEAD)).map_err(failed("reading the head file"))?;
+    Ok(bytes.as_deref().map(parse).transpose())
 }
 
-fn parse(bytes: &[u8]) -> Result<Head, &'static str> {
+fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {
     let text = std::str::from_utf8(bytes).ok().and_then(|text| text.strip_suffix("\"}\n"));
     let (signed, signature) = text.and_then(|text| text.rsplit_once(SIGNATURE_FIELD)).ok_or("it is not a head file")?;
-    let signature = unhex::<64>(signature).ok_or("its signature is not one")?;
-    let fields: Text = serde_json::from_str(&format!("{signed}}}")).map_err(|_| "it is not a head file")?;
-    let hash = unhex::<32>(&fields.hash).ok_or("its hash is not one")?;
-    let public_key = unhex::<32>(&fields.public_key).ok_or("its public key is not one")?;
-    let cluster = unhex::<16>(&fields.cluster).ok_or("its cluster is not one")?;
-    if !is_signed(&public_key, HEAD_PURPOSE, signed, &signature) {
+    let signature = unhex(signature).ok_or("its signature is not one")?;
+    let fields: HeadJson = serde_json::from_str(&format!("{signed}}}")).map_err(|_| "it is not a head file")?;
+    let hash = unhex(&fields.hash).ok_or("its hash is not one")?;
+    let public_key = unhex(&fields.public_key).ok_or("its public key is not one")?;
+    let cluster = unhex(&fields.cluster).ok_or("its cluster is not one")?;
+    if !is_signed(&public_key, PURPOSE, signed, &signature) {
         return Err("its signature does not fit: it was altered");
     }
     if fields.seq > SEQ_MAX {
         return Err("its number is none that a line can have");
     }
-    Ok(Head { cluster, node: fields.node, seq: fields.seq, hash, public_key })
+    Ok(HeadFile { cluster, node: fields.node, seq: fields.seq, hash, public_key })
 }
 
-/// Name of the file.
-pub(crate) const HEAD: &str = "head";
-
-/// What a signature under a head is for.
-const HEAD_PURPOSE: &str = "consigner audit head 1";
-
-const SIGNATURE_FIELD: &str = r#","signature":""#;
+/// Names a log's owner in messages.
+pub(super) fn owner(node: u64, cluster: &str) -> String {
+    format!("node {node} of cluster {cluster}")
+}

@@ -1,240 +1,181 @@
-//! What callers and the writer thread of the audit log share.
-//!
-//! In: entries. Out: batches for the writer. Never waits for the writer: what does not fit is counted, and the count
-//! becomes a line. Nobody does I/O under the lock.
+//! The queue between callers and the writer thread. Callers never wait, and nobody does I/O under the lock.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use super::log::Written;
-use super::options::{BATCH_BYTES, QUEUE_LINES, QUEUE_RESERVE};
-use super::{AuditEntry, AuditError, AuditHead, AuditOptions, AuditStats};
-use crate::disk::Disk;
+use super::entry::{AuditEntry, AuditStats};
+use super::error::AuditError;
+use super::options::BATCH_BYTES;
+use crate::records::ChainHead;
 
-/// What the writer is asked for.
-pub(crate) enum Item {
-    /// A line, and who waits for it.
+/// Beyond this many queued entries (about 10 MiB), those that nobody waits for are dropped and counted.
+const QUEUE_LINES: usize = 8192;
+
+/// Extra room for entries whose caller waits: a flood of the others must not turn an import away.
+const QUEUE_RESERVE: usize = 1024;
+
+/// The size of a line without its longest texts.
+const LINE_OVERHEAD_BYTES: usize = 640;
+
+/// Called once with the number of the line when it is durable, or with the reason why it is not. Must not block.
+pub type Written = Box<dyn FnOnce(Result<u64, AuditError>) + Send>;
+
+pub(super) enum Request {
     Line(Box<AuditEntry>, Option<Written>),
-    /// A new segment: the chain does not hold what it should.
     Segment { after: u64, reason: String, done: Written },
 }
 
-impl Item {
-    fn bytes(&self) -> usize {
-        match self {
-            Item::Line(entry, _) => LINE_FRAME_BYTES + entry.identity.len() + entry.reason.len(),
-            Item::Segment { reason, .. } => LINE_FRAME_BYTES + reason.len(),
+impl Request {
+    fn refuse(self, error: &AuditError) {
+        if let Self::Line(_, Some(done)) | Self::Segment { done, .. } = self {
+            done(Err(error.clone()));
         }
     }
-
-    /// Tells who waits that it was not done.
-    pub(crate) fn refuse(self, error: &AuditError) {
-        match self {
-            Item::Line(_, Some(done)) | Item::Segment { done, .. } => done(Err(error.clone())),
-            Item::Line(_, None) => {}
-        }
-    }
-}
-
-/// Lines that were not written, by why.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct LeftOut {
-    pub(crate) full: u64,
-    pub(crate) failed: u64,
-}
-
-impl LeftOut {
-    fn is_none(self) -> bool {
-        self == LeftOut::default()
-    }
-}
-
-/// The guarded part.
-pub(crate) struct State {
-    queue: VecDeque<Item>,
-    pub(crate) left_out: LeftOut,
-    pub(crate) failing: Option<String>,
-    pub(crate) head: AuditHead,
-    closing: bool,
-}
-
-/// Counters since open.
-#[derive(Default)]
-pub(crate) struct Counters {
-    pub(crate) lines: AtomicU64,
-    pub(crate) checkpoints: AtomicU64,
-    pub(crate) batches: AtomicU64,
-    pub(crate) left_out: AtomicU64,
-    pub(crate) write_errors: AtomicU64,
-    pub(crate) breaks: AtomicU64,
-    pub(crate) torn: AtomicU64,
-}
-
-pub(crate) fn add(counter: &AtomicU64, value: u64) {
-    counter.fetch_add(value, Ordering::Relaxed);
-}
-
-/// Shared by [`super::AuditLog`] and its writer.
-pub(crate) struct Shared {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) options: AuditOptions,
-    pub(crate) counters: Counters,
-    state: Mutex<State>,
-    changed: Condvar,
 }
 
 /// What the writer does next.
-pub(crate) enum Work {
-    /// These, and the lines that were left out.
-    Batch(Vec<Item>),
-    /// The time it asked for has come.
+pub(super) enum Work {
+    Lines(Vec<AuditEntry>, Vec<Option<Written>>),
+    Segment {
+        after: u64,
+        reason: String,
+        done: Written,
+    },
+    /// Its deadline has come.
     Due,
-    /// Nothing more will come.
     Close,
 }
 
-impl Shared {
-    pub(crate) fn new(disk: Arc<dyn Disk>, options: AuditOptions, head: AuditHead) -> Shared {
-        let (queue, left_out) = (VecDeque::new(), LeftOut::default());
-        let state = Mutex::new(State { queue, left_out, failing: None, head, closing: false });
-        Shared { disk, options, counters: Counters::default(), state, changed: Condvar::new() }
-    }
+#[derive(Default)]
+pub(super) struct QueueState {
+    requests: VecDeque<Request>,
+    /// Lines dropped because the queue was full, which the log does not report yet.
+    pub(super) dropped: u64,
+    /// The same for lines lost to a failed disk.
+    pub(super) lost: u64,
+    /// Why the last write failed, until a fresh file works.
+    pub(super) failure: Option<String>,
+    /// The newest durable line.
+    pub(super) head: ChainHead,
+    pub(super) stats: AuditStats,
+    is_closed: bool,
+}
 
-    pub(crate) fn dir(&self) -> &PathBuf {
-        &self.options.dir
-    }
+#[derive(Default)]
+pub(super) struct Queue {
+    state: Mutex<QueueState>,
+    changed: Condvar,
+}
 
-    /// The guarded state; what it guards is only memory, so a panic elsewhere is no reason to panic here.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+impl Queue {
+    pub(super) fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a line that nobody waits for, or counts it.
-    pub(crate) fn append(&self, entry: AuditEntry) {
+    /// Queues a line that nobody waits for, or counts it as dropped.
+    pub(super) fn append(&self, entry: AuditEntry) {
         let mut state = self.lock();
-        if state.closing || state.queue.len() >= QUEUE_LINES {
-            state.left_out.full += 1;
-            add(&self.counters.left_out, 1);
+        if state.is_closed || state.requests.len() >= QUEUE_LINES {
+            state.dropped += 1;
+            state.stats.left_out += 1;
         } else {
-            state.queue.push_back(Item::Line(Box::new(entry), None));
+            state.requests.push_back(Request::Line(Box::new(entry), None));
         }
         drop(state);
         self.changed.notify_one();
     }
 
-    /// Queues what somebody waits for, or refuses it at once.
-    pub(crate) fn submit(&self, item: Item) {
+    /// Queues a request that somebody waits for, or refuses it at once.
+    pub(super) fn submit(&self, request: Request) {
         let mut state = self.lock();
-        let refusal = match &state.failing {
-            _ if state.closing => Some(AuditError::Closed),
-            Some(reason) => Some(AuditError::Failing(reason.clone())),
-            None if state.queue.len() >= QUEUE_LINES + QUEUE_RESERVE => Some(AuditError::Full),
-            None => None,
-        };
-        let Some(refusal) = refusal else {
-            state.queue.push_back(item);
-            drop(state);
-            self.changed.notify_one();
-            return;
+        let refusal = match &state.failure {
+            _ if state.is_closed => AuditError::Closed,
+            Some(reason) => AuditError::Failing(reason.clone()),
+            None if state.requests.len() >= QUEUE_LINES + QUEUE_RESERVE => AuditError::Full,
+            None => {
+                state.requests.push_back(request);
+                drop(state);
+                return self.changed.notify_one();
+            }
         };
         drop(state);
-        item.refuse(&refusal);
+        request.refuse(&refusal);
     }
 
-    /// Waits for work, at most until `due`. While `paused` the queue is left alone.
-    pub(crate) fn next(&self, due: Option<Instant>, paused: bool) -> Work {
+    /// Waits for work, at most until `due`. Requests stay queued while the disk is failing.
+    pub(super) fn next(&self, due: Option<Instant>) -> Work {
         let mut state = self.lock();
         loop {
-            if !paused && (!state.queue.is_empty() || !state.left_out.is_none()) {
-                return Work::Batch(take_batch(&mut state.queue));
+            if state.failure.is_none() && (!state.requests.is_empty() || state.dropped + state.lost > 0) {
+                return take_batch(&mut state.requests);
             }
-            if state.closing {
+            if state.is_closed {
                 return Work::Close;
             }
-            let Some(due) = due else {
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-                continue;
+            state = match due.map(|due| due.saturating_duration_since(Instant::now())) {
+                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                Some(left) if left.is_zero() => return Work::Due,
+                Some(left) => self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
             };
-            let left = due.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Work::Due;
-            }
-            state = self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 
-    /// Notes that the disk failed: whoever waits is told, and what nobody waits for stays queued for a fresh file.
-    pub(crate) fn fail(&self, error: &AuditError, lost: u64) {
-        let reason = error.full_text();
-        add(&self.counters.write_errors, 1);
-        add(&self.counters.left_out, lost);
+    /// Notes that the disk failed and lost `lost` entries. Refuses those who wait; other lines wait for a fresh file.
+    pub(super) fn fail(&self, error: &AuditError, lost: u64) {
         let mut state = self.lock();
-        state.left_out.failed += lost;
-        state.failing = Some(reason.clone());
-        let queue = std::mem::take(&mut state.queue);
-        let (waiting, kept): (VecDeque<_>, VecDeque<_>) =
-            queue.into_iter().partition(|item| !matches!(item, Item::Line(_, None)));
-        state.queue = kept;
-        // They are decisions like the others, only that somebody waited: counted as left out too.
-        let waited = waiting.len() as u64;
-        state.left_out.failed += waited;
+        let (kept, refused) = state.requests.drain(..).partition(|request| matches!(request, Request::Line(_, None)));
+        state.requests = kept;
+        let lost = lost + refused.len() as u64;
+        state.lost += lost;
+        state.stats.left_out += lost;
+        state.stats.write_errors += 1;
+        state.failure = Some(error.to_string());
         drop(state);
-        add(&self.counters.left_out, waited);
-        waiting.into_iter().for_each(|item| item.refuse(&AuditError::Failing(reason.clone())));
+        refused.into_iter().for_each(|request| request.refuse(&AuditError::Failing(error.to_string())));
     }
 
-    /// Nothing is accepted any more; the writer finishes.
-    pub(crate) fn close(&self) {
-        self.lock().closing = true;
+    /// Accepts nothing more; the writer finishes what is queued.
+    pub(super) fn close(&self) {
+        self.lock().is_closed = true;
         self.changed.notify_all();
     }
 
-    /// The writer is gone: whoever still waits is told.
-    pub(crate) fn bury(&self, error: &AuditError) {
-        let mut state = self.lock();
-        state.closing = true;
-        let queue = std::mem::take(&mut state.queue);
-        drop(state);
-        queue.into_iter().for_each(|item| item.refuse(error));
+    /// Refuses everything that is queued, because the writer is gone.
+    pub(super) fn abandon(&self, error: &AuditError) {
+        self.close();
+        let requests = std::mem::take(&mut self.lock().requests);
+        requests.into_iter().for_each(|request| request.refuse(error));
     }
 
-    pub(crate) fn stats(&self) -> AuditStats {
-        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    pub(super) fn stats(&self) -> AuditStats {
         let state = self.lock();
-        AuditStats {
-            lines: get(&self.counters.lines),
-            checkpoints: get(&self.counters.checkpoints),
-            batches: get(&self.counters.batches),
-            left_out: get(&self.counters.left_out),
-            write_errors: get(&self.counters.write_errors),
-            breaks: get(&self.counters.breaks),
-            torn: get(&self.counters.torn),
-            queued: state.queue.len() as u64,
-            failing: state.failing.is_some(),
-        }
+        AuditStats { queued: state.requests.len() as u64, failing: state.failure.is_some(), ..state.stats }
     }
 }
 
-/// As many lines as one write should carry; a segment stands alone.
-fn take_batch(queue: &mut VecDeque<Item>) -> Vec<Item> {
-    let mut batch = Vec::new();
+/// As many lines as one write should carry, or a single request for a segment.
+fn take_batch(requests: &mut VecDeque<Request>) -> Work {
+    let mut entries = Vec::new();
+    let mut waiters = Vec::new();
     let mut bytes = 0;
-    while let Some(next) = queue.front() {
-        let alone = matches!(next, Item::Segment { .. });
-        bytes += next.bytes();
-        if !batch.is_empty() && (alone || bytes > BATCH_BYTES) {
-            break;
+    while let Some(request) = requests.pop_front() {
+        if let Request::Line(entry, _) = &request {
+            bytes += LINE_OVERHEAD_BYTES + entry.identity.len() + entry.reason.len();
         }
-        batch.extend(queue.pop_front());
-        if alone {
-            break;
+        match request {
+            Request::Segment { after, reason, done } if entries.is_empty() => {
+                return Work::Segment { after, reason, done };
+            }
+            Request::Line(entry, done) if entries.is_empty() || bytes <= BATCH_BYTES => {
+                entries.push(*entry);
+                waiters.push(done);
+            }
+            Request::Line(..) | Request::Segment { .. } => {
+                requests.push_front(request);
+                break;
+            }
         }
     }
-    batch
+    Work::Lines(entries, waiters)
 }
-
-/// What a line costs besides its longest texts.
-const LINE_FRAME_BYTES: usize = 640;

@@ -25,13 +25,13 @@ fn ends_of_tokens() {
 #[test]
 fn what_was_proved_of_a_record() {
     let report = VerifyReport { lines: 7, anchor: Some(5), ..VerifyReport::default() };
-    let fault = consigner_storage::audit::Fault::Altered;
-    let broken = consigner_storage::audit::VerifyFailure { file: "/a".into(), line: 3, seq: Some(3), fault };
+    let location = consigner_storage::audit::LineLocation { file: "/a".into(), line: 3, seq: Some(3) };
+    let broken = consigner_storage::records::Finding { location, what: "altered".to_owned() };
     for (verified, asked, status, said) in [
         (Ok(report.clone()), true, Pass, "7 lines hold; the cluster remembers line 5"),
         (Ok(VerifyReport { anchor: None, ..report.clone() }), true, Pass, "none of it yet"),
-        (Ok(report), false, Warn, "not compared"),
-        (Err(VerifyError::from(Box::new(broken))), true, Fail, "/a line 3 (seq 3)"),
+        (Ok(report), false, Pass, "not compared"),
+        (Err(VerifyError::Broken(broken)), true, Fail, "/a line 3 (seq 3)"),
         (Err(consigner_storage::AuditError::Nothing("/a".into()).into()), true, Skip, "/a"),
     ] {
         let verdict = record(&verified, asked);

@@ -1,89 +1,65 @@
-//! The log of the record, open or not yet: a file or a disk that cannot be used must not keep a signer from starting.
-//!
-//! In: where the log lies. Out: the log once it is open; until then the reason, and a count of what was not written.
-//! A thread of its own opens, because a volume that hangs would hold a start, and later a stop, for ever.
-//! Deliberately absent: a way around a directory that another process writes or that is another node's; those end a start.
+//! Opens the audit log in the background: a disk that fails or hangs must not keep a signer from starting or stopping.
 
-use consigner_storage::{AuditEntry, AuditError, AuditLog, AuditOptions};
+use consigner_storage::{AuditEntry, AuditError, AuditLog, AuditOptions, AuditStats, RealDisk};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// How long a start waits: a file of the default size is read in a second or two, on a slow disk in ten.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Between two tries: somebody must free a disk or mount it first.
-const PAUSE: Duration = Duration::from_secs(30);
-
-/// When to give up waiting, and when to try again.
-#[derive(Clone, Copy)]
-pub(super) struct Patience {
-    start: Duration,
-    pause: Duration,
-}
-
-impl Default for Patience {
-    fn default() -> Self {
-        Self { start: START, pause: PAUSE }
-    }
-}
-
-/// The log, once it is open.
-pub(super) struct Slot {
-    state: Mutex<State>,
-    /// Lines that came before it was.
+/// The audit log, once it is open.
+pub(super) struct LazyLog {
+    log: OnceLock<AuditLog>,
+    /// `None` once the log is open or closed.
+    pending: Mutex<Option<Pending>>,
+    /// Lines that came before the log was open.
     left_out: AtomicU64,
-    /// Tries that failed.
-    errors: AtomicU64,
-    /// Dropped to end the tries.
-    stop: Mutex<Option<Sender<()>>>,
+    failed_attempts: AtomicU64,
 }
 
-enum State {
-    /// Not open, and why.
-    Waiting(String),
-    Open(Arc<AuditLog>),
-    /// Closed before it was open.
-    Closed,
+struct Pending {
+    reason: String,
+    /// Dropping it ends the attempts.
+    _stop: Sender<()>,
 }
 
-impl Slot {
-    /// Opens the log, or starts without it and goes on trying.
-    ///
-    /// # Errors
-    /// What no second try cures: [`AuditError::InUse`], [`AuditError::Foreign`], [`AuditError::Options`]; or there is no
-    /// thread to be had.
-    pub(super) fn open(options: AuditOptions, patience: Patience) -> Result<Arc<Self>, AuditError> {
-        let ((stop, stopped), (first, seen)) = (channel(), channel());
-        let slot = Arc::new(Self {
-            state: Mutex::new(State::Waiting("the record is still being opened".to_owned())),
+impl LazyLog {
+    /// Opens the log, or returns without it and retries after each `pause`. Fails only where no retry can help.
+    pub(super) fn open(options: AuditOptions, pause: Duration) -> Result<Arc<Self>, AuditError> {
+        let (stop, stopped) = channel();
+        let (report, reports) = channel();
+        let lazy = Arc::new(Self {
+            log: OnceLock::new(),
+            pending: Mutex::new(Some(Pending {
+                reason: "the audit log is still being opened".to_owned(),
+                _stop: stop,
+            })),
             left_out: AtomicU64::new(0),
-            errors: AtomicU64::new(0),
-            stop: Mutex::new(Some(stop)),
+            failed_attempts: AtomicU64::new(0),
         });
-        let (owner, pause) = (Arc::downgrade(&slot), patience.pause);
+        let owner = Arc::downgrade(&lazy);
         let dir = options.dir.display().to_string();
-        let run = move || until_open(&options, &owner, &first, &stopped, pause);
+        let run = move || retry_until_open(&options, &owner, &report, &stopped, pause);
         let thread = thread::Builder::new().name("audit-open".to_owned()).spawn(run);
         thread.map_err(|error| AuditError::Failing(format!("starting the thread that opens it: {error}")))?;
-        match seen.recv_timeout(patience.start) {
-            Ok(first) => first?,
-            Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-                slot.errors.fetch_add(1, Ordering::Relaxed);
-                tracing::error!(dir, "the audit is not open yet: changes are refused until it is");
-            }
+        if reports.recv_timeout(START_TIMEOUT).ok().transpose()?.is_none() {
+            lazy.failed_attempts.fetch_add(1, Ordering::Relaxed);
+            tracing::error!(dir, "the audit log is not open yet; changes are refused until it is");
         }
-        Ok(slot)
+        Ok(lazy)
     }
 
     /// The log, or why it is not open.
-    pub(super) fn log(&self) -> Result<Arc<AuditLog>, String> {
-        match &*self.lock() {
-            State::Open(log) => Ok(log.clone()),
-            State::Waiting(reason) => Err(reason.clone()),
-            State::Closed => Err(AuditError::Closed.full_text()),
+    pub(super) fn log(&self) -> Result<&AuditLog, String> {
+        if let Some(log) = self.log.get() {
+            return Ok(log);
+        }
+        match &*self.pending() {
+            Some(pending) => Err(pending.reason.clone()),
+            None => self.log.get().ok_or_else(|| AuditError::Closed.to_string()),
         }
     }
 
@@ -92,126 +68,91 @@ impl Slot {
         self.left_out.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Lines that were left out before the log was open, and tries that failed.
-    pub(super) fn missed(&self) -> (u64, u64) {
-        (self.left_out.load(Ordering::Relaxed), self.errors.load(Ordering::Relaxed))
+    /// The log's counters, with what failed before it was open.
+    pub(super) fn stats(&self) -> AuditStats {
+        let mut stats = self.log.get().map_or(AuditStats { failing: true, ..AuditStats::default() }, AuditLog::stats);
+        stats.left_out += self.left_out.load(Ordering::Relaxed);
+        stats.write_errors += self.failed_attempts.load(Ordering::Relaxed);
+        stats
     }
 
-    /// Ends the tries, or writes what is queued and a last checkpoint. Blocks on the disk.
+    /// Ends the attempts, or writes what is queued and a last checkpoint. Blocks on the disk.
     pub(super) fn close(&self) {
-        drop(self.stop.lock().unwrap_or_else(PoisonError::into_inner).take());
-        let log = {
-            let mut state = self.lock();
-            match &*state {
-                State::Open(log) => Some(log.clone()),
-                State::Waiting(_) | State::Closed => {
-                    *state = State::Closed;
-                    None
-                }
-            }
-        };
-        log.iter().for_each(|log| log.close());
-    }
-
-    /// What it guards is only memory, so a panic elsewhere is no reason to panic here.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn failed(&self, error: &AuditError) {
-        let reason = error.full_text();
-        self.errors.fetch_add(1, Ordering::Relaxed);
-        tracing::error!(error = reason, "the audit cannot be opened: changes are refused, it is tried again");
-        let mut state = self.lock();
-        if matches!(*state, State::Waiting(_)) {
-            *state = State::Waiting(reason);
+        self.pending().take();
+        if let Some(log) = self.log.get() {
+            log.close();
         }
     }
 
-    fn opened(&self, log: AuditLog) {
-        let mut state = self.lock();
-        let State::Waiting(reason) = &*state else { return };
-        let (left_out, errors) = self.missed();
-        if left_out + errors > 0 {
-            tracing::warn!(left_out, "the audit is open at last");
-            log.append(late(left_out, reason));
+    fn pending(&self) -> MutexGuard<'_, Option<Pending>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_failure(&self, error: &AuditError) {
+        self.failed_attempts.fetch_add(1, Ordering::Relaxed);
+        tracing::error!(%error, "the audit log cannot be opened; changes are refused until a retry succeeds");
+        if let Some(pending) = &mut *self.pending() {
+            pending.reason = error.to_string();
         }
-        *state = State::Open(Arc::new(log));
+    }
+
+    fn install(&self, log: AuditLog) {
+        let mut pending = self.pending();
+        let Some(Pending { reason, .. }) = pending.take() else { return };
+        let AuditStats { left_out, write_errors, .. } = self.stats();
+        if left_out + write_errors > 0 {
+            tracing::warn!(left_out, "the audit log is open now");
+            log.append(AuditEntry {
+                time_ms: consigner_base::time::now_ms(),
+                identity: "node".to_owned(),
+                proof: "node".to_owned(),
+                operation: "audit_open".to_owned(),
+                outcome: "done".to_owned(),
+                reason: format!("the record was opened late, {left_out} lines were left out before: {reason}"),
+                ..AuditEntry::default()
+            });
+        }
+        self.log.get_or_init(|| log);
     }
 }
 
-/// Tries until the log is open, its owner is gone or closes it, or a start heard that it is hopeless.
-fn until_open(
+/// After each attempt, reports whether the start may go on. A fatal error ends the attempts if the start still listens.
+fn retry_until_open(
     options: &AuditOptions,
-    owner: &Weak<Slot>,
-    first: &Sender<Result<(), AuditError>>,
+    owner: &Weak<LazyLog>,
+    report: &Sender<Result<(), AuditError>>,
     stopped: &Receiver<()>,
     pause: Duration,
 ) {
+    let is_fatal =
+        |error: &AuditError| matches!(error, AuditError::InUse(_) | AuditError::Foreign(_) | AuditError::Options(_));
     loop {
-        let opened = AuditLog::open(options.clone());
-        let Some(slot) = owner.upgrade() else { return };
+        let opened = AuditLog::open(Arc::new(RealDisk), options.clone());
+        let Some(lazy) = owner.upgrade() else { return };
         match opened {
-            Ok(log) => {
-                slot.opened(log);
-                let _nobody_waits = first.send(Ok(()));
-                return;
-            }
-            Err(error) if is_final(&error) && first.send(Err(error.clone())).is_ok() => return,
-            Err(error) => slot.failed(&error),
+            Ok(log) => lazy.install(log),
+            Err(error) if is_fatal(&error) && report.send(Err(error.clone())).is_ok() => return,
+            Err(error) => lazy.note_failure(&error),
         }
-        let _nobody_waits = first.send(Ok(()));
-        drop(slot);
+        drop(lazy);
+        let _nobody_waits = report.send(Ok(()));
         if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return;
         }
     }
 }
 
-/// Whether the directory is not this node's to write, or the settings cannot work.
-const fn is_final(error: &AuditError) -> bool {
-    match error {
-        AuditError::InUse(_) | AuditError::Foreign { .. } | AuditError::Options(_) => true,
-        AuditError::Io { .. }
-        | AuditError::Key { .. }
-        | AuditError::Full
-        | AuditError::Failing(_)
-        | AuditError::Closed
-        | AuditError::Nothing(_) => false,
-    }
-}
-
-/// The first line of a log that was opened late.
-fn late(left_out: u64, reason: &str) -> AuditEntry {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    AuditEntry {
-        time_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
-        door: None,
-        identity: "node".to_owned(),
-        proof: "node".to_owned(),
-        address: None,
-        operation: "audit_open".to_owned(),
-        key: None,
-        log_index: None,
-        outcome: "done".to_owned(),
-        reason: format!("the record was opened late, {left_out} lines were left out before: {reason}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
-
     use super::*;
-    use consigner_storage::audit::{Filter, show};
+    use consigner_storage::audit::read_lines;
     use std::path::Path;
     use std::time::Instant;
 
     const DEADLINE: Duration = Duration::from_secs(60);
 
-    fn slot(dir: &Path) -> Result<Arc<Slot>, AuditError> {
-        let patience = Patience { start: DEADLINE, pause: Duration::from_millis(5) };
-        Slot::open(AuditOptions::new(dir.to_owned(), 1, [7; 16]), patience)
+    fn slot(dir: &Path) -> Result<Arc<LazyLog>, AuditError> {
+        LazyLog::open(AuditOptions::new(dir.to_owned(), 1, [7; 16]), Duration::from_millis(5))
     }
 
     #[test]
@@ -223,7 +164,7 @@ mod tests {
         let slot = slot(&record).unwrap();
         assert!(slot.log().is_err_and(|reason| reason.contains("creating the directory")));
         slot.leave_out();
-        assert!(slot.missed() >= (1, 1));
+        assert!(slot.stats().left_out == 1 && slot.stats().write_errors >= 1);
         std::fs::remove_file(&volume).unwrap();
         std::fs::create_dir(&volume).unwrap();
         let begun = Instant::now();
@@ -233,8 +174,10 @@ mod tests {
             let _timeout = pause.recv_timeout(Duration::from_millis(5));
         }
         slot.close();
-        let shown: Vec<_> = show(&record, Filter::default()).unwrap().map(|shown| shown.unwrap().text).collect();
-        assert!(shown.len() == 1 && shown[0].contains("1 lines were left out"), "{shown:?}");
+        let mut shown = Vec::new();
+        read_lines(&record, None, |line: serde_json::Value, _| shown.push(line)).unwrap();
+        shown.retain(|line| line["kind"] == "event");
+        assert!(shown.len() == 1 && shown[0].to_string().contains("1 lines were left out"), "{shown:?}");
     }
 
     #[test]
@@ -245,7 +188,7 @@ mod tests {
         held.close();
         drop(held);
         let other = AuditOptions::new(dir.path().to_owned(), 2, [7; 16]);
-        assert!(matches!(Slot::open(other, Patience::default()), Err(AuditError::Foreign { .. })));
+        assert!(matches!(LazyLog::open(other, DEADLINE), Err(AuditError::Foreign(_))));
     }
 
     #[test]
@@ -254,6 +197,6 @@ mod tests {
         std::fs::write(dir.path().join("volume"), "").unwrap();
         let slot = slot(&dir.path().join("volume/audit")).unwrap();
         slot.close();
-        assert_eq!(slot.log().err(), Some(AuditError::Closed.full_text()));
+        assert_eq!(slot.log().err(), Some(AuditError::Closed.to_string()));
     }
 }

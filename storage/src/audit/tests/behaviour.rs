@@ -120,7 +120,7 @@ fn the_chain_goes_on_across_files_and_each_begins_with_a_checkpoint() {
 fn the_oldest_files_are_deleted_on_request_and_the_chain_says_so() {
     let disk = SimDisk::new(5);
     let options = AuditOptions { files_max: 3, ..small() };
-    let log = AuditLog::open_on(Arc::new(disk.clone()), options).unwrap();
+    let log = AuditLog::open(Arc::new(disk.clone()), options).unwrap();
     fill(&log, 250);
     assert_eq!(log.find(2).unwrap(), Lookup::Behind);
     drop(log);
@@ -133,14 +133,14 @@ fn the_oldest_files_are_deleted_on_request_and_the_chain_says_so() {
     // Whoever deletes one more leaves no such line.
     disk.remove(&path(kept[0])).unwrap();
     let failure = broken(&disk);
-    assert_eq!((failure.file, failure.fault), (path(kept[0]), Fault::FileGone));
+    assert_eq!((failure.location.file, failure.what.as_str()), (path(kept[0]), FILE_GONE));
 }
 
 #[test]
 fn a_hundred_thousand_lines_verify() {
     let disk = SimDisk::new(6);
     let options = AuditOptions { rotate_bytes: 8 * 1024 * 1024, checkpoint_lines: 1000, ..small() };
-    let log = AuditLog::open_on(Arc::new(disk.clone()), options).unwrap();
+    let log = AuditLog::open(Arc::new(disk.clone()), options).unwrap();
     let (answer, answered) = mpsc::channel();
     for number in 0..100_000 {
         if number % 1000 == 999 {
@@ -212,6 +212,6 @@ fn settings_that_cannot_work_are_refused() {
         AuditOptions { files_max: 1, ..small() },
         AuditOptions { checkpoint_lines: 0, ..small() },
     ] {
-        assert!(matches!(AuditLog::open_on(Arc::new(disk.clone()), options), Err(AuditError::Options(_))));
+        assert!(matches!(AuditLog::open(Arc::new(disk.clone()), options), Err(AuditError::Options(_))));
     }
 }

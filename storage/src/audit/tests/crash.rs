@@ -55,7 +55,7 @@ fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
             } else {
                 disk.power_cut()
             }
-            let log = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {}", error.full_text()));
+            let log = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
             assert_eq!(log.stats().breaks, 0, "seed {seed}, life {life}: a crash is no break");
             drop(log);
             disk.power_cut();

@@ -1,7 +1,5 @@
 //! Tests of the audit log on the simulated disk.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 mod behaviour;
 mod crash;
 mod failures;
@@ -13,12 +11,16 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use super::files::{self, name};
-use super::verify::{Anchor, Expect, Fault, VerifyError, VerifyFailure, VerifyReport, verify, verify_on};
+use super::verify::{Anchor, Expect, LineLocation, VerifyError, VerifyReport, verify, verify_on};
 use super::{AuditEntry, AuditError, AuditLog, AuditOptions, Lookup};
 use crate::disk::{Disk, SimDisk, read_file};
+use crate::records::Finding;
 
 /// How long a test waits for what must come.
 const DEADLINE: Duration = Duration::from_secs(60);
+
+const FILE_GONE: &str = "this file is missing, and no line says that it was deleted; if you removed it, put it back or \
+    verify --from a later line, and let audit.files-max delete old files";
 
 const NODE: u64 = 3;
 const CLUSTER: [u8; 16] = [7; 16];
@@ -40,7 +42,7 @@ fn small() -> AuditOptions {
 }
 
 fn open(disk: &SimDisk) -> Result<AuditLog, AuditError> {
-    AuditLog::open_on(Arc::new(disk.clone()), small())
+    AuditLog::open(Arc::new(disk.clone()), small())
 }
 
 fn entry(number: u64) -> AuditEntry {
@@ -86,15 +88,15 @@ fn verified(disk: &SimDisk) -> VerifyReport {
     check(disk, &Expect::default()).unwrap()
 }
 
-fn broken_with(disk: &SimDisk, expect: &Expect) -> VerifyFailure {
+fn broken_with(disk: &SimDisk, expect: &Expect) -> Finding<LineLocation> {
     match check(disk, expect) {
-        Err(VerifyError::Broken(failure)) => *failure,
-        Err(VerifyError::Audit(error)) => panic!("could not be read: {}", error.full_text()),
+        Err(VerifyError::Broken(failure)) => failure,
+        Err(VerifyError::Audit(error)) => panic!("could not be read: {error}"),
         Ok(report) => panic!("must not hold: {report:?}"),
     }
 }
 
-fn broken(disk: &SimDisk) -> VerifyFailure {
+fn broken(disk: &SimDisk) -> Finding<LineLocation> {
     broken_with(disk, &Expect::default())
 }
 

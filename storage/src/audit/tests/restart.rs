@@ -15,7 +15,7 @@ fn a_torn_end_is_kept_aside_and_the_chain_goes_on() {
     let report = verified(&disk);
     assert_eq!(report.last_seq, before + 4, "torn, start, the line, stop");
     let notice = report.notices.iter().find(|notice| notice.what.contains("a crash tore")).unwrap();
-    assert_eq!(notice.seq, Some(before + 1));
+    assert_eq!(notice.location.seq, Some(before + 1));
     let kept = format!("audit-00000001.jsonl.torn-{}", before + 1);
     assert_eq!(read_file(&disk, &dir().join(kept)).unwrap(), b"{\"seq\":9,\"prev\":\"00");
 }
@@ -98,8 +98,8 @@ fn another_nodes_files_are_not_touched() {
     written(&disk, 3);
     let before = verified(&disk);
     for other in [AuditOptions { node_id: NODE + 1, ..small() }, AuditOptions { cluster_id: [8; 16], ..small() }] {
-        let opened = AuditLog::open_on(Arc::new(disk.clone()), other);
-        assert!(matches!(opened, Err(AuditError::Foreign { .. })));
+        let opened = AuditLog::open(Arc::new(disk.clone()), other);
+        assert!(matches!(opened, Err(AuditError::Foreign(_))));
     }
     assert_eq!(verified(&disk), before);
 }
@@ -121,7 +121,8 @@ fn an_owner_who_knows_of_more_lines_begins_a_new_segment_behind_them() {
     assert_eq!(log.find(400).unwrap(), Lookup::Behind, "the break says that it is missing");
     drop(log);
     let failure = broken(&disk);
-    assert!(matches!(&failure.fault, Fault::Recorded { reason, expected: 3 } if reason.contains("500")), "{failure}");
+    let recorded = "the node found its chain broken when it wrote this line: the cluster knows line 500";
+    assert_eq!(failure.what, format!("{recorded}; line 3 was expected here"));
     check(&disk, &Expect { from: Some(501), ..Expect::default() }).unwrap();
     assert!(matches!(
         check(&disk, &Expect { from: Some(9000), ..Expect::default() }),

@@ -1,10 +1,42 @@
 //! Whatever somebody with the disk changes is found, and its place is named.
 
 use super::*;
+use crate::audit::builder::{RecordBuilder, RecordSigner};
 use crate::audit::key::{AuditKey, KEY, PUBLIC_KEY};
-use crate::audit::line::{Body, NO_HASH, compose, hash_of};
+use crate::audit::line::{Body, hash_of};
+use crate::records::ChainHead;
 use proptest::prelude::*;
 use proptest::sample::Index;
+
+const ALTERED: &str = "altered: the bytes of this line do not give its hash";
+const REPLACED: &str = "replaced: the next line follows another line than this one";
+const UNFINISHED: &str = "cut off: this line has no end";
+const UNSIGNED_DELETION: &str =
+    "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
+
+fn removed(seq: u64) -> String {
+    format!("removed: lines {seq} to {seq} are missing before this line")
+}
+
+fn cut_off(from: u64, upto: u64, witness: &str) -> String {
+    format!("cut off: lines {from} to {upto} are missing at the end; {witness} names line {upto}")
+}
+
+/// The chain, if it ends with this line.
+fn head_at(line: &str) -> ChainHead {
+    ChainHead { seq: seq(line), hash: hex::decode(field(line, "hash").as_str().unwrap()).unwrap().try_into().unwrap() }
+}
+
+/// Signs with the key that lies on the disk.
+fn own_signer(disk: &SimDisk, node: u64) -> RecordSigner {
+    RecordSigner { key: AuditKey::read(disk, dir()).unwrap().unwrap(), node, cluster: CLUSTER }
+}
+
+fn compose(signer: RecordSigner, after: ChainHead, body: &Body) -> String {
+    let mut builder = RecordBuilder::new(&Arc::new(signer), after);
+    builder.add(body).unwrap();
+    builder.text
+}
 
 /// Some files of lines, whole.
 fn whole(seed: u64) -> SimDisk {
@@ -16,8 +48,8 @@ fn whole(seed: u64) -> SimDisk {
 }
 
 /// File, line and number of the line that is named.
-fn place(failure: &VerifyFailure) -> (PathBuf, u64, Option<u64>) {
-    (failure.file.clone(), failure.line, failure.seq)
+fn place(failure: &Finding<LineLocation>) -> (PathBuf, u64, Option<u64>) {
+    (failure.location.file.clone(), failure.location.line, failure.location.seq)
 }
 
 #[test]
@@ -27,7 +59,7 @@ fn a_removed_line_is_named() {
     rewrite(&disk, 2, |lines| drop(lines.remove(7)));
     let failure = broken(&disk);
     assert_eq!(place(&failure), (path(2), 8, Some(gone + 1)));
-    assert_eq!(failure.fault, Fault::Missing { expected: gone, upto: gone });
+    assert_eq!(failure.what, removed(gone));
 }
 
 #[test]
@@ -36,13 +68,13 @@ fn the_first_and_the_last_line_of_a_file_are_missed_too() {
     let (first, last) = (seq(&lines(&disk, 2)[0]), seq(lines(&disk, 1).last().unwrap()));
     let other = disk.fork();
     rewrite(&disk, 2, |lines| drop(lines.remove(0)));
-    assert_eq!(broken(&disk).fault, Fault::Missing { expected: first, upto: first });
+    assert_eq!(broken(&disk).what, removed(first));
     rewrite(&other, 1, |lines| drop(lines.pop()));
     let failure = broken(&other);
     assert_eq!(place(&failure), (path(2), 1, Some(first)));
-    assert_eq!(failure.fault, Fault::Missing { expected: last, upto: last });
+    assert_eq!(failure.what, removed(last));
     rewrite(&other, 1, |lines| drop(lines.remove(0)));
-    assert_eq!(broken(&other).fault, Fault::Missing { expected: 1, upto: 1 });
+    assert_eq!(broken(&other).what, removed(1));
 }
 
 #[test]
@@ -51,7 +83,7 @@ fn an_altered_line_is_named() {
     let altered = seq(&lines(&disk, 1)[12]);
     rewrite(&disk, 1, |lines| lines[12] = lines[12].replace("reason", "season"));
     let failure = broken(&disk);
-    assert_eq!((place(&failure), failure.fault.clone()), ((path(1), 13, Some(altered)), Fault::Altered));
+    assert_eq!((place(&failure), failure.what.clone()), ((path(1), 13, Some(altered)), ALTERED.to_owned()));
     assert!(
         failure.to_string().contains(&format!("audit-00000001.jsonl line 13 (seq {altered}): altered")),
         "{failure}"
@@ -70,7 +102,7 @@ fn a_line_that_was_altered_with_its_hash_is_named() {
     let at = lines(&disk, 1).iter().position(|line| field(line, "kind") == "event").unwrap() + 3;
     rewrite(&disk, 1, |lines| lines[at] = rehash(&lines[at].replace("vc-", "xx-")));
     let failure = broken(&disk);
-    assert_eq!((failure.line, failure.fault), (at as u64 + 1, Fault::Replaced));
+    assert_eq!((failure.location.line, failure.what), (at as u64 + 1, REPLACED.to_owned()));
 }
 
 #[test]
@@ -87,7 +119,8 @@ fn a_line_that_was_altered_with_all_hashes_after_it_is_found_at_the_next_checkpo
         checkpoint = lines.iter().skip(at).position(|line| field(line, "kind") == "checkpoint").unwrap() + at;
     });
     let failure = broken(&disk);
-    assert_eq!((failure.line, failure.fault), (checkpoint as u64 + 1, Fault::Forged { since: "line 1".to_owned() }));
+    let forged = "forged: the signature of this checkpoint does not fit; it, or a line since line 1, was rewritten";
+    assert_eq!((failure.location.line, failure.what.as_str()), (checkpoint as u64 + 1, forged));
 }
 
 #[test]
@@ -97,12 +130,15 @@ fn swapped_and_repeated_lines_are_named() {
     let expected = seq(&lines(&disk, 1)[4]);
     rewrite(&disk, 1, |lines| lines.swap(4, 5));
     let failure = broken(&disk);
-    assert_eq!((place(&failure), failure.fault), ((path(1), 5, Some(expected + 1)), Fault::Swapped { expected }));
+    assert_eq!(
+        (place(&failure), failure.what),
+        ((path(1), 5, Some(expected + 1)), format!("moved: line {expected} belongs here, and stands behind it"))
+    );
     rewrite(&other, 1, |lines| lines.insert(5, lines[4].clone()));
     let failure = broken(&other);
     assert_eq!(
-        (place(&failure), failure.fault),
-        ((path(1), 6, Some(expected)), Fault::Repeated { expected: expected + 1 })
+        (place(&failure), failure.what),
+        ((path(1), 6, Some(expected)), format!("repeated or moved: line {} belongs here", expected + 1))
     );
 }
 
@@ -116,14 +152,14 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
     rewrite(&at_end, last, |lines| lines.truncate(count - 2));
     let failure = broken(&at_end);
     assert_eq!(place(&failure), (path(last), count as u64 - 1, Some(upto - 1)));
-    assert_eq!(failure.fault, Fault::CutOff { from: upto - 1, upto, witness: "the head file" });
+    assert_eq!(failure.what, cut_off(upto - 1, upto, "the head file"));
     inside.corrupt(&path(last), |bytes| bytes.truncate(bytes.len() - 5)).unwrap();
     let failure = broken(&inside);
-    assert_eq!((place(&failure), failure.fault), ((path(last), count as u64, Some(upto)), Fault::Unfinished));
+    assert_eq!((place(&failure), failure.what), ((path(last), count as u64, Some(upto)), UNFINISHED.to_owned()));
     // Not the last file, too.
     disk.corrupt(&path(1), |bytes| bytes.truncate(bytes.len() - 5)).unwrap();
     let failure = broken(&disk);
-    assert_eq!((failure.file, failure.fault), (path(1), Fault::Unfinished));
+    assert_eq!((failure.location.file, failure.what), (path(1), UNFINISHED.to_owned()));
 }
 
 /// A key that is not the node's.
@@ -141,9 +177,8 @@ fn forge(lines: &mut [String], key: &AuditKey, from: usize) {
         if line["kind"] == "checkpoint" {
             let (head, _) = lines[at].split_once(",\"signature\":\"").unwrap();
             let head = head.replacen(line["prev"].as_str().unwrap(), &prev, 1);
-            let head = head.replace(line["public_key"].as_str().unwrap(), &hex::encode(key.public()));
-            let signature = hex::encode(key.sign("consigner audit checkpoint 1", &head));
-            let head = format!("{head},\"signature\":\"{signature}\"");
+            let mut head = head.replace(line["public_key"].as_str().unwrap(), &hex::encode(key.public));
+            key.sign("consigner audit checkpoint 1", &mut head);
             lines[at] = format!("{head},\"hash\":\"{}\"}}\n", hex::encode(hash_of(head.as_bytes())));
         } else {
             lines[at] = rehash(&lines[at].replacen(line["prev"].as_str().unwrap(), &prev, 1));
@@ -158,9 +193,9 @@ fn a_checkpoint_signed_by_another_key_is_named() {
     let at = lines(&disk, 1).iter().skip(1).position(|line| field(line, "kind") == "checkpoint").unwrap() + 1;
     rewrite(&disk, 1, |lines| forge(lines, &key, at));
     let failure = broken(&disk);
-    assert_eq!((failure.file.clone(), failure.line), (path(1), at as u64 + 1));
+    assert_eq!((failure.location.file.clone(), failure.location.line), (path(1), at as u64 + 1));
     assert!(
-        matches!(&failure.fault, Fault::ForeignKey { found, .. } if *found == hex::encode(key.public())),
+        failure.what.starts_with(&format!("forged: signed with the key {},", hex::encode(key.public))),
         "{failure}"
     );
 }
@@ -171,15 +206,15 @@ fn a_whole_file_that_is_gone_is_named() {
         let disk = whole(28);
         disk.remove(&path(number)).unwrap();
         let failure = broken(&disk);
-        assert_eq!((failure.file, failure.fault), (path(number), Fault::FileGone));
+        assert_eq!((failure.location.file, failure.what), (path(number), FILE_GONE.to_owned()));
     }
     let disk = whole(28);
     let last = *numbers(&disk).last().unwrap();
     let first_gone = seq(&lines(&disk, last)[0]);
     disk.remove(&path(last)).unwrap();
     let failure = broken(&disk);
-    assert_eq!((failure.file, failure.seq), (path(last - 1), Some(first_gone)));
-    assert!(matches!(failure.fault, Fault::CutOff { from, .. } if from == first_gone));
+    assert_eq!((failure.location.file, failure.location.seq), (path(last - 1), Some(first_gone)));
+    assert!(failure.what.starts_with(&format!("cut off: lines {first_gone} to ")));
 }
 
 #[test]
@@ -188,15 +223,15 @@ fn a_replaced_key_file_or_head_is_named() {
     let key = foreign_key();
     for file in [KEY, PUBLIC_KEY] {
         let disk = whole.fork();
-        let text = if file == KEY { "11".repeat(32) } else { hex::encode(key.public()) };
+        let text = if file == KEY { "11".repeat(32) } else { hex::encode(key.public) };
         disk.corrupt(&dir().join(file), |bytes| *bytes = format!("{text}\n").into_bytes()).unwrap();
         let failure = broken(&disk);
-        assert_eq!((failure.file.clone(), failure.seq), (dir().join(file), Some(1)));
-        assert!(matches!(failure.fault, Fault::KeyReplaced { .. }), "{failure}");
+        assert_eq!((failure.location.file.clone(), failure.location.seq), (dir().join(file), Some(1)));
+        assert!(failure.what.starts_with("replaced: it holds the key "), "{failure}");
     }
     let disk = whole.fork();
     disk.remove(&dir().join("head")).unwrap();
-    assert_eq!(broken(&disk).fault, Fault::HeadGone);
+    assert_eq!(broken(&disk).what, "this file is missing");
     // A copy of the lines without the secret verifies, and says what was not compared.
     let disk = whole.fork();
     disk.remove(&dir().join(KEY)).unwrap();
@@ -214,48 +249,44 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     let expect = Expect { anchors: Some(vec![Anchor { node: 99, ..anchor }, anchor]), ..Expect::default() };
     assert_eq!(check(&disk, &expect).unwrap().anchor, Some(anchor.sequence));
 
-    let key = AuditKey::read(&disk, dir()).unwrap();
+    let signer = own_signer(&disk, NODE);
     let rewritten = disk.fork();
     rewrite(&rewritten, 1, |lines| {
         lines[5] = lines[5].replace("vc-", "xx-");
-        forge(lines, &key, 5);
+        forge(lines, &signer.key, 5);
     });
     let last = lines(&rewritten, 1).last().unwrap().clone();
-    let hash = hex::decode(field(&last, "hash").as_str().unwrap()).unwrap().try_into().unwrap();
-    crate::audit::head::write(&rewritten, dir(), &key, (CLUSTER, NODE), (seq(&last), &hash)).unwrap();
+    crate::audit::head::write(&rewritten, dir(), &signer, head_at(&last)).unwrap();
     verified(&rewritten);
     let failure = broken_with(&rewritten, &expect);
-    assert_eq!(failure.seq, Some(anchor.sequence));
-    assert!(matches!(failure.fault, Fault::Rewritten { witness: "the cluster", .. }), "{failure}");
+    assert_eq!(failure.location.seq, Some(anchor.sequence));
+    assert!(failure.what.starts_with("rewritten: the cluster knows this line"), "{failure}");
 
     // Or begins anew, with fewer lines.
     let emptied = SimDisk::new(31);
     written(&emptied, 2);
     emptied.corrupt(&dir().join(KEY), |bytes| *bytes = read_file(&disk, &dir().join(KEY)).unwrap()).unwrap();
     let failure = broken_with(&emptied, &expect);
-    assert!(matches!(failure.fault, Fault::ForeignKey { .. }), "{failure}");
+    assert!(failure.what.starts_with("forged: signed with the key "), "{failure}");
     let cut = disk.fork();
     rewrite(&cut, 1, |lines| lines.truncate(11));
     let at = lines(&cut, 1).last().unwrap().clone();
-    let hash = hex::decode(field(&at, "hash").as_str().unwrap()).unwrap().try_into().unwrap();
-    crate::audit::head::write(&cut, dir(), &key, (CLUSTER, NODE), (seq(&at), &hash)).unwrap();
+    crate::audit::head::write(&cut, dir(), &signer, head_at(&at)).unwrap();
     verified(&cut);
     let failure = broken_with(&cut, &expect);
-    assert_eq!(failure.fault, Fault::CutOff { from: 12, upto: anchor.sequence, witness: "the cluster" });
+    assert_eq!(failure.what, cut_off(12, anchor.sequence, "the cluster"));
 }
 
 #[test]
 fn a_line_of_another_node_does_not_fit() {
     let disk = SimDisk::new(32);
     written(&disk, 5);
-    let key = AuditKey::read(&disk, dir()).unwrap();
+    let signer = own_signer(&disk, NODE + 1);
     rewrite(&disk, 1, |lines| {
         let body = Body::LeftOut { count: 1, reason: String::new() };
-        let prev =
-            hex::decode(field(lines.last().unwrap(), "hash").as_str().unwrap()).unwrap().try_into().unwrap_or(NO_HASH);
-        lines.push(compose(&key, NODE + 1, (seq(lines.last().unwrap()) + 1, &prev), 0, &body).unwrap().0);
+        lines.push(compose(signer, head_at(lines.last().unwrap()), &body));
     });
-    assert!(matches!(broken(&disk).fault, Fault::Foreign { .. }));
+    assert_eq!(broken(&disk).what, "foreign: this line is of node 4, the lines before it are of node 3");
 }
 
 /// Whoever owns the disk names another node in every line, and signs with a key of his own.
@@ -268,18 +299,20 @@ fn a_log_rewritten_for_another_node_is_foreign() {
     drop(log);
     let options = AuditOptions { node_id: 99, ..small() };
     let forged = SimDisk::new(35);
-    drop(AuditLog::open_on(Arc::new(forged.clone()), options).unwrap());
+    drop(AuditLog::open(Arc::new(forged.clone()), options).unwrap());
     verified(&forged);
 
     let anchored = Expect { anchors: Some(vec![anchor]), ..Expect::default() };
     let failure = broken_with(&forged, &anchored);
-    assert_eq!(failure.fault, Fault::NotAnchored { node: 99, known: format!("node {NODE}") });
+    assert!(
+        failure.what.starts_with("foreign: the cluster remembers logs of node 3, and none of node 99 "),
+        "{failure}"
+    );
     let failure = broken_with(&forged, &Expect { node: Some(NODE), ..Expect::default() });
-    assert_eq!((failure.line, failure.seq), (1, Some(1)));
-    let (found, expected) = ("node 99".to_owned(), format!("node {NODE}"));
-    assert_eq!(failure.fault, Fault::NotExpected { found, expected });
+    assert_eq!((failure.location.line, failure.location.seq), (1, Some(1)));
+    assert_eq!(failure.what, "foreign: this is the log of node 99, not of node 3");
     let failure = broken_with(&disk, &Expect { cluster: Some([8; 16]), ..Expect::default() });
-    assert!(matches!(failure.fault, Fault::NotExpected { .. }), "{failure}");
+    assert!(failure.what.starts_with("foreign: this is the log of cluster 0707"), "{failure}");
     check(&disk, &Expect { node: Some(NODE), cluster: Some(CLUSTER), ..anchored }).unwrap();
     // A young cluster remembers nobody yet.
     check(&disk, &Expect { anchors: Some(Vec::new()), ..Expect::default() }).unwrap();
@@ -295,12 +328,12 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
     let expect = Expect { anchors: Some(vec![anchor]), node: Some(NODE), ..Expect::default() };
     disk.remove(&path(1)).unwrap();
     let at_head = Expect { anchors: None, ..expect.clone() };
-    assert!(matches!(broken_with(&disk, &at_head).fault, Fault::CutOff { from: 1, witness: "the head file", .. }));
+    assert_eq!(broken_with(&disk, &at_head).what, cut_off(1, anchor.sequence + 1, "the head file"));
     disk.remove(&dir().join("head")).unwrap();
-    let gone = Fault::CutOff { from: 1, upto: anchor.sequence, witness: "the cluster" };
-    assert_eq!(broken_with(&disk, &expect).fault, gone);
+    let gone = cut_off(1, anchor.sequence, "the cluster");
+    assert_eq!(broken_with(&disk, &expect).what, gone);
     match verify(&dir().join("not-there"), &expect, &mut |_, _| {}) {
-        Err(VerifyError::Broken(failure)) => assert_eq!(failure.fault, gone),
+        Err(VerifyError::Broken(failure)) => assert_eq!(failure.what, gone),
         other => panic!("must not hold: {other:?}"),
     }
     // Nobody remembers node 4.
@@ -310,13 +343,8 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
 
 /// A line behind the last one, chained and not signed, as anybody with the disk can write it.
 fn append(disk: &SimDisk, number: u64, body: &Body) {
-    let key = foreign_key();
-    rewrite(disk, number, |lines| {
-        let last = lines.last().unwrap();
-        let prev = hex::decode(field(last, "hash").as_str().unwrap()).unwrap().try_into().unwrap();
-        let composed = compose(&key, NODE, (seq(last) + 1, &prev), 0, body);
-        lines.push(composed.unwrap().0);
-    });
+    let signer = RecordSigner { key: foreign_key(), node: NODE, cluster: CLUSTER };
+    rewrite(disk, number, |lines| lines.push(compose(signer, head_at(lines.last().unwrap()), body)));
 }
 
 #[test]
@@ -329,26 +357,26 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
     disk.remove(&path(1)).unwrap();
     let failure = broken(&disk);
     assert_eq!(place(&failure), (path(last), at, Some(seq(lines(&disk, last).last().unwrap()))));
-    assert_eq!(failure.fault, Fault::UnsignedDeletion);
+    assert_eq!(failure.what, UNSIGNED_DELETION.to_owned());
     // With a line behind it, too.
     let other = disk.fork();
     append(&other, last, &Body::LeftOut { count: 1, reason: String::new() });
     let failure = broken(&other);
-    assert_eq!((failure.line, failure.fault), (at, Fault::UnsignedDeletion));
+    assert_eq!((failure.location.line, failure.what), (at, UNSIGNED_DELETION.to_owned()));
     // The node's next start does not sign it.
     for disk in [disk, other] {
         let log = open(&disk).unwrap();
         assert_eq!(log.stats().torn, 1);
         drop(log);
         let failure = broken(&disk);
-        assert_eq!((failure.file, failure.fault), (path(1), Fault::FileGone));
+        assert_eq!((failure.location.file, failure.what), (path(1), FILE_GONE.to_owned()));
     }
 }
 
 #[test]
 fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() {
     let disk = SimDisk::new(38);
-    let log = AuditLog::open_on(Arc::new(disk.clone()), AuditOptions { files_max: 2, ..small() }).unwrap();
+    let log = AuditLog::open(Arc::new(disk.clone()), AuditOptions { files_max: 2, ..small() }).unwrap();
     fill(&log, 150);
     drop(log);
     let all: Vec<String> = numbers(&disk).into_iter().flat_map(|number| lines(&disk, number)).collect();
@@ -356,7 +384,8 @@ fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() 
     assert_eq!(field(&all[at + 1], "why"), "deleted");
     check(&disk, &Expect { files_max: Some(2), ..Expect::default() }).unwrap();
     let failure = broken_with(&disk, &Expect { files_max: Some(0), ..Expect::default() });
-    assert_eq!((failure.seq, failure.fault), (Some(seq(&all[at])), Fault::NeverDeletes));
+    let never = "forged: this line says that a file was deleted, and audit.files-max is 0: this node deletes none";
+    assert_eq!((failure.location.seq, failure.what.as_str()), (Some(seq(&all[at])), never));
 }
 
 #[test]
@@ -380,14 +409,14 @@ fn lines_that_a_start_adopts_unsigned_are_counted_in_its_checkpoint() {
 fn numbers_that_no_log_reaches_are_refused() {
     let disk = SimDisk::new(40);
     written(&disk, 5);
-    let key = AuditKey::read(&disk, dir()).unwrap();
     for far in [u64::MAX, (1 << 53) + 1] {
         let disk = disk.fork();
         rewrite(&disk, 1, |lines| {
             let body = Body::LeftOut { count: 1, reason: String::new() };
-            lines.push(compose(&key, NODE, (far, &NO_HASH), 0, &body).unwrap().0);
+            let first = compose(own_signer(&disk, NODE), ChainHead::default(), &body);
+            lines.push(rehash(&first.replacen("\"seq\":1,", &format!("\"seq\":{far},"), 1)));
         });
-        assert!(matches!(broken(&disk).fault, Fault::NotALine(_)));
+        assert!(broken(&disk).what.starts_with("damaged: this is no line of an audit log (its number is above"));
         drop(open(&disk).unwrap());
     }
 }

@@ -1,132 +1,147 @@
-//! Proof that no line was removed, altered, moved or added: the whole chain, line by line.
+//! Verifies that no line was removed, altered, moved or added; also while the log is being written.
 //!
-//! In: a directory, and what is known from elsewhere ([`Expect`]). Out: what was proved, or the first place where it
-//! does not hold. Reads a log that is being written, too: head first, then lines.
-//! What it cannot prove, without the cluster's anchor: that whoever holds the node's key file and disk has not rewritten
-//! all of it; and nothing proves lines behind both the last checkpoint and the last anchor.
+//! Without the cluster's anchors it cannot detect a rewrite by someone who holds the node's key. Nothing proves lines
+//! after both the last checkpoint and the last anchor.
 
-mod ends;
-mod fault;
-mod links;
+mod chain;
+mod report;
 mod walk;
 
-pub use fault::{Fault, VerifyError, VerifyFailure};
+pub use report::{Anchor, Expect, LineLocation, VerifyError, VerifyReport};
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
 
-use serde::Serialize;
-
-use super::AuditError;
-use super::line::Hash;
+use super::error::{AuditError, failed};
+use super::files;
+use super::head::{self, HEAD, HeadFile};
+use super::key::{AuditKey, KEY, PUBLIC_KEY, public_text};
 use crate::disk::{Disk, RealDisk};
+use crate::records::Progress;
+use crate::records::files::read_optional;
+use chain::{CLUSTER_WITNESS, Chain, HEAD_WITNESS, rewritten};
+use walk::Walk;
 
-/// A line as the cluster remembers it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Anchor {
-    /// Whose line.
-    pub node: u64,
-    /// The key of that node's checkpoints.
-    pub public_key: [u8; 32],
-    /// Its number.
-    pub sequence: u64,
-    /// Its hash.
-    pub hash: Hash,
-}
-
-/// What is known from elsewhere.
-#[derive(Clone, Debug, Default)]
-pub struct Expect {
-    /// The cluster's anchors; those of other nodes are left alone. `None`: the cluster was not asked.
-    pub anchors: Option<Vec<Anchor>>,
-    /// The key that must have signed.
-    pub public_key: Option<[u8; 32]>,
-    /// The node that must have written the lines; `None`: whoever the first line names.
-    pub node: Option<u64>,
-    /// Its cluster.
-    pub cluster: Option<[u8; 16]>,
-    /// `audit.files-max` of the node: with 0 no file is ever deleted, and no line may say so. `None`: not known.
-    pub files_max: Option<u64>,
-    /// Begin with the first checkpoint at or after this line: for a log whose earlier damage is known.
-    pub from: Option<u64>,
-}
-
-/// Something that is as it should be, and worth knowing.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Notice {
-    /// The file.
-    pub file: PathBuf,
-    /// The line in it, from 1; 0 for the file as a whole.
-    pub line: u64,
-    /// The line's number in the chain.
-    pub seq: Option<u64>,
-    /// In words.
-    pub what: String,
-}
-
-/// What was proved.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct VerifyReport {
-    /// The node that wrote it.
-    pub node: u64,
-    /// Its cluster, hexadecimal.
-    pub cluster: String,
-    /// The key that signed, hexadecimal.
-    pub public_key: String,
-    /// Files read.
-    pub files: u64,
-    /// Lines that hold.
-    pub lines: u64,
-    /// Signed checkpoints among them.
-    pub checkpoints: u64,
-    /// Number of the first line.
-    pub first_seq: u64,
-    /// Number of the last line.
-    pub last_seq: u64,
-    /// Hash of the last line, hexadecimal.
-    pub last_hash: String,
-    /// Time of the first line, milliseconds since 1970.
-    pub first_time_ms: u64,
-    /// Time of the last line, milliseconds since 1970.
-    pub last_time_ms: u64,
-    /// Lines behind the last checkpoint: nothing but the chain itself holds them.
-    pub unsigned: u64,
-    /// The cluster's newest anchor that was found in the chain.
-    pub anchor: Option<u64>,
-    /// What else there is to know; at most [`NOTICES_MAX`].
-    pub notices: Vec<Notice>,
-}
-
-/// Told while it reads: bytes read, bytes in all.
-pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
-
-/// Verifies a directory.
-///
-/// # Errors
-/// [`VerifyError::Broken`] with the place; [`VerifyError::Audit`] when it cannot be read.
+/// Verifies the log in `dir`, up to its first fault. Progress is in bytes.
 pub fn verify(dir: &Path, expect: &Expect, progress: Progress<'_>) -> Result<VerifyReport, VerifyError> {
-    if !dir.is_dir() {
-        return Err(ends::nothing(dir, expect, None));
-    }
-    verify_on(&RealDisk, dir, expect, progress)
+    if dir.is_dir() { verify_on(&RealDisk, dir, expect, progress) } else { no_lines(dir, expect, None) }
 }
 
-/// [`verify`] on another file system.
-///
-/// # Errors
-/// As there.
-pub fn verify_on(
+pub(super) fn verify_on(
     disk: &dyn Disk,
     dir: &Path,
     expect: &Expect,
     progress: Progress<'_>,
 ) -> Result<VerifyReport, VerifyError> {
-    let head = ends::read_head(disk, dir)?;
-    let walked = match walk::walk(disk, dir, expect, head.as_ref(), progress) {
-        Err(VerifyError::Audit(AuditError::Nothing(_))) => return Err(ends::nothing(dir, expect, head.as_ref())),
-        walked => walked?,
-    };
-    ends::check(disk, dir, expect, head.as_ref(), walked)
+    // The head file is read first, because the lines may grow meanwhile.
+    let damaged = |why| LineLocation::of_file(dir.join(HEAD), None).fault(format!("damaged: {why}"));
+    let head_file = head::read(disk, dir)?.or_else(damaged)?;
+    let numbers = files::list(disk, dir)?;
+    let mut chain = Chain::new(expect, head_file);
+    Walk { disk, dir, numbers: &numbers }.feed(&mut chain, progress)?;
+    if chain.head.is_none() {
+        return match expect.from.filter(|_| !numbers.is_empty()) {
+            Some(from) => Err(AuditError::Options(format!("there is no checkpoint at or after line {from}")).into()),
+            None => no_lines(dir, expect, head_file),
+        };
+    }
+    chain.finish()?;
+    check_head_file(dir, &chain)?;
+    check_key_files(disk, dir, &mut chain)?;
+    check_anchors(dir, &mut chain)?;
+    Ok(chain.report)
 }
 
-/// A log of many years stays readable.
-pub const NOTICES_MAX: usize = 1000;
+/// A log without lines is a fault only if somebody remembers some.
+fn no_lines(dir: &Path, expect: &Expect, head: Option<HeadFile>) -> Result<VerifyReport, VerifyError> {
+    let node = expect.node.or(head.map(|head| head.node));
+    let anchors = expect.anchors.iter().flatten().filter(|anchor| Some(anchor.node) == node);
+    let end = LineLocation::of_file(dir.to_owned(), Some(1));
+    match (anchors.map(|anchor| anchor.sequence).max(), head) {
+        (Some(upto), _) => end.fault(cut_off(1, upto, CLUSTER_WITNESS)),
+        (None, Some(head)) => end.fault(cut_off(1, head.seq, HEAD_WITNESS)),
+        (None, None) => Err(AuditError::Nothing(dir.to_owned()).into()),
+    }
+}
+
+fn cut_off(from: u64, upto: u64, witness: &str) -> String {
+    format!("cut off: lines {from} to {upto} are missing at the end; {witness} names line {upto}")
+}
+
+fn check_reaches(chain: &Chain, seq: u64, witness: &str) -> Result<(), VerifyError> {
+    let next = chain.report.last_seq + 1;
+    if seq < next {
+        return Ok(());
+    }
+    LineLocation { line: chain.last.line + 1, ..chain.last.with_seq(Some(next)) }.fault(cut_off(next, seq, witness))
+}
+
+fn key_replaced(found: &str, chain: &Chain) -> String {
+    format!("replaced: it holds the key {found}; the checkpoints are signed with {}", chain.report.public_key)
+}
+
+fn check_head_file(dir: &Path, chain: &Chain) -> Result<(), VerifyError> {
+    let at = |seq| LineLocation::of_file(dir.join(HEAD), Some(seq));
+    let Some(head) = chain.head_file else { return at(chain.report.last_seq).fault("this file is missing") };
+    if Some(head.public_key) != chain.key {
+        return at(head.seq).fault(key_replaced(&hex::encode(head.public_key), chain));
+    }
+    let found = head::owner(head.node, &hex::encode(head.cluster));
+    let expected = head::owner(chain.report.node, &chain.report.cluster);
+    if found != expected {
+        return at(head.seq).fault(format!("foreign: this is the log of {found}, not of {expected}"));
+    }
+    check_reaches(chain, head.seq, HEAD_WITNESS)
+}
+
+/// The key files must hold the key that signed. A copy of the lines may come without them.
+fn check_key_files(disk: &dyn Disk, dir: &Path, chain: &mut Chain) -> Result<(), VerifyError> {
+    let at = |file| LineLocation::of_file(dir.join(file), chain.first.seq);
+    let signer = chain.key.unwrap_or_default();
+    match AuditKey::read(disk, dir) {
+        Ok(Some(key)) if key.public == signer => {}
+        Ok(Some(key)) => return at(KEY).fault(key_replaced(&hex::encode(key.public), chain)),
+        Ok(None) => return at(KEY).fault("damaged: it holds no key"),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            chain.report.notices.push(chain.first.finding(format!("the key file was not compared: {error}")));
+        }
+        Err(error) => return Err(failed("reading the key file")(error).into()),
+    }
+    match read_optional(disk, &dir.join(PUBLIC_KEY)).map_err(failed("reading key.pub"))? {
+        Some(found) if found == public_text(&signer) => {}
+        Some(found) => {
+            let found: String = String::from_utf8_lossy(&found).trim().chars().take(64).collect();
+            return at(PUBLIC_KEY).fault(key_replaced(&found, chain));
+        }
+        None => chain.report.notices.push(chain.first.finding("key.pub was not compared: it is not here")),
+    }
+    Ok(())
+}
+
+/// Judges the anchors that no line was compared with.
+fn check_anchors(dir: &Path, chain: &mut Chain) -> Result<(), VerifyError> {
+    let Some(all) = &chain.expect.anchors else { return Ok(()) };
+    let node = chain.report.node;
+    let nodes: BTreeSet<u64> = all.iter().map(|anchor| anchor.node).collect();
+    let whole_log = LineLocation::of_file(dir.to_owned(), None);
+    if nodes.is_empty() {
+        chain.report.notices.push(whole_log.finding(format!("the cluster holds no anchor of node {node} yet")));
+    } else if !nodes.contains(&node) {
+        let known = nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ");
+        return chain.first.with_seq(None).fault(format!(
+            "foreign: the cluster remembers logs of {known}, and none of node {node} (a node that began just now is \
+             remembered after its audit.anchor-interval)"
+        ));
+    }
+    for (seq, anchor) in std::mem::take(&mut chain.anchors) {
+        check_reaches(chain, seq, CLUSTER_WITNESS)?;
+        if seq >= chain.report.first_seq {
+            // No line has this number: it lies between a failed write and the fresh file.
+            return chain.last.with_seq(Some(seq)).fault(rewritten(CLUSTER_WITNESS, anchor.hash));
+        }
+        let what = format!("the cluster knows line {seq}, which is before the first line that is here");
+        chain.report.notices.push(whole_log.finding(what));
+    }
+    Ok(())
+}

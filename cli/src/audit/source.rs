@@ -1,0 +1,63 @@
+//! Finds audit logs from a data directory, a configuration, or a development cluster.
+
+use crate::records::{CommandResult, usage};
+use crate::run::load;
+use clap::Args;
+use consigner_base::error::one_line;
+use consigner_node::client::Deployment;
+use consigner_storage::audit::Expect;
+use std::path::{Path, PathBuf};
+
+/// Below a data directory.
+const AUDIT: &str = "audit";
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct SourceArgs {
+    /// A node's data directory, or a directory that holds the lines themselves (a copy)
+    #[arg(long, value_name = "DIR", conflicts_with = "config")]
+    pub(super) data_dir: Option<PathBuf>,
+    /// A node's configuration file, which says where they lie
+    #[arg(long, value_name = "FILE")]
+    pub(super) config: Option<PathBuf>,
+}
+
+/// One audit log.
+#[derive(Debug, Default)]
+pub(super) struct Source {
+    /// `node 1` in a development cluster.
+    pub(super) name: Option<String>,
+    pub(super) dir: PathBuf,
+    /// What the flags say about its writer.
+    pub(super) expect: Expect,
+}
+
+impl SourceArgs {
+    /// The log that the flags name, or else those of all nodes in `dev`, a directory of `consigner dev`.
+    pub(super) fn find(&self, dev: Option<&Path>) -> CommandResult<Vec<Source>> {
+        if let Some(dir) = &self.data_dir {
+            let inside = dir.join(AUDIT);
+            return Ok(vec![Source { dir: if inside.is_dir() { inside } else { dir.clone() }, ..Source::default() }]);
+        }
+        if let Some(file) = &self.config {
+            let config = load(file, &[])?.config;
+            let Some(audit) = config.audit else {
+                return Err(usage(format!("{}: audit.enabled is false; this node keeps no audit log", file.display())));
+            };
+            let expect = Expect {
+                node: Some(config.node.id),
+                cluster: Some(config.cluster_id.0),
+                files_max: Some(audit.files_max),
+                ..Expect::default()
+            };
+            return Ok(vec![Source { name: None, dir: audit.dir, expect }]);
+        }
+        let dev = dev.ok_or_else(|| usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`"))?;
+        let deployment = Deployment::read(dev).map_err(|error| usage(one_line(&error)))?;
+        let sources = deployment.nodes.iter().map(|node| Source {
+            name: Some(format!("node {}", node.id)),
+            dir: node.data_dir.join(AUDIT),
+            expect: Expect { node: Some(node.id), ..Expect::default() },
+        });
+        Ok(sources.collect())
+    }
+}

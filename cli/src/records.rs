@@ -1,0 +1,127 @@
+//! What `consigner audit` and `consigner archive` share: time flags, progress, and printing text that others wrote.
+
+use crate::progress::Progress;
+use crate::{Exit, output};
+use consigner_base::error::Error;
+use consigner_base::time;
+use serde::Serialize;
+use std::collections::VecDeque;
+
+/// How a command ends. `Err` is an early end whose reason has been printed.
+pub(crate) type CommandResult<T = Exit> = Result<T, Exit>;
+
+/// Reports a command line that makes no sense.
+pub(crate) fn usage(error: impl std::fmt::Display) -> Exit {
+    output::complain(&error.to_string());
+    Exit::Usage
+}
+
+/// Reports a failure with its causes.
+pub(crate) fn failed(error: impl Into<Error>) -> Exit {
+    output::complain(&error.into().to_string());
+    Exit::Failed
+}
+
+/// Prints a line that may hold text from a caller, or from a file that was tampered with.
+pub(crate) fn print_line(text: &str) {
+    output::line(&escaped(text));
+}
+
+/// Prints a value as JSON if `json` is set, and returns `json`.
+pub(crate) fn printed_json(json: bool, value: &impl Serialize) -> bool {
+    if json {
+        print_json(serde_json::to_string_pretty(value));
+    }
+    json
+}
+
+pub(crate) fn print_json(text: serde_json::Result<String>) {
+    match text {
+        Ok(text) => output::line(&escaped_json(&text)),
+        Err(error) => output::complain(&error.to_string()),
+    }
+}
+
+/// Spells out the characters that could steer a terminal or mislead a reader.
+pub(crate) fn escaped(text: &str) -> String {
+    text.chars().map(|c| if is_invisible(c) { c.escape_unicode().to_string() } else { c.to_string() }).collect()
+}
+
+/// The same for JSON, as `\uXXXX`; the value stays the same.
+pub(crate) fn escaped_json(text: &str) -> String {
+    let is_kept = |c: char| matches!(c, '\n' | '\r' | '\t') || !is_invisible(c);
+    text.chars().map(|c| if is_kept(c) { c.to_string() } else { format!("\\u{:04x}", u32::from(c)) }).collect()
+}
+
+/// Control characters, direction marks (UAX #9), line separators and zero-width characters. All are below U+10000.
+fn is_invisible(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
+        || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}')
+}
+
+/// Shows the progress of a verification, counting in `unit`s of `size`.
+pub(crate) fn verify_progress(unit: &'static str, size: u64) -> impl FnMut(u64, u64) {
+    let mut progress = None;
+    move |done, total| {
+        progress.get_or_insert_with(|| Progress::new("verified", unit, total / size)).reached(done / size)
+    }
+}
+
+/// Appends `item`, and drops the oldest beyond `max`; 0 keeps all.
+pub(crate) fn keep_newest<T>(items: &mut VecDeque<T>, item: T, max: usize) {
+    items.push_back(item);
+    if max > 0 && items.len() > max {
+        items.pop_front();
+    }
+}
+
+/// Parses a time or an age such as `2h` into milliseconds since 1970.
+pub(crate) fn time_or_age(text: &str) -> Result<u64, &'static str> {
+    let time = time::parse(text).or_else(|| Some(time::now_ms().saturating_sub(age_ms(text)?)));
+    time.ok_or("a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d) is expected")
+}
+
+fn age_ms(text: &str) -> Option<u64> {
+    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let seconds = match unit {
+        "s" => 1,
+        "m" | "min" => 60,
+        "h" => 3600,
+        "d" => 24 * 3600,
+        _ => return None,
+    };
+    Some(count.parse::<u64>().ok()?.saturating_mul(seconds * 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_and_durations_are_understood() {
+        assert_eq!(time_or_age("2026-01-01"), Ok(1_767_225_600_000));
+        assert_eq!(time_or_age("2025-12-31T23:00:00Z"), Ok(1_767_222_000_000));
+        assert_eq!(time_or_age("999999999999d"), Ok(0));
+        for (text, age) in
+            [("90s", 90_000), ("15min", 900_000), ("15m", 900_000), ("2h", 7_200_000), ("7d", 604_800_000)]
+        {
+            let before = time::now_ms();
+            let parsed = time_or_age(text).unwrap();
+            assert!((before..=time::now_ms()).contains(&(parsed + age)), "{text}");
+        }
+        for wrong in ["", "h", "2 h", "yesterday", "2026-01-32", "99999999999999999999d"] {
+            assert!(time_or_age(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn nothing_that_a_caller_wrote_steers_the_reader() {
+        let evil = "a\u{1b}[31m\u{9b}2J\u{202e}b\u{2066}c\u{7f}é";
+        assert_eq!(escaped(evil), "a\\u{1b}[31m\\u{9b}2J\\u{202e}b\\u{2066}c\\u{7f}é");
+        let json = serde_json::to_string(evil).unwrap();
+        let shown = escaped_json(&json);
+        assert_eq!(shown, "\"a\\u001b[31m\\u009b2J\\u202eb\\u2066c\\u007fé\"");
+        assert_eq!(serde_json::from_str::<String>(&shown).unwrap(), evil);
+    }
+}

@@ -1,0 +1,82 @@
+//! Reads lines back without verifying the chain.
+
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+
+use super::error::AuditError;
+use super::files::{self, LineReader};
+use super::line::{CheckpointCause, Hash};
+use crate::disk::{Disk, RealDisk};
+
+/// An entry carries the time of its event, which may lie before the line ahead of it; and clocks get adjusted.
+const CLOCK_SLACK_MS: u64 = 60_000;
+
+/// The result of looking for a line by its number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Lookup {
+    /// It is here, with this hash.
+    Here(Hash),
+    /// It lies before the oldest file that is kept, or before a recorded break of the chain.
+    Behind,
+    /// It should be here and is not.
+    Missing,
+}
+
+/// Passes each line to `take`, parsed and as text, oldest first. Files that end before `since_ms` are skipped.
+///
+/// Returns how many lines were withheld because they are unreadable or do not match their own hash.
+pub fn read_lines<T: DeserializeOwned>(
+    dir: &Path,
+    since_ms: Option<u64>,
+    mut take: impl FnMut(T, &str),
+) -> Result<u64, AuditError> {
+    let numbers = if dir.is_dir() { files::list(&RealDisk, dir)? } else { Vec::new() };
+    if numbers.is_empty() {
+        return Err(AuditError::Nothing(dir.to_owned()));
+    }
+    let mut numbers = numbers.as_slice();
+    while let (Some(since), [_, second, ..]) = (since_ms, numbers) {
+        let first = files::first_line(&RealDisk, dir, *second)?;
+        let starts = first.and_then(|raw| Some(raw.parse().ok()?.fields.time_ms));
+        if starts.is_none_or(|starts| starts.saturating_add(CLOCK_SLACK_MS) > since) {
+            break;
+        }
+        numbers = &numbers[1..];
+    }
+    let mut withheld = 0;
+    for number in numbers {
+        for raw in LineReader::open(&RealDisk, dir, *number)? {
+            match raw?.parse().map(|record| (serde_json::from_str(record.text), record.text)) {
+                Ok((Ok(line), text)) => take(line, text),
+                Ok((Err(_), _)) | Err(_) => withheld += 1,
+            }
+        }
+    }
+    Ok(withheld)
+}
+
+/// Looks for the line `sequence`, from the newest file backwards.
+pub(super) fn find(disk: &dyn Disk, dir: &Path, sequence: u64) -> Result<Lookup, AuditError> {
+    let numbers = files::list(disk, dir)?;
+    let mut is_deleted = numbers.first().is_some_and(|oldest| *oldest > 1);
+    for number in numbers.into_iter().rev() {
+        for raw in LineReader::open(disk, dir, number)? {
+            let raw = raw?;
+            if raw.claimed_seq() == Some(sequence) {
+                return Ok(raw.parse().map_or(Lookup::Missing, |record| Lookup::Here(record.hash)));
+            }
+            if raw.number > 1 {
+                continue;
+            }
+            if raw.claimed_seq() > Some(sequence) {
+                if raw.parse().is_ok_and(|record| record.fields.why == Some(CheckpointCause::Break)) {
+                    return Ok(Lookup::Behind);
+                }
+                break;
+            }
+            is_deleted = false;
+        }
+    }
+    Ok(if is_deleted { Lookup::Behind } else { Lookup::Missing })
+}

@@ -1,0 +1,122 @@
+//! The input and the result of a verification.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::audit::error::AuditError;
+use crate::records::Finding;
+
+/// A line as the cluster remembers it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Anchor {
+    /// The node that wrote it.
+    pub node: u64,
+    /// The key of that node's checkpoints.
+    pub public_key: [u8; 32],
+    /// Its number.
+    pub sequence: u64,
+    /// Its hash.
+    pub hash: [u8; 32],
+}
+
+/// What is known about a log from elsewhere; `None` where nothing is.
+#[derive(Clone, Debug, Default)]
+pub struct Expect {
+    /// The cluster's anchors, of all nodes.
+    pub anchors: Option<Vec<Anchor>>,
+    /// The key that must have signed.
+    pub public_key: Option<[u8; 32]>,
+    /// The node that must have written the lines.
+    pub node: Option<u64>,
+    /// Its cluster.
+    pub cluster: Option<[u8; 16]>,
+    /// Its `audit.files-max`: with 0 no line may say that a file was deleted.
+    pub files_max: Option<u64>,
+    /// Start at the first checkpoint at or after this line, to get past known damage.
+    pub from: Option<u64>,
+}
+
+/// What was verified.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct VerifyReport {
+    /// The node that wrote the log.
+    pub node: u64,
+    /// Its cluster, hexadecimal.
+    pub cluster: String,
+    /// The key that signed, hexadecimal.
+    pub public_key: String,
+    /// Files read.
+    pub files: u64,
+    /// Lines verified.
+    pub lines: u64,
+    /// Signed checkpoints among them.
+    pub checkpoints: u64,
+    /// Number of the first line.
+    pub first_seq: u64,
+    /// Number of the last line.
+    pub last_seq: u64,
+    /// Hash of the last line, hexadecimal.
+    pub last_hash: String,
+    /// Time of the first line, milliseconds since 1970.
+    pub first_time_ms: u64,
+    /// Time of the last line.
+    pub last_time_ms: u64,
+    /// Lines after the last checkpoint: only the chain protects them.
+    pub unsigned: u64,
+    /// The newest anchor that was found in the chain.
+    pub anchor: Option<u64>,
+    /// What is in order but worth knowing.
+    pub notices: Vec<Finding<LineLocation>>,
+}
+
+/// Why a log could not be verified.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// The first fault in it.
+    #[error("{0}")]
+    Broken(Finding<LineLocation>),
+    /// It could not be read.
+    #[error(transparent)]
+    Audit(#[from] AuditError),
+}
+
+/// A position in an audit directory.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct LineLocation {
+    /// The file.
+    pub file: PathBuf,
+    /// The line in it, from 1; 0 for the whole file.
+    pub line: u64,
+    /// The line's number in the chain, if known.
+    pub seq: Option<u64>,
+}
+
+impl LineLocation {
+    pub(super) fn of_file(file: PathBuf, seq: Option<u64>) -> Self {
+        Self { file, line: 0, seq }
+    }
+
+    pub(super) fn with_seq(&self, seq: Option<u64>) -> Self {
+        Self { seq, ..self.clone() }
+    }
+
+    pub(super) fn finding(&self, what: impl Into<String>) -> Finding<Self> {
+        Finding { location: self.clone(), what: what.into() }
+    }
+
+    pub(super) fn fault<T>(&self, what: impl Into<String>) -> Result<T, VerifyError> {
+        Err(VerifyError::Broken(self.finding(what)))
+    }
+}
+
+impl fmt::Display for LineLocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.file.display())?;
+        if self.line > 0 {
+            write!(f, " line {}", self.line)?;
+        }
+        self.seq.map_or(Ok(()), |seq| write!(f, " (seq {seq})"))
+    }
+}
