@@ -58,7 +58,7 @@ fn main() {
     while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, index).expect("spilled").rows > 0 {}
     let spilling = started.elapsed().as_secs_f64();
     let started = Instant::now();
-    let report = verify_segments(&home.path().join("archive"), &lineage, &mut |_| {}).expect("verified");
+    let report = verify_segments(&home.path().join("archive"), &lineage, &mut |_, _| {}).expect("verified");
     println!(
         "{validators} validators, {epochs} epochs: {:.0} bytes per attestation in the store, {:.0} in segments ({:.2}); \
          spilled {:.0}, verified {:.0} per second; complete: {}",

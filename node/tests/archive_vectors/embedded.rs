@@ -52,7 +52,7 @@ fn read(segments: &Path) -> Vec<ArchiveRow> {
 fn assert_chain(segments: &Path, rows: &[ArchiveRow]) {
     let mut mark = ArchiveMark::begin(&CLUSTER);
     rows.iter().for_each(|row| mark.add(row));
-    let report = verify_segments(segments, &CLUSTER, &mut |_| {}).unwrap();
+    let report = verify_segments(segments, &CLUSTER, &mut |_, _| {}).unwrap();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!((report.mark.rows, report.mark.chain), (mark.rows, mark.chain), "{report:?}");
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 pub const FINDINGS_MAX: usize = 1000;
 
 /// Called during a verification with the work done and the total.
-pub type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
+pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
 /// A fault or a notice, and where it is.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

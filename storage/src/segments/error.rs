@@ -51,6 +51,13 @@ pub enum SegmentError {
     },
 }
 
+impl SegmentError {
+    /// Whether the file is gone: a running node removes old segments while others read.
+    pub(super) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+    }
+}
+
 /// A file, or a part of one, that is not what was written. The file is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentFault {

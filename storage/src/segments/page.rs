@@ -1,14 +1,12 @@
-//! Some rows, in log order, put together from several places that may overlap: each index once.
-//!
-//! In: rows of segments and of the store. Out: the first of them, bounded in number and bytes. Where two places differ
-//! the page ends: nobody can say which of them is right. Deliberately absent: what is missing in between.
+//! Merges rows from sources that may overlap into a bounded page. The page ends where two sources disagree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::SegmentError;
+use super::format::Row;
+use super::ranges::Ranges;
 use super::segment::Segment;
-use super::{Ranges, Row};
 use crate::disk::Disk;
 
 /// Rows of the entries after one index.
@@ -71,27 +69,21 @@ impl Page {
         self.bytes = self.rows.values().map(Vec::len).sum();
     }
 
-    /// Adds what segments have, whatever overlaps; they are in the order of their begin.
+    /// Adds the rows of segments, which must be in log order.
     pub(crate) fn read(&mut self, disk: &dyn Disk, segments: &[Arc<Segment>]) -> Result<(), SegmentError> {
-        for segment in segments {
+        let after = self.after;
+        for segment in segments.iter().filter(|segment| segment.info.upto > after) {
             if segment.info.after >= self.bound {
-                return Ok(());
+                break;
             }
-            if segment.info.upto > self.after {
-                self.read_one(disk, segment)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn read_one(&mut self, disk: &dyn Disk, segment: &Segment) -> Result<(), SegmentError> {
-        let file = segment.file(disk)?;
-        for block in segment.blocks_after(self.after) {
-            if segment.block_first(block) > self.bound {
-                return Ok(());
-            }
-            for (index, row) in segment.read_block(&*file, block)?.unwrap_or_default() {
-                self.add(index, row);
+            let file = segment.file(disk)?;
+            for block in segment.blocks_after(after) {
+                if segment.block_first(block) > self.bound {
+                    break;
+                }
+                for (index, row) in segment.read_block(&*file, block)?.unwrap_or_default() {
+                    self.add(index, row);
+                }
             }
         }
         Ok(())
@@ -103,10 +95,7 @@ impl Page {
         self.drop_behind();
     }
 
-    /// The rows, in log order.
-    ///
-    /// # Errors
-    /// The first of them stands there twice, differently.
+    /// The rows, in log order. Fails if the sources disagree about the very first.
     pub(crate) fn finish(self) -> Result<Vec<Row>, SegmentError> {
         match self.conflict {
             Some(index) if self.rows.is_empty() && self.bound == index - 1 => Err(SegmentError::Conflict(index)),

@@ -1,9 +1,7 @@
-//! Which log indexes are covered: disjoint ranges `(after, upto]`, because an entry without a change leaves no row.
-//!
-//! In: ranges. Out: their union, what is left of it, the gaps in it. Deliberately absent: the rows themselves.
+//! Sets of log indexes. Coverage is kept apart from rows, because an entry without a change leaves no row.
 
 /// Log indexes, as ranges `(after, upto]` that neither touch nor overlap, in order.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize)]
 pub struct Ranges(Vec<(u64, u64)>);
 
 impl Ranges {
@@ -90,7 +88,6 @@ impl Ranges {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeSet;

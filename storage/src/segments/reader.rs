@@ -1,11 +1,5 @@
-//! Reads an archive of segments from outside: beside a running node, or without any.
-//!
-//! In: a directory and whose it should be. Out: its rows in log order, each once; a file that is damaged comes in
-//! between as an error, and the rows behind it follow. Nothing is written. Deliberately absent: the newest rows, which
-//! lie in the state store until they are spilled.
+//! Reads the rows of a directory of segments in log order, each once. Writes nothing, so it works beside a running node.
 
-use std::collections::VecDeque;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,83 +7,70 @@ use consigner_rules::primitives::ClusterId;
 
 use super::catalog::Catalog;
 use super::error::{SegmentError, SegmentFault};
+use super::format::Row;
 use super::page::Page;
-use super::segment::SegmentInfo;
-use super::{Ranges, Row};
+use super::ranges::Ranges;
 use crate::disk::{Disk, RealDisk};
 
-/// The rows of the segments in a directory.
+const PAGE_ROWS: usize = 4096;
+
+/// Attempts at one page while segments disappear; a node removes a few a day.
+const ATTEMPTS: usize = 100;
+
+/// The rows of the segments in a directory. Damaged parts are skipped: check [`Self::faults`] at the end.
 pub struct SegmentReader {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     lineage: ClusterId,
     catalog: Catalog,
-    after: u64,
-    rows: VecDeque<Row>,
-    told: Vec<SegmentFault>,
-    is_done: bool,
+    /// The last index that was read; `None` after an error.
+    after: Option<u64>,
+    page: std::vec::IntoIter<Row>,
+    /// Faults found before the directory was last listed.
+    earlier_faults: Vec<SegmentFault>,
 }
 
 impl SegmentReader {
-    /// Looks through `dir`, which is `archive` in a data directory; files of other clusters than `lineage` are faults.
-    ///
-    /// # Errors
-    /// The directory cannot be listed.
+    /// Lists `dir`. Files of other clusters are faults.
     pub fn open(dir: &Path, lineage: &ClusterId) -> Result<Self, SegmentError> {
         Self::open_on(Arc::new(RealDisk), dir, lineage)
     }
 
     pub(super) fn open_on(disk: Arc<dyn Disk>, dir: &Path, lineage: &ClusterId) -> Result<Self, SegmentError> {
         let catalog = Catalog::read(&*disk, dir, lineage)?;
-        let (dir, lineage) = (dir.to_path_buf(), *lineage);
-        Ok(Self { disk, dir, lineage, catalog, after: 0, rows: VecDeque::new(), told: Vec::new(), is_done: false })
+        let page = Vec::new().into_iter();
+        Ok(Self { disk, dir: dir.to_owned(), lineage: *lineage, catalog, after: Some(0), page, earlier_faults: vec![] })
     }
 
-    /// Begins behind log index `after`.
-    #[must_use]
-    pub fn after(mut self, after: u64) -> Self {
-        self.after = after;
-        self
+    /// How many entries with a row the segments hold.
+    pub fn entries(&self) -> u64 {
+        self.catalog.segments.iter().map(|segment| segment.info.entries).sum()
     }
 
-    /// The segments, in log order.
-    pub fn segments(&self) -> impl Iterator<Item = &SegmentInfo> {
-        self.catalog.segments.iter().map(|segment| &segment.info)
-    }
-
-    /// What is wrong, as far as it was read.
-    #[must_use]
+    /// The damage found so far.
     pub fn faults(&self) -> Vec<SegmentFault> {
-        self.catalog.all_faults()
+        let newer = self.catalog.all_faults().into_iter().filter(|fault| !self.earlier_faults.contains(fault));
+        self.earlier_faults.iter().cloned().chain(newer).collect()
     }
 
-    /// The entries whose rows are missing between what was removed on purpose and the end of the last segment.
-    #[must_use]
+    /// The entries that are missing between the base and the end of the last segment.
     pub fn holes(&self) -> Ranges {
-        let coverage = self.catalog.coverage();
         let end = self.catalog.segments.iter().map(|segment| segment.info.upto).max().unwrap_or(0);
-        coverage.gaps(self.catalog.floor(), end)
+        self.catalog.coverage().gaps(self.catalog.floor(), end)
     }
 
-    fn fill(&mut self) -> Result<(), SegmentError> {
-        for _ in 0..RETRIES {
-            let mut page = Page::new(self.after, u64::MAX, PAGE_ROWS);
+    fn read_page(&mut self, after: u64) -> Result<Vec<Row>, SegmentError> {
+        for _ in 0..ATTEMPTS {
+            let mut page = Page::new(after, u64::MAX, PAGE_ROWS);
             match page.read(&*self.disk, &self.catalog.segments) {
-                Ok(()) => {}
-                // The running node removed it: what it held is in the archive elsewhere, or too old to be kept.
-                Err(SegmentError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                Err(error) if error.is_not_found() => {
+                    self.earlier_faults = self.faults();
                     self.catalog = Catalog::read(&*self.disk, &self.dir, &self.lineage)?;
-                    continue;
                 }
-                Err(error) => return Err(error),
+                read => return read.and_then(|()| page.finish()),
             }
-            self.rows = page.finish()?.into();
-            self.is_done = self.rows.is_empty();
-            self.after = self.rows.back().map_or(self.after, |(index, _)| *index);
-            return Ok(());
         }
-        self.is_done = true;
-        Ok(())
+        Ok(Vec::new())
     }
 }
 
@@ -97,22 +78,14 @@ impl Iterator for SegmentReader {
     type Item = Result<Row, SegmentError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.rows.is_empty()
-            && !self.is_done
-            && let Err(error) = self.fill()
-        {
-            self.is_done = true;
-            return Some(Err(error));
+        if self.page.len() == 0 {
+            let after = self.after.take()?;
+            match self.read_page(after) {
+                Ok(rows) => self.page = rows.into_iter(),
+                Err(error) => return Some(Err(error)),
+            }
+            self.after = self.page.as_slice().last().map(|(index, _)| *index);
         }
-        if let Some(fault) = self.catalog.all_faults().into_iter().find(|fault| !self.told.contains(fault)) {
-            self.told.push(fault.clone());
-            return Some(Err(SegmentError::Fault(fault)));
-        }
-        self.rows.pop_front().map(Ok)
+        self.page.next().map(Ok)
     }
 }
-
-/// Rows read at once.
-const PAGE_ROWS: usize = 4096;
-/// Each time a segment went away between looking and reading; a node removes a few a day.
-const RETRIES: usize = 100;

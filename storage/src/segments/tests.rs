@@ -1,7 +1,5 @@
 //! Bytes that must not change, bytes that lie, and reading from outside.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +7,7 @@ use consigner_rules::archive::ArchiveMark;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, codec};
 
-use super::format::{BLOCK_HEADER, BLOCK_PLAIN_MAX, BlockHeader, Header};
+use super::format::{BLOCK_HEADER, BLOCK_PLAIN_MAX, BlockHeader, Extent, Header};
 use super::*;
 use crate::disk::{self, Disk, SimDisk};
 
@@ -40,36 +38,29 @@ fn reader(sim: &SimDisk) -> SegmentReader {
 }
 
 #[test]
-fn rows_are_read_from_outside_and_faults_come_in_between() {
+fn rows_are_read_from_outside_and_damage_is_reported() {
     let sim = sim();
     let mut mark = ArchiveMark::begin(&LINEAGE);
     for (after, upto) in [(0, 10), (10, 20), (25, 30)] {
         mark = write(&sim, mark, after, upto);
     }
-    let rows: Vec<Row> = reader(&sim).after(5).map(Result::unwrap).collect();
-    assert_eq!(rows.iter().map(|(index, _)| *index).collect::<Vec<_>>(), (6..=20).chain(26..=30).collect::<Vec<_>>());
+    let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
+    assert_eq!(rows.iter().map(|(index, _)| *index).collect::<Vec<_>>(), (1..=20).chain(26..=30).collect::<Vec<_>>());
     assert!(rows.iter().all(|(index, found)| *found == row(*index)));
     assert_eq!(reader(&sim).holes().as_slice(), [(20, 25)]);
-    assert_eq!(reader(&sim).segments().count(), 3);
+    assert_eq!(reader(&sim).entries(), 25);
     let mut seen = Vec::new();
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |progress| seen.push(progress)).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |done, total| seen.push((done, total))).unwrap();
     assert_eq!((report.mark, report.holes.as_slice(), report.damaged.len()), (mark, &[(20, 25)][..], 0));
-    assert!(seen.last().is_some_and(|last| last.bytes <= last.of && last.bytes > 0));
+    assert!(seen.last().is_some_and(|(done, total)| done <= total && *done > 0));
 
     let path = Path::new(DIR).join("00000000000000000010-00000000000000000020.seg");
     sim.corrupt(&path, |bytes| bytes[200] ^= 1).unwrap();
     let mut reader = reader(&sim);
-    let (mut rows, mut faults) = (0, Vec::new());
-    for item in reader.by_ref() {
-        match item {
-            Ok(_) => rows += 1,
-            Err(SegmentError::Fault(fault)) => faults.push(fault),
-            Err(error) => panic!("{error}"),
-        }
-    }
+    let rows = reader.by_ref().map(Result::unwrap).count();
+    let faults = reader.faults();
     assert_eq!((rows, faults.len()), (15, 1), "{faults:?}");
     assert_eq!((faults[0].after, faults[0].upto), (10, 20));
-    assert_eq!(reader.faults(), faults);
 }
 
 /// Two files that each check, but hold different rows of the same entry.
@@ -81,7 +72,7 @@ fn files_that_contradict_each_other_are_named() {
     let mut writer = SegmentWriter::begin(&sim, Path::new(DIR), LINEAGE, begin, 5).unwrap();
     writer.add(8, &row(80)).unwrap();
     writer.finish(12).unwrap();
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_| {}).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
     assert!(report.damaged.iter().any(|fault| fault.why.contains("log index 8")), "{report:?}");
     let error = reader(&sim).find_map(Result::err);
     assert!(matches!(error, Some(SegmentError::Conflict(8))), "{error:?}");
@@ -94,7 +85,7 @@ fn a_file_that_does_not_continue_the_one_before_is_named() {
     write(&sim, ArchiveMark::begin(&LINEAGE), 0, 10);
     let other = ArchiveMark { index: 10, ..ArchiveMark::begin(&LINEAGE) };
     write(&sim, other, 10, 20);
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_| {}).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
     assert!(report.damaged.iter().any(|fault| fault.why.contains("does not continue")), "{report:?}");
 }
 
@@ -115,15 +106,8 @@ fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
 fn a_bomb_is_not_unpacked() {
     let header = Header { lineage: LINEAGE, before: ArchiveMark::begin(&LINEAGE), gap_from: 0 };
     let content = zstd::bulk::compress(&vec![0; 64 * 1024 * 1024], 3).unwrap();
-    let compressed = u32::try_from(content.len()).unwrap();
-    let block = |plain: usize| BlockHeader {
-        compressed,
-        plain: u32::try_from(plain).unwrap(),
-        entries: 1,
-        first: 1,
-        last: 1,
-        number: 0,
-    };
+    let extent = Extent { first: 1, last: 1, entries: 1 };
+    let block = |plain| BlockHeader { compressed: content.len(), plain, extent, number: 0 };
     let honest = block(64 * 1024 * 1024).encode(&header, &content);
     let refused = BlockHeader::decode(&honest).unwrap_err();
     assert!(refused.contains("67108864"), "{refused}");
@@ -146,7 +130,7 @@ fn no_changed_byte_goes_unnoticed() {
             bytes[at] ^= 0x20;
         })
         .unwrap();
-        let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_| {}).unwrap();
+        let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
         assert!(!report.damaged.is_empty(), "byte {at} of {}", good.len());
         let rows = reader(&sim).filter_map(Result::ok);
         assert!({ rows }.all(|(index, found)| found == row(index)), "byte {at}");
@@ -178,7 +162,7 @@ fn format_1_is_pinned() {
     disk::write_file_durably(&sim, &path, &pinned).unwrap();
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
     assert_eq!(rows, [(7, row(7)), (8, row(8))]);
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_| {}).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
     assert_eq!((report.damaged.len(), report.holes.as_slice(), report.mark.index), (0, &[(0, 5)][..], 9), "{report:?}");
 }
 

@@ -74,7 +74,7 @@ impl Bench {
     }
 
     fn verify(&self) -> SegmentsReport {
-        verify_on(&self.sim, Path::new(DIR), &LINEAGE, &mut |_| {}).unwrap()
+        verify_on(&self.sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap()
     }
 
     /// Paths of the segments, oldest first.
