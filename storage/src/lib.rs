@@ -10,6 +10,7 @@ pub mod archive;
 /// Without `postgres`: what the rows say, for those that lie in segments.
 #[cfg(not(feature = "postgres"))]
 pub mod archive {
+    pub mod filter;
     pub mod project;
     mod text;
 }

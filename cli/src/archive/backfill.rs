@@ -1,8 +1,8 @@
 //! `consigner archive backfill`: has the leader do now what it does by itself for a database that lost rows.
 
-use super::printed_json;
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::records::{CommandResult, failed, printed_json};
+use crate::{Exit, output};
 use clap::Args;
 use consigner_api::Backfilled;
 use consigner_api::client::archive;
@@ -29,20 +29,13 @@ that wait. A gap stays a gap: status, verify and export name it.
 Name all nodes: the leader does it. Exit codes: 0 done, 1 failed (also: a member is waited for), 2 usage, 3 done, and a
 gap was written.";
 
-pub(super) async fn main(args: &BackfillArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let done = match archive::backfill(&client, args.accept_gap).await {
-        Ok(done) => done,
-        Err(error) => return fail(&error),
-    };
-    let exit = if done.gaps.is_empty() { Exit::Done } else { Exit::Partly };
+pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
+    let client = args.access.admin().map_err(|error| error.report())?;
+    let done = archive::backfill(&client, args.accept_gap).await.map_err(failed)?;
     if !printed_json(args.access.json, &json!({"complete": done.gaps.is_empty(), "done": done})) {
         print(&done);
     }
-    exit
+    Ok(if done.gaps.is_empty() { Exit::Done } else { Exit::Partly })
 }
 
 fn print(done: &Backfilled) {
@@ -57,8 +50,8 @@ fn print(done: &Backfilled) {
     ));
     for part in &done.given {
         let nodes: Vec<String> = part.nodes.iter().map(ToString::to_string).collect();
-        let (first, last, rows) = (part.after.saturating_add(1), part.upto, part.rows);
-        output::line(&format!("{rows} rows of the log indexes {first} to {last} came from node {}", nodes.join(", ")));
+        let range = format!("{} to {}", part.after.saturating_add(1), part.upto);
+        output::line(&format!("{} rows of the log indexes {range} came from node {}", part.rows, nodes.join(", ")));
     }
     for (node, why) in &done.unheard {
         output::line(&format!("node {node} was not heard, and may have rows of the gaps: {why}"));

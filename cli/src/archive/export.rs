@@ -1,20 +1,19 @@
-//! `consigner archive export`: every block and attestation as an interchange (EIP-3076), straight out of the archive.
+//! `consigner archive export`: every block and attestation of an archive as an interchange file (EIP-3076).
 //!
-//! In: rows in log order, of one cluster or of those that followed each other. Out: a file, written as it comes, in
-//! bounded memory; a validator is listed again when the records that are gathered at one time do not hold all of its own.
-//! What stands for rows that are not there is added last, where nothing that was written covers it.
+//! The file is streamed in bounded memory, so a validator may be listed more than once. Maxima that stand in for missing
+//! rows come last.
 
+use super::local::{Tail, read_rows};
 use super::maxima::Maxima;
-use super::place::{Segments, Source, SourceArgs};
-use super::segments::{Read, ReadError, Tail};
-use super::{printed_json, segments};
+use super::source::{LocalArchive, Source, SourceArgs};
 use crate::history::{KeysArgs, Sink};
-use crate::{Exit, fail, output};
+use crate::records::{CommandResult, failed, printed_json, usage};
+use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::records::Which;
 use consigner_api::wire::File;
-use consigner_base::error::one_line;
-use consigner_base::time;
+use consigner_base::error::{Context as _, Result, one_line};
+use consigner_base::time::format_ms;
 use consigner_raft::restore;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::interchange::{Interchange, add_change, add_history};
@@ -22,7 +21,6 @@ use consigner_rules::{Change, PublicKey, Root};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
 
 /// Records gathered before they are written: some 60 MB in memory.
 const GATHERED_MAX: usize = 250_000;
@@ -57,98 +55,69 @@ running node, only rows can be read.
 Exit codes: 0 the file covers everything that was signed until the time that is named, 1 failed, 2 usage, 3 done, but
 something is missing (it is named; where the archive knows what each validator had signed at most, the file has that).";
 
-/// Why there is no file.
-#[derive(Debug, thiserror::Error)]
-enum ExportError {
-    #[cfg(feature = "postgres")]
-    #[error(transparent)]
-    Database(#[from] super::database::DatabaseError),
-    #[error(transparent)]
-    Segments(#[from] ReadError),
-    #[error("the file cannot be written")]
-    Write(#[from] std::io::Error),
-    #[error("a part of the interchange is not understood")]
-    Part(#[from] serde_json::Error),
-    #[error(
-        "the segments do not say of which chain they are: give --genesis-validators-root (for a running chain: `curl \
-         BEACON-NODE/eth/v1/beacon/genesis`)"
-    )]
-    NoRoot,
-}
+const NO_ROOT: &str = "the segments do not name their chain: give --genesis-validators-root (for a running chain: `curl \
+    BEACON-NODE/eth/v1/beacon/genesis`)";
+const UNWRITABLE: &str = "the file cannot be written";
 
-/// A file on its way.
+/// The validators to export; `None` for all.
+type Selection = Option<BTreeSet<PublicKey>>;
+
 struct Export {
     sink: Sink,
-    only: Option<BTreeSet<PublicKey>>,
-    waiting: Interchange,
+    only: Selection,
     root: Root,
+    /// Records that are not written yet, and how many they are.
+    waiting: Interchange,
     count: usize,
     written: u64,
     known: Maxima,
-}
-
-/// What came of it.
-struct Exported {
-    validators: usize,
-    records: u64,
+    /// What the file does not cover.
     missing: Vec<String>,
     /// Until when it is known what was signed.
     notes: Vec<String>,
 }
 
-pub(super) async fn main(args: &ExportArgs) -> Exit {
-    let source = match args.source.find() {
-        Ok(source) => source,
-        Err(exit) => return exit,
+pub(super) async fn main(args: &ExportArgs) -> CommandResult {
+    let source = args.source.find()?;
+    let only = match args.keys.which().map_err(usage)? {
+        Which::All => None,
+        Which::These(keys) => Some(keys.into_iter().collect()),
     };
-    let only = match args.keys.which() {
-        Ok(Which::All) => None,
-        Ok(Which::These(keys)) => Some(keys.into_iter().collect()),
-        Err(complaint) => {
-            output::complain(&complaint);
-            return Exit::Usage;
-        }
-    };
-    let exported = match source {
+    let mut export = match source {
         #[cfg(feature = "postgres")]
-        Source::Database(database) => of_database(args, &database, only).await,
-        Source::Segments(segments) => of_segments(args, &segments, only),
+        Source::Database(config) => export_database(args, &config, only).await.map_err(failed)?,
+        Source::Local(archive) => export_local(args, &archive, only).map_err(failed)?,
     };
-    match exported {
-        Ok(exported) => told(args, &exported),
-        Err(error) => fail(&error),
-    }
-}
-
-fn told(args: &ExportArgs, exported: &Exported) -> Exit {
-    for told in exported.notes.iter().chain(&exported.missing) {
-        output::complain(told);
-    }
-    let complete = exported.missing.is_empty();
+    export.write().map_err(failed)?;
+    let Export { sink, known, written: records, missing, notes, .. } = export;
+    sink.finish().context(UNWRITABLE).map_err(failed)?;
+    notes.iter().chain(&missing).for_each(|text| output::complain(text));
+    let complete = missing.is_empty();
     if let Some(file) = &args.to {
-        let (validators, records) = (exported.validators, exported.records);
+        let validators = known.len();
         let report = json!({"file": file, "validators": validators, "records": records, "complete": complete,
-            "missing": exported.missing, "notes": exported.notes});
+            "missing": missing, "notes": notes});
         if !printed_json(args.json, &report) {
             output::line(&format!("{}: {records} records of {validators} validators", file.display()));
         }
     }
-    if complete { Exit::Done } else { Exit::Partly }
+    Ok(if complete { Exit::Done } else { Exit::Partly })
 }
 
 impl Export {
-    fn new(args: &ExportArgs, root: Root, only: Option<BTreeSet<PublicKey>>) -> Result<Self, ExportError> {
+    fn new(args: &ExportArgs, root: Root, only: Selection) -> Result<Self> {
         let waiting = Interchange::new(root);
         let empty: File = serde_json::from_str(&waiting.to_json())?;
-        let sink = Sink::new(args.to.as_deref(), &empty.metadata)?;
-        Ok(Self { sink, only, waiting, root, count: 0, written: 0, known: Maxima::default() })
+        let sink = Sink::new(args.to.as_deref(), &empty.metadata).context(UNWRITABLE)?;
+        let known = Maxima::default();
+        Ok(Self { sink, only, root, waiting, count: 0, written: 0, known, missing: Vec::new(), notes: Vec::new() })
     }
 
     fn wants(&self, key: &PublicKey) -> bool {
         self.only.as_ref().is_none_or(|only| only.contains(key))
     }
 
-    fn change(&mut self, change: &Change) -> Result<(), ExportError> {
+    fn change(&mut self, change: &Change) -> Result<()> {
         let mut whose = change.signed().map(|signed| signed.public_key);
         if let Change::HistoryMerged(HistoryImport { public_key, .. }) | Change::KeyAdded(public_key) = change {
             whose = Some(*public_key);
@@ -161,8 +130,8 @@ impl Export {
         if self.count > GATHERED_MAX { self.write() } else { Ok(()) }
     }
 
-    /// Adds what stands for rows that are not there, where it says more than what is.
-    fn cover(&mut self, history: &HistoryImport) -> Result<(), ExportError> {
+    /// Adds the maxima of a history, where they are above everything exported so far.
+    fn cover(&mut self, history: &HistoryImport) -> Result<()> {
         if !self.wants(&history.public_key) {
             return Ok(());
         }
@@ -170,7 +139,7 @@ impl Export {
         let is_news = |votes: &ImportedAttestation| {
             Some(votes.max_source_epoch) > source || Some(votes.max_target_epoch) > target
         };
-        // Some signers take no second record of a slot or target.
+        // Some signers reject a second record for a slot or target.
         let missing = HistoryImport {
             public_key: history.public_key,
             block: history.block.filter(|block| Some(block.slot) > slot),
@@ -181,24 +150,17 @@ impl Export {
         if self.count > GATHERED_MAX { self.write() } else { Ok(()) }
     }
 
-    fn write(&mut self) -> Result<(), ExportError> {
+    fn write(&mut self) -> Result<()> {
         let part = std::mem::replace(&mut self.waiting, Interchange::new(self.root));
         let file: File = serde_json::from_str(&part.to_json())?;
         self.written += self.count as u64;
         self.count = 0;
-        file.data.iter().try_for_each(|validator| self.sink.add(validator))?;
-        Ok(())
+        file.data.iter().try_for_each(|validator| self.sink.add(validator)).context(UNWRITABLE)
     }
 
-    fn finish(mut self, missing: Vec<String>, notes: Vec<String>) -> Result<Exported, ExportError> {
-        self.write()?;
-        self.sink.finish()?;
-        Ok(Exported { validators: self.known.len(), records: self.written, missing, notes })
-    }
-
-    /// A floor after a restore speaks for every validator that was named, and lies in no row of its own. To be called
-    /// before anything else is covered, which a floor that is not written yet would hide.
-    fn floors(&mut self) -> Result<(), ExportError> {
+    /// Writes the floor of a restore, which applies to every validator and has no rows of its own. Call it before
+    /// [`Self::cover`], or the unwritten floor would hide what that has to add.
+    fn floors(&mut self) -> Result<()> {
         let histories: Vec<HistoryImport> = self.known.iter().map(|(key, marks)| history(key, marks)).collect();
         self.known = std::mem::take(&mut self.known).without_floor();
         histories.iter().try_for_each(|history| self.cover(history))
@@ -217,110 +179,91 @@ fn history(public_key: PublicKey, [slot, source, target]: super::maxima::Marks) 
     }
 }
 
-/// For people; milliseconds since the Unix epoch.
-fn moment(ms: u64) -> String {
-    time::format(UNIX_EPOCH + Duration::from_millis(ms))
-}
-
 #[cfg(feature = "postgres")]
-async fn of_database(
+async fn export_database(
     args: &ExportArgs,
-    database: &super::place::Database,
-    only: Option<BTreeSet<PublicKey>>,
-) -> Result<Exported, ExportError> {
-    use super::database::{maxima, open, rows};
-    let (mut archive, lineages) = open(database).await?;
-    let root = lineages.first().map(|lineage| lineage.genesis_validators_root).ok_or(ExportError::NoRoot)?;
-    let mut export = Export::new(args, root, only)?;
+    config: &consigner_node::config::PostgresConfig,
+    only: Selection,
+) -> Result<Export> {
+    use super::database::{Database, read_rows};
+    let Database { mut archive, lineages } = Database::open(config, args.source.lineage).await?;
+    let mut export = Export::new(args, lineages.first().context(NO_ROOT)?.genesis_validators_root, only)?;
     let mut origins = super::origin::Origins::default();
-    let mut missing = Vec::new();
-    let mut notes = Vec::new();
     for lineage in &lineages {
         let cluster = &lineage.cluster_id;
         let mut last_ms = None;
-        let gaps = rows(&mut archive, lineage, |row| {
+        let gaps = read_rows(&mut archive, lineage, |row| {
             last_ms = Some(row.proposed_at_ms);
             origins.add(&row.change);
             export.change(&row.change)
         })
         .await?;
-        missing.extend(gaps.iter().map(|gap| {
+        export.missing.extend(gaps.iter().map(|gap| {
             let from = gap.after.saturating_add(1);
             format!("cluster {cluster}: the rows of log indexes {from} to {} are lost ({})", gap.upto, gap.reason)
         }));
         // Behind a gap, validators may be known from its baselines alone.
-        if missing.is_empty() {
-            missing.extend(origins.missing(cluster, |key| export.wants(key)));
+        if export.missing.is_empty() {
+            let unknown = origins.missing(cluster, |key| export.wants(key));
+            export.missing.extend(unknown);
         }
-        notes.extend(last_ms.map(|ms| {
-            format!("cluster {cluster}: the newest row is of {}; what it signed later is not here", moment(ms))
+        export.notes.extend(last_ms.map(|ms| {
+            format!("cluster {cluster}: the newest row is of {}; what it signed later is not here", format_ms(ms))
         }));
     }
     export.floors()?;
-    let whose = lineages.first().filter(|_| database.lineage.is_some());
-    for history in maxima(&mut archive, whose).await? {
+    let whose = lineages.first().filter(|_| args.source.lineage.is_some());
+    for history in archive.maxima(whose).await? {
         export.cover(&history)?;
     }
-    export.finish(missing, notes)
+    Ok(export)
 }
 
-fn of_segments(
-    args: &ExportArgs,
-    place: &Segments,
-    only: Option<BTreeSet<PublicKey>>,
-) -> Result<Exported, ExportError> {
-    let disk = match &place.data_dir {
-        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string()),
+fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> Result<Export> {
+    let disk = match &archive.data_dir {
+        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| one_line(&error)),
         None => Err("a copy of segments alone has none".to_owned()),
     };
     let known = disk.as_ref().ok().map(|disk| disk.identity.genesis_validators_root);
-    let root = match known.or(args.genesis_validators_root).or(place.genesis) {
+    let root = match known.or(args.genesis_validators_root).or(archive.genesis) {
         Some(root) => root,
-        None => root_of(place)?.ok_or(ExportError::NoRoot)?,
+        None => root_of(archive)?,
     };
     let mut export = Export::new(args, root, only)?;
-    let mut failure = None;
-    let read = segments::rows(place, |row| {
-        if failure.is_none() {
-            failure = export.change(&row.change).err();
-        }
+    // Failing to write is fatal, whereas the node's state can stand in for rows that cannot be read.
+    let mut written = Ok(());
+    let read = read_rows(archive, |row| {
+        written = export.change(&row.change);
+        written.clone()
     });
-    if let Some(error) = failure {
-        return Err(error);
-    }
+    written?;
     export.floors()?;
-    let mut missing = lacking(read, disk.is_ok())?;
-    let mut notes = Vec::new();
+    match read {
+        Ok(read) => {
+            let has_newest = read.tail == Tail::Read || disk.is_ok() && read.tail == Tail::Absent;
+            let tail = (!has_newest).then(|| read.tail_note());
+            export.missing.extend(read.faults.into_iter().chain(tail));
+        }
+        Err(error) if disk.is_ok() => export.missing.push(error.to_string()),
+        Err(error) => return Err(error),
+    }
     match disk {
         Ok(disk) => {
             disk.state.histories().try_for_each(|history| export.cover(&history))?;
-            missing.extend(doubts(&disk));
-            notes.push(format!(
+            export.missing.extend(doubts(&disk));
+            export.notes.push(format!(
                 "{} was last written at {}, if no copy changed the times of its files: what was signed later is not \
                  here; the disks of other nodes may know more",
                 disk.name,
-                moment(disk.restored.newest_ms)
+                format_ms(disk.restored.newest_ms)
             ));
         }
-        Err(reason) => missing.push(format!(
+        Err(reason) => export.missing.push(format!(
             "what was signed before a restore, or stood in rows that were removed, is missing: the node's state, which \
              has it, cannot be read: {reason}"
         )),
     }
-    export.finish(missing, notes)
-}
-
-/// What the rows of a disk lack, in words. Its state covers the newest ones, and all that cannot be read.
-fn lacking(read: Result<Read, ReadError>, is_covered: bool) -> Result<Vec<String>, ReadError> {
-    match read {
-        Ok(read) => {
-            let is_read = read.tail == Tail::Read || is_covered && read.tail == Tail::None;
-            let tail = (!is_read).then(|| read.tail_text());
-            Ok(read.faults.into_iter().chain(tail).collect())
-        }
-        Err(error) if is_covered => Ok(vec![one_line(&error)]),
-        Err(error) => Err(error),
-    }
+    Ok(export)
 }
 
 /// Why the state of a disk may not know everything that was signed before its newest time.
@@ -336,13 +279,14 @@ fn doubts(disk: &restore::Source) -> Vec<String> {
     diverged.into_iter().chain(awaits).collect()
 }
 
-/// Out of the change with which the cluster began.
-fn root_of(place: &Segments) -> Result<Option<Root>, ExportError> {
+/// The genesis validators root in the cluster's first row.
+fn root_of(archive: &LocalArchive) -> Result<Root> {
     let mut root = None;
-    segments::rows(place, |row| {
+    read_rows(archive, |row| {
         if let Change::ClusterInitialised(identity) = &row.change {
             root = Some(identity.genesis_validators_root);
         }
+        Ok(())
     })?;
-    Ok(root)
+    root.context(NO_ROOT)
 }

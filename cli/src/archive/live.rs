@@ -1,22 +1,21 @@
-//! The archive beside the live state: nothing that the cluster knows is missing in it, nothing in it was invented.
+//! Compares an archive with the watermarks of the live cluster, which keeps signing meanwhile:
 //!
 //! ```text
-//! watermarks before  <=  maxima of the archive and of the rows behind it  <=  watermarks after
+//! watermarks before  <=  maxima of the archive and of the rows after it  <=  watermarks after
 //! ```
-//! The cluster goes on signing meanwhile, so the archive is compared with what it knew before and what it knows after.
-//! Deliberately absent: the chain, which is compared with the replicated mark by those who read the rows.
 
-use super::maxima::Maxima;
-use consigner_api::MarkView;
+use super::maxima::{Maxima, parse};
 use consigner_api::client::records::{self, Which};
 use consigner_api::client::{CallError, ClusterClient, archive};
 use consigner_api::wire::File;
-use consigner_rules::Root;
+use consigner_base::error::{Context as _, Result};
 use consigner_rules::archive::ArchiveMark;
 use serde::Serialize;
 
-/// Differences that are named; of more, people need the first.
+/// At most this many differences are listed.
 const NAMED_MAX: usize = 100;
+
+const UNREACHABLE: &str = "the cluster cannot be asked what it knows";
 
 /// What the cluster knew before the archive was read.
 #[derive(Debug)]
@@ -52,25 +51,17 @@ impl Compared {
     }
 }
 
-/// Why there is nothing to compare with.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum LiveError {
-    /// The cluster did not answer.
-    #[error("the cluster cannot be asked what it knows")]
-    Call(#[from] CallError),
-    /// It answered something else.
-    #[error("the cluster's answer is not understood: {0}")]
-    Answer(String),
-}
-
 impl Live {
-    /// Asks; before the archive is read.
-    pub(super) async fn before(client: ClusterClient) -> Result<Self, LiveError> {
-        let mark = archive::mark(&client).await?.as_ref().map(understood).transpose()?;
+    /// Call it before the archive is read.
+    pub(super) async fn before(client: ClusterClient) -> Result<Self> {
+        let mark = match archive::mark(&client).await.context(UNREACHABLE)? {
+            Some(mark) => Some(ArchiveMark { index: mark.index, rows: mark.rows, chain: parse(&mark.chain)? }),
+            None => None,
+        };
         let before = watermarks(&client).await?;
         Ok(Self {
             #[cfg(feature = "postgres")]
-            cluster_id: archive::look(&client).await?.cluster_id,
+            cluster_id: archive::look(&client).await.context(UNREACHABLE)?.cluster_id,
             client,
             before,
             mark,
@@ -78,12 +69,12 @@ impl Live {
     }
 
     /// Compares with what was read, which ends with log index `after`. `is_whole`: from the cluster's begin.
-    pub(super) async fn compare(&self, mut read: Maxima, after: u64, is_whole: bool) -> Result<Compared, LiveError> {
+    pub(super) async fn compare(&self, mut read: Maxima, after: u64, is_whole: bool) -> Result<Compared> {
         let mut compared = Compared { mark: self.mark.map(|mark| mark.index), ..Compared::default() };
-        let since = self.rows_behind(after, &mut read).await?;
+        let since = self.add_newer_rows(after, &mut read).await?;
         let now = watermarks(&self.client).await?;
         compared.validators = now.len();
-        compared.invented = now_named(read.beyond(&now, "in the archive, in the cluster"));
+        compared.invented = read.beyond(&now, "in the archive, in the cluster").take(NAMED_MAX).collect();
         if !is_whole {
             compared.notes.push("what the archive does not begin with was not compared with the cluster".to_owned());
         } else if since > after.saturating_add(1) {
@@ -93,66 +84,56 @@ impl Live {
                 since.saturating_sub(1)
             ));
         } else {
-            compared.missing = now_named(self.before.beyond(&read, "in the cluster, in the archive"));
+            compared.missing = self.before.beyond(&read, "in the cluster, in the archive").take(NAMED_MAX).collect();
         }
         Ok(compared)
     }
 
-    /// Adds what was recorded behind `after`, from the node that misses least; from which log index on that is all.
-    async fn rows_behind(&self, after: u64, read: &mut Maxima) -> Result<u64, LiveError> {
-        let (mut least, mut failure) = (None, CallError::NoEndpoint);
+    /// Adds the rows after `after` from the node that has most of them. Returns the log index from which it has all.
+    async fn add_newer_rows(&self, after: u64, read: &mut Maxima) -> Result<u64> {
+        let mut best = None;
+        let mut failure = CallError::NoEndpoint;
         for endpoint in self.client.endpoints() {
-            let only = self.client.only(endpoint);
-            match behind(&only, after).await {
-                Ok((since, found)) => {
-                    let is_enough = since <= after.saturating_add(1);
-                    if least.as_ref().is_none_or(|(known, _)| since < *known) {
-                        least = Some((since, found));
+            match recorded_after(&self.client.only(endpoint), after).await {
+                Ok((starts, files)) => {
+                    // A hole may be filled between two pages; the earlier page still lacks its rows.
+                    let since =
+                        starts.iter().try_fold(0, |since: u64, start| parse(start).map(|start| since.max(start)))?;
+                    if best.as_ref().is_none_or(|(known, _)| since < *known) {
+                        best = Some((since, files));
                     }
-                    if is_enough {
+                    if since <= after.saturating_add(1) {
                         break;
                     }
                 }
-                Err(LiveError::Call(error)) => failure = failure.or(error),
-                Err(error @ LiveError::Answer(_)) => return Err(error),
+                Err(error) => failure = failure.or(error),
             }
         }
-        let (since, files) = least.ok_or(LiveError::Call(failure))?;
-        for file in &files {
-            read.add_file(file).map_err(LiveError::Answer)?;
-        }
+        let (since, files) = best.ok_or(failure).context(UNREACHABLE)?;
+        files.iter().try_for_each(|file| read.add_file(file))?;
         Ok(since)
     }
 }
 
-/// What one node recorded behind `after`, and from which log index on it has everything.
-async fn behind(client: &ClusterClient, after: u64) -> Result<(u64, Vec<File>), LiveError> {
-    let number = |text: &str| text.parse::<u64>().map_err(|_| LiveError::Answer(format!("{text:?} is no number")));
-    let (mut files, mut next, mut upto, mut since) = (Vec::new(), after.to_string(), None, 0);
-    loop {
-        let page = records::recorded(client, &next, upto.as_deref(), &Which::All).await?;
-        // A hole may be filled between two pages; what it held is missing in the first.
-        since = number(&page.complete_from_log_index)?.max(since);
+/// What one node recorded after `after`, page by page, and from which log index each page says that it is complete.
+async fn recorded_after(
+    client: &ClusterClient,
+    after: u64,
+) -> std::result::Result<(Vec<String>, Vec<File>), CallError> {
+    let mut starts = Vec::new();
+    let mut files = Vec::new();
+    let mut next = Some(after.to_string());
+    let mut upto = None;
+    while let Some(after) = next {
+        let page = records::recorded(client, &after, upto.as_deref(), &Which::All).await?;
+        starts.push(page.complete_from_log_index);
         files.push(page.interchange);
         upto = Some(page.upto);
-        match page.next {
-            Some(following) => next = following,
-            None => return Ok((since, files)),
-        }
+        next = page.next;
     }
+    Ok((starts, files))
 }
 
-async fn watermarks(client: &ClusterClient) -> Result<Maxima, LiveError> {
-    let lines = records::watermarks(client, &Which::All).await?;
-    Maxima::of_lines(&lines.data).map_err(LiveError::Answer)
-}
-
-fn understood(mark: &MarkView) -> Result<ArchiveMark, LiveError> {
-    let chain: Root =
-        mark.chain.parse().map_err(|_| LiveError::Answer(format!("{:?} is no chain of an archive", mark.chain)))?;
-    Ok(ArchiveMark { index: mark.index, rows: mark.rows, chain })
-}
-
-fn now_named(differences: impl Iterator<Item = String>) -> Vec<String> {
-    differences.take(NAMED_MAX).collect()
+async fn watermarks(client: &ClusterClient) -> Result<Maxima> {
+    Maxima::of_lines(&records::watermarks(client, &Which::All).await.context(UNREACHABLE)?.data)
 }

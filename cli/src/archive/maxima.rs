@@ -1,8 +1,7 @@
-//! What each validator has signed at most, gathered from rows, histories and files; and two such lists compared.
-//!
-//! Deliberately absent: where the lists come from ([`super::live`], [`super::segments`], a database).
+//! The highest slot and epochs that each validator has signed, gathered from rows, histories and files.
 
 use consigner_api::wire::{File, MarkLine};
+use consigner_base::error::{Context as _, Result};
 use consigner_rules::command::{Floor, HistoryImport};
 use consigner_rules::{AgreedDuty, Change, PublicKey};
 use std::collections::BTreeMap;
@@ -13,16 +12,14 @@ pub(super) type Marks = [Option<u64>; 3];
 /// Their names, in this order.
 const NAMES: [&str; 3] = ["slot", "source epoch", "target epoch"];
 
-/// By validator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Maxima {
     of: BTreeMap<PublicKey, Marks>,
-    /// What speaks for every validator that was ever named.
+    /// The floor set after a restore; it applies to every validator.
     floor: Marks,
 }
 
 impl Maxima {
-    /// What one change says.
     pub(super) fn add_change(&mut self, change: &Change) {
         if let Some(signed) = change.signed() {
             let marks = match signed.duty {
@@ -42,41 +39,33 @@ impl Maxima {
         }
     }
 
-    /// What an imported or reduced history says.
     pub(super) fn add_history(&mut self, history: &HistoryImport) {
         let slot = history.block.map(|block| block.slot);
         let votes = history.attestation.map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
         self.raise(history.public_key, [slot, votes.map(|votes| votes.0), votes.map(|votes| votes.1)]);
     }
 
-    /// What an interchange file says.
-    ///
-    /// # Errors
-    /// What is not a number or a key.
-    pub(super) fn add_file(&mut self, file: &File) -> Result<(), String> {
+    pub(super) fn add_file(&mut self, file: &File) -> Result<()> {
         for validator in &file.data {
-            let key = validator.pubkey.parse().map_err(|_| format!("{:?} is no public key", validator.pubkey))?;
+            let key = parse(&validator.pubkey)?;
             for block in &validator.signed_blocks {
-                self.raise(key, [Some(number(&block.slot)?), None, None]);
+                self.raise(key, [Some(parse(&block.slot)?), None, None]);
             }
             for vote in &validator.signed_attestations {
-                self.raise(key, [None, Some(number(&vote.source_epoch)?), Some(number(&vote.target_epoch)?)]);
+                self.raise(key, [None, Some(parse(&vote.source_epoch)?), Some(parse(&vote.target_epoch)?)]);
             }
         }
         Ok(())
     }
 
     /// The watermarks of a live cluster.
-    ///
-    /// # Errors
-    /// What is not a number or a key.
-    pub(super) fn of_lines(lines: &[MarkLine]) -> Result<Self, String> {
+    pub(super) fn of_lines(lines: &[MarkLine]) -> Result<Self> {
         let mut maxima = Self::default();
         for line in lines {
-            let key = line.pubkey.parse().map_err(|_| format!("{:?} is no public key", line.pubkey))?;
+            let key = parse(&line.pubkey)?;
             let marks = &line.marks;
             let numbers = [&marks.slot, &marks.source_epoch, &marks.target_epoch];
-            let [slot, source, target] = numbers.map(|text| text.as_deref().map(number).transpose());
+            let [slot, source, target] = numbers.map(|text| text.as_deref().map(parse).transpose());
             maxima.raise(key, [slot?, source?, target?]);
         }
         Ok(maxima)
@@ -106,7 +95,7 @@ impl Maxima {
         self.of.keys().map(|key| (*key, self.get(key)))
     }
 
-    /// Where `self` knows more than `other`, in words: `lacking` is said of `other`.
+    /// Describes each number that is higher here than in `other`, with `lacking` between the two values.
     pub(super) fn beyond<'a>(&'a self, other: &'a Self, lacking: &'a str) -> impl Iterator<Item = String> + 'a {
         self.iter().flat_map(move |(key, marks)| {
             let (theirs, floor) = (other.get(&key), other.floor);
@@ -130,13 +119,13 @@ fn raised(known: &mut Marks, marks: Marks) {
     }
 }
 
-fn number(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| format!("{text:?} is no number"))
+/// Parses a number, key or hash that a node sent as text.
+pub(super) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
+    text.parse().ok().with_context(|| format!("the cluster's answer is not understood: {text:?}"))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::Root;
 

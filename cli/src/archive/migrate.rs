@@ -1,10 +1,10 @@
-//! `consigner archive migrate`: the tables, the rights, and other clusters' leave to write.
+//! `consigner archive migrate`: creates tables, grants rights, and adopts restored clusters.
 
-use super::place::DbArgs;
-use super::printed_json;
-use crate::{Exit, output};
+use super::source::DbArgs;
+use crate::records::{CommandResult, printed_json, usage};
 use clap::Args;
 use consigner_rules::primitives::ClusterId;
+use serde_json::json;
 
 #[derive(Debug, Args)]
 pub(super) struct MigrateArgs {
@@ -39,93 +39,69 @@ Forward only, all or nothing; running it again changes nothing. Stop the old clu
 two clusters that sign with the same keys get them slashed. Exit codes: 0 done, 1 failed, 2 usage.";
 
 #[cfg(not(feature = "postgres"))]
-pub(super) async fn main(args: &MigrateArgs) -> Exit {
+pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     let MigrateArgs { db, writer: _, reader: _, dry_run: _, adopt: _, json } = args;
-    let _answered = printed_json(*json, &serde_json::json!({"error": super::place::NOT_COMPILED, "url": db.url}));
-    output::complain(super::place::NOT_COMPILED);
-    Exit::Usage
+    printed_json(*json, &json!({"error": super::source::NOT_COMPILED, "url": db.url}));
+    Err(usage(super::source::NOT_COMPILED))
 }
 
 #[cfg(feature = "postgres")]
-pub(super) async fn main(args: &MigrateArgs) -> Exit {
-    let database = match args.db.database() {
-        Ok(Some(database)) => database,
-        Ok(None) => {
-            output::complain("say which database: --url, or --config of a node");
-            return Exit::Usage;
-        }
-        Err(exit) => return exit,
-    };
-    match migrated(args, &database).await {
-        Ok(()) => Exit::Done,
-        Err(error) => crate::fail(&error),
-    }
-}
+pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
+    use crate::records::failed;
+    use crate::{Exit, output};
+    use consigner_storage::archive::{ArchiveError, Roles, SchemaFault, migrate};
 
-#[cfg(feature = "postgres")]
-async fn migrated(
-    args: &MigrateArgs,
-    database: &consigner_node::config::PostgresConfig,
-) -> Result<(), consigner_storage::archive::ArchiveError> {
-    use consigner_storage::archive::{Roles, migrate};
-    let mut archive = database.database(super::place::APPLICATION).connect().await?;
+    let config = args.db.database()?.ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
+    let mut archive = config.database(super::database::APPLICATION).connect().await.map_err(failed)?;
     if let Some(cluster) = &args.adopt {
-        super::database::tell_last_writer(&mut archive, cluster).await?;
+        // Two clusters that sign with the same keys get them slashed, so name the one that wrote last.
+        match archive.other_writer(cluster, None).await {
+            Ok(Some(other)) => output::complain(&consigner_node::archive::one_must_stop(&other)),
+            Ok(None) | Err(ArchiveError::Schema(SchemaFault::Missing | SchemaFault::Damaged(_))) => {}
+            Err(error) => return Err(failed(error)),
+        }
     }
     let roles = Roles { writer: args.writer.clone(), reader: args.reader.clone() };
     let plan = if args.dry_run {
-        migrate::plan(&mut archive, &roles).await?
+        migrate::plan(&mut archive, &roles).await
     } else {
-        migrate::apply(&mut archive, &roles).await?
+        migrate::apply(&mut archive, &roles).await
     };
-    let adopted = match &args.adopt {
-        Some(cluster) => Some(migrate::adopt(&mut archive, cluster).await?),
-        None => None,
-    };
-    let steps: Vec<_> = plan
-        .steps
-        .iter()
-        .map(|step| serde_json::json!({"version": step.version, "name": step.name, "sql": step.sql}))
-        .collect();
-    let answer = serde_json::json!({
+    let plan = plan.map_err(failed)?;
+    if let Some(cluster) = &args.adopt {
+        migrate::adopt(&mut archive, cluster).await.map_err(failed)?;
+    }
+    let steps = plan.steps.iter().map(|step| json!({"version": step.version, "name": step.name, "sql": step.sql}));
+    let answer = json!({
         "dry_run": args.dry_run,
         "found": plan.found,
         "needed": plan.needed,
-        "steps": steps,
+        "steps": steps.collect::<Vec<_>>(),
         "grants": plan.grants,
-        "adopted": adopted.as_ref().map(|lineage| lineage.cluster_id.to_string()),
+        "adopted": args.adopt.map(|cluster| cluster.to_string()),
     });
     if printed_json(args.json, &answer) {
-        return Ok(());
+        return Ok(Exit::Done);
     }
     if args.dry_run {
-        print_statements(&plan);
-        return Ok(());
+        output::line(&format!("-- found schema version {}, needed {}; nothing was changed", plan.found, plan.needed));
+        for step in &plan.steps {
+            output::line(&format!("-- {}: {}\n{}", step.version, step.name, step.sql.trim_end()));
+        }
+        for grant in &plan.grants {
+            output::line(&format!("{};", grant.trim_end().trim_end_matches(';')));
+        }
+        return Ok(Exit::Done);
     }
-    let what = if plan.steps.is_empty() { "nothing was missing".to_owned() } else { applied(&plan) };
+    let steps: Vec<String> = plan.steps.iter().map(|step| format!("{} ({})", step.version, step.name)).collect();
+    let what =
+        if steps.is_empty() { "nothing was missing".to_owned() } else { format!("applied {}", steps.join(", ")) };
     output::line(&format!("the archive has schema version {}: {what}", plan.needed));
     for (role, writes) in &plan.roles {
         output::line(&format!("role {role}: {}", if *writes { "may read and insert" } else { "may read" }));
     }
-    if let Some(lineage) = adopted {
-        output::line(&format!("cluster {} may write here", lineage.cluster_id));
+    if let Some(cluster) = args.adopt {
+        output::line(&format!("cluster {cluster} may write here"));
     }
-    Ok(())
-}
-
-#[cfg(feature = "postgres")]
-fn applied(plan: &consigner_storage::archive::Plan) -> String {
-    let steps = plan.steps.iter().map(|step| format!("{} ({})", step.version, step.name));
-    format!("applied {}", steps.collect::<Vec<_>>().join(", "))
-}
-
-#[cfg(feature = "postgres")]
-fn print_statements(plan: &consigner_storage::archive::Plan) {
-    output::line(&format!("-- found schema version {}, needed {}; nothing was changed", plan.found, plan.needed));
-    for step in &plan.steps {
-        output::line(&format!("-- {}: {}\n{}", step.version, step.name, step.sql.trim_end()));
-    }
-    for grant in &plan.grants {
-        output::line(&format!("{};", grant.trim_end().trim_end_matches(';')));
-    }
+    Ok(Exit::Done)
 }

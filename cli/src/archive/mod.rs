@@ -1,32 +1,25 @@
 //! `consigner archive`: what the cluster ever signed, in a database or in the segments of a node.
 //!
-//! ```text
-//! flags, or a node's configuration --place--> database | segments --> line, maxima --> show, export, verify
-//! endpoints --client::archive--> status, backfill; and what verify compares the archive with (live)
-//! ```
-//! In: flags. Out: tables or JSON on stdout, progress and complaints on stderr. What needs a database is compiled with
-//! the feature `postgres` only; segments are read without. Deliberately absent: any change of rows. Only `migrate` (the
-//! schema) and `backfill` (by the leader) change anything.
+//! Only `migrate` and `backfill` change anything. A database needs the feature `postgres`; segments do not.
 
 mod backfill;
 #[cfg(feature = "postgres")]
 mod database;
 mod export;
-mod line;
+mod filter;
 mod live;
+mod local;
 mod maxima;
 mod migrate;
 #[cfg(feature = "postgres")]
 mod origin;
-mod place;
-mod segments;
+mod row;
 mod show;
+mod source;
 mod status;
 mod verify;
-mod wanted;
 
 use super::Exit;
-use crate::records::printed_json;
 use clap::{Args, Subcommand};
 
 /// `consigner archive`.
@@ -72,12 +65,13 @@ enum ArchiveCommand {
 
 /// Runs the command.
 pub async fn main(args: ArchiveArgs) -> Exit {
-    match args.command {
+    let ended = match args.command {
         ArchiveCommand::Status(args) => status::main(&args).await,
         ArchiveCommand::Verify(args) => verify::main(&args).await,
         ArchiveCommand::Show(args) => show::main(&args).await,
         ArchiveCommand::Export(args) => export::main(&args).await,
         ArchiveCommand::Backfill(args) => backfill::main(&args).await,
         ArchiveCommand::Migrate(args) => migrate::main(&args).await,
-    }
+    };
+    ended.unwrap_or_else(|exit| exit)
 }

@@ -54,7 +54,6 @@ impl Origins {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::command::{ClusterIdentity, HistoryImport};
     use consigner_rules::{AgreedDuty, Root};

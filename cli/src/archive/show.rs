@@ -1,10 +1,11 @@
 //! `consigner archive show`.
 
-use super::line::{HEAD, Line};
-use super::place::{Segments, Source, SourceArgs};
-use super::segments::{self, Tail};
-use super::wanted::{Wanted, WantedArgs};
-use crate::{Exit, fail, output};
+use super::filter::FilterArgs;
+use super::local::{Tail, read_rows};
+use super::row::{HEAD, ShownRow};
+use super::source::{Source, SourceArgs};
+use crate::records::{CommandResult, failed, keep_newest, print_json};
+use crate::{Exit, output};
 use clap::Args;
 use consigner_rules::Change;
 use consigner_storage::archive::project::Projection;
@@ -15,7 +16,7 @@ pub(super) struct ShowArgs {
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
-    wanted: WantedArgs,
+    filter: FilterArgs,
     /// Print JSON for scripts: one row per line
     #[arg(long)]
     json: bool,
@@ -32,69 +33,44 @@ Beside a running node --data-dir has the rows of segments only: the newest lie i
 enough of them.
 Exit codes: 0 done (also when nothing fits), 1 failed, 2 usage, 3 some rows could not be read (they are named).";
 
-pub(super) async fn main(args: &ShowArgs) -> Exit {
-    let source = match args.source.find() {
-        Ok(source) => source,
-        Err(exit) => return exit,
-    };
-    let wanted = args.wanted.wanted();
-    match source {
+pub(super) async fn main(args: &ShowArgs) -> CommandResult {
+    let mut rows = VecDeque::new();
+    let mut keep = |row| keep_newest(&mut rows, row, args.filter.last.into());
+    let summary = match args.source.find()? {
         #[cfg(feature = "postgres")]
-        Source::Database(database) => match super::database::show(&database, &wanted).await {
-            Ok(lines) => {
-                print(&lines, args.json);
-                Exit::Done
+        Source::Database(config) => {
+            let mut database = super::database::Database::open(&config, args.source.lineage).await.map_err(failed)?;
+            for lineage in &database.lineages {
+                let found = database.archive.show(lineage, &args.filter.on(Some(&lineage.network))).await;
+                found.map_err(failed)?.iter().for_each(|row| keep(ShownRow::of(&lineage.cluster_id.to_string(), row)));
             }
-            Err(error) => fail(&error),
-        },
-        Source::Segments(segments) => of_segments(&segments, &wanted, args.json),
-    }
-}
-
-fn of_segments(segments: &Segments, wanted: &Wanted, json: bool) -> Exit {
-    let lineage = segments.lineage.to_string();
-    let mut lines: VecDeque<Line> = VecDeque::new();
-    let asked = wanted;
-    let mut wanted = asked.on(segments.network.as_deref());
-    let read = segments::rows(segments, |row| {
-        if let Change::ClusterInitialised(identity) = &row.change {
-            wanted = asked.on(Some(&identity.network));
+            super::local::ReadSummary::default()
         }
-        let columns = Projection::of(&row.change);
-        if wanted.fits(&row, &columns) {
-            lines.push_back(Line::of(&lineage, &row, &columns));
-            if lines.len() > wanted.last {
-                lines.pop_front();
-            }
+        Source::Local(archive) => {
+            let cluster_id = archive.lineage.to_string();
+            let mut filter = args.filter.on(archive.network.as_deref());
+            let read = read_rows(&archive, |row| {
+                if let Change::ClusterInitialised(identity) = &row.change {
+                    filter = args.filter.on(Some(&identity.network));
+                }
+                if filter.selects(&row, &Projection::of(&row.change)) {
+                    keep(ShownRow::of(&cluster_id, &row));
+                }
+                Ok(())
+            });
+            read.map_err(failed)?
         }
-    });
-    let read = match read {
-        Ok(read) => read,
-        Err(error) => return fail(&error),
     };
-    print(&Vec::from(lines), json);
-    for fault in &read.faults {
-        output::complain(fault);
+    if args.json {
+        rows.iter().for_each(|row| print_json(serde_json::to_string(row)));
+    } else if rows.is_empty() {
+        output::complain("no row fits");
+    } else {
+        output::line(&output::table(&HEAD, &rows.iter().map(ShownRow::cells).collect::<Vec<_>>()));
     }
-    if read.tail == Tail::Running {
-        output::complain(&read.tail_text());
+    summary.faults.iter().for_each(|fault| output::complain(fault));
+    if summary.tail == Tail::Running {
+        output::complain(&summary.tail_note());
     }
-    if read.faults.is_empty() { Exit::Done } else { Exit::Partly }
-}
-
-fn print(lines: &[Line], json: bool) {
-    if json {
-        for line in lines {
-            match serde_json::to_string(line) {
-                Ok(text) => output::line(&crate::records::escaped_json(&text)),
-                Err(error) => output::complain(&error.to_string()),
-            }
-        }
-        return;
-    }
-    if lines.is_empty() {
-        return output::complain("no row fits");
-    }
-    let cells: Vec<Vec<String>> = lines.iter().map(Line::cells).collect();
-    output::line(&output::table(&HEAD, &cells));
+    Ok(if summary.faults.is_empty() { Exit::Done } else { Exit::Partly })
 }

@@ -1,9 +1,8 @@
 //! `consigner archive status`.
 
-use super::printed_json;
 use crate::access::AccessArgs;
 use crate::progress::human;
-use crate::records::escaped;
+use crate::records::{CommandResult, print_line, printed_json};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive::{self, Look};
@@ -30,18 +29,14 @@ the database loses them. Name all nodes: each tells its own, and the leader tell
 Exit codes: 0 in order, 1 no node answers, 2 usage, 3 something is wrong: a node is silent, the export pauses, an outbox
 is nearly full or has a hole.";
 
-/// One node's line.
-struct Row {
+struct NodeStatus {
     cells: Vec<String>,
     notes: Vec<String>,
     is_fine: bool,
 }
 
-pub(super) async fn main(args: &StatusArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
+pub(super) async fn main(args: &StatusArgs) -> CommandResult {
+    let client = args.access.admin().map_err(|error| error.report())?;
     let looks = archive::looks(&client).await;
     let exit = judge(&looks);
     let of_json = |look: &Look| match &look.view {
@@ -52,7 +47,7 @@ pub(super) async fn main(args: &StatusArgs) -> Exit {
     if !printed_json(args.access.json, &json!({"ok": exit == Exit::Done, "nodes": all})) {
         print(&looks);
     }
-    exit
+    Ok(exit)
 }
 
 fn judge(looks: &[Look]) -> Exit {
@@ -67,7 +62,8 @@ fn judge(looks: &[Look]) -> Exit {
 }
 
 fn print(looks: &[Look]) {
-    let (mut rows, mut notes) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut notes = Vec::new();
     for look in looks {
         match &look.view {
             Ok(view) => {
@@ -82,14 +78,16 @@ fn print(looks: &[Look]) {
         output::line(&output::table(&["NODE", "ARCHIVE", "STATE", "MARK", "ROWS", "LAG", "OUTBOX"], &rows));
     }
     for note in notes {
-        output::line(&escaped(&note));
+        print_line(&note);
     }
 }
 
-fn row(view: &ArchiveView) -> Row {
+fn row(view: &ArchiveView) -> NodeStatus {
     let outbox = &view.outbox;
-    let (mut notes, mut is_fine) = (Vec::new(), true);
-    let (mut state, mut lag) = ("keeps its own".to_owned(), "-".to_owned());
+    let mut notes = Vec::new();
+    let mut is_fine = true;
+    let mut state = "keeps its own".to_owned();
+    let mut lag = "-".to_owned();
     if let Some(exporter) = &view.exporter {
         state = state_text(exporter.state).to_owned();
         lag = format!("{} entries", exporter.lag_entries);
@@ -106,7 +104,8 @@ fn row(view: &ArchiveView) -> Row {
         notes.extend(exporter.gaps.iter().map(gap));
         notes.extend(exporter.warning.as_ref().map(|warning| format!("WARNING: {warning}")));
         if exporter.insecure {
-            notes.push("the database is spoken to in the clear, without proof of who it is".to_owned());
+            notes
+                .push("the connection to the database is in the clear, and the server is not authenticated".to_owned());
         }
     }
     for (after, upto) in &outbox.holes {
@@ -135,7 +134,7 @@ fn row(view: &ArchiveView) -> Row {
         lag,
         format!("{} rows, {}{of}{kept}", outbox.rows, size(outbox.bytes)),
     ];
-    Row { cells, notes, is_fine }
+    NodeStatus { cells, notes, is_fine }
 }
 
 const fn state_text(state: ExporterState) -> &'static str {
@@ -165,7 +164,6 @@ fn size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_api::client::CallError;
     use consigner_api::{ExporterStatus, MarkView};

@@ -1,5 +1,6 @@
 //! `consigner audit verify|show`: verifies and reads the audit log of a node.
 
+pub(crate) mod anchors;
 mod show;
 mod source;
 #[cfg(test)]

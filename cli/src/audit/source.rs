@@ -4,7 +4,7 @@ use crate::records::{CommandResult, usage};
 use crate::run::load;
 use clap::Args;
 use consigner_base::error::one_line;
-use consigner_node::client::Deployment;
+use consigner_devnet::deployment::Deployment;
 use consigner_storage::audit::Expect;
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,6 @@
 //! `consigner audit verify`.
 
+use super::anchors::{self, Anchors};
 use super::source::{Source, SourceArgs};
 use crate::access::AccessArgs;
 use crate::records::{CommandResult, escaped, print_line, printed_json, verify_progress};
@@ -7,7 +8,6 @@ use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
 use consigner_base::time::format_with_millis;
-use consigner_node::client::audit::{self, Anchors};
 use consigner_storage::audit::{AuditError, Expect, VerifyError, VerifyReport, verify};
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ type Verified = (Source, Result<VerifyReport, VerifyError>);
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let sources = args.source.find(args.access.dir.as_deref())?;
-    let (anchors, silent) = anchors(args).await?.map(|found| (found.anchors, found.silent)).unzip();
+    let (anchors, silent) = ask_anchors(args).await?.map(|found| (found.anchors, found.silent)).unzip();
     let silent = silent.unwrap_or_default();
     let mut logs = Vec::new();
     for source in sources {
@@ -78,13 +78,13 @@ fn exit(logs: &[Verified]) -> Exit {
 }
 
 /// Asks the cluster for its anchors, if the flags name one.
-async fn anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
+async fn ask_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
     let is_implied = args.access.endpoint.is_empty();
     if is_implied && (args.offline || !args.access.flags_name_cluster()) {
         return Ok(None);
     }
     let client = args.access.admin().map_err(|error| error.report())?;
-    audit::anchors(&client).await.map(Some).map_err(|error| {
+    anchors::anchors(&client).await.map(Some).map_err(|error| {
         output::complain(&format!("the cluster cannot be asked for its anchors: {}", one_line(&error)));
         if is_implied {
             output::complain("--offline verifies the logs without it");

@@ -11,6 +11,7 @@
 mod columns;
 mod connect;
 mod error;
+pub mod filter;
 mod gap;
 mod keys;
 mod lineage;
@@ -41,7 +42,6 @@ pub use lineage::Lineage;
 pub use migrate::{Plan, Roles};
 pub use read::Gap;
 pub use rows::RowFault;
-pub use show::{Question, SHOWN_MAX};
 pub use verify::verify;
 pub use verify_report::{FAULTS_NAMED, Fault, FaultKind, Place, Progress, VerifyReport};
 pub use write::{BATCH_ROWS_MAX, Written};

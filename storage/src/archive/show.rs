@@ -1,17 +1,13 @@
-//! What happened, for people: rows by validator, epoch, slot, time, client and node.
-//!
-//! In: a [`Question`]. Out: the newest rows that answer it, newest last. Deliberately absent: texts for people.
+//! Translates a row filter to SQL.
 
-use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use consigner_rules::PublicKey;
 use consigner_rules::archive::ArchiveRow;
 use tokio::time::timeout;
 use tokio_postgres::Transaction;
 use tokio_postgres::types::{ToSql, Type};
 
+use super::filter::{RowFilter, SHOWN_MAX};
 use super::numeric::Uint;
 use super::project::{Table, escape};
 use super::read::index_of;
@@ -19,37 +15,12 @@ use super::rows::{Stored, select};
 use super::session::{Parameter, ask, begin_read, ended};
 use super::{Archive, ArchiveError, Lineage};
 
-/// The most rows of an answer: what a person may want to read, times a hundred.
-pub const SHOWN_MAX: usize = 10_000;
-
-/// Which rows. What is left out restricts nothing.
-#[derive(Debug, Clone, Default)]
-pub struct Question {
-    /// Of this validator.
-    pub public_key: Option<PublicKey>,
-    /// Attestations with their target, exits with their epoch in this range. Other rows, unless `slots` lets them in, are
-    /// left out.
-    pub epochs: Option<RangeInclusive<u64>>,
-    /// Blocks with their slot in this range. Other rows, unless `epochs` lets them in, are left out.
-    pub slots: Option<RangeInclusive<u64>>,
-    /// Proposed since then, in milliseconds since the Unix epoch.
-    pub since_ms: Option<u64>,
-    /// From these tables.
-    pub tables: Option<BTreeSet<Table>>,
-    /// Asked by this client: the common name in its certificate. Events are left out.
-    pub client: Option<String>,
-    /// Through (or about) this node.
-    pub node: Option<u64>,
-    /// At most so many, the newest; at most [`SHOWN_MAX`].
-    pub max: usize,
-}
-
 impl Archive {
     /// The newest rows of a lineage that answer the question, in log order.
     ///
     /// # Errors
     /// [`ArchiveError::Content`] names a row that was altered; those of every call.
-    pub async fn show(&mut self, lineage: &Lineage, question: &Question) -> Result<Vec<ArchiveRow>, ArchiveError> {
+    pub async fn show(&mut self, lineage: &Lineage, question: &RowFilter) -> Result<Vec<ArchiveRow>, ArchiveError> {
         let limit = self.deadline;
         let client = &mut self.session.client;
         let work = async {
@@ -65,7 +36,7 @@ async fn newest(
     transaction: &Transaction<'_>,
     limit: Duration,
     lineage: i32,
-    question: &Question,
+    question: &RowFilter,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut found = Vec::new();
     for table in Table::ALL {
@@ -89,7 +60,7 @@ struct Conditions {
 
 impl Conditions {
     /// `None`: no row of this table can answer.
-    fn of(table: Table, lineage: i32, question: &Question) -> Option<Self> {
+    fn of(table: Table, lineage: i32, question: &RowFilter) -> Option<Self> {
         if question.tables.as_ref().is_some_and(|tables| !tables.contains(&table)) {
             return None;
         }
@@ -117,7 +88,7 @@ impl Conditions {
         Some(own)
     }
 
-    fn within(&mut self, table: Table, question: &Question) -> Option<()> {
+    fn within(&mut self, table: Table, question: &RowFilter) -> Option<()> {
         let mut either = Vec::new();
         let (slot, epoch) = match table {
             Table::Blocks => (Some("t.slot"), None),

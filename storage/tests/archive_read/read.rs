@@ -2,8 +2,9 @@
 
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{AgreedDuty, Change};
+use consigner_storage::archive::filter::{RowFilter, SHOWN_MAX};
 use consigner_storage::archive::project::{Projection, Table};
-use consigner_storage::archive::{Question, SHOWN_MAX, verify};
+use consigner_storage::archive::verify;
 use std::collections::BTreeSet;
 
 use crate::common::{Servers, begin, history, identity, key};
@@ -48,21 +49,21 @@ async fn questions(
     rows: &[ArchiveRow],
 ) {
     type Matches = Box<dyn Fn(&ArchiveRow) -> bool>;
-    let all = || Question { max: SHOWN_MAX, ..Question::default() };
+    let all = || RowFilter { max: SHOWN_MAX, ..RowFilter::default() };
     let since = 1_700_000_000_000 + 1_400 * 40;
-    let cases: Vec<(Question, Matches)> = vec![
+    let cases: Vec<(RowFilter, Matches)> = vec![
         (all(), Box::new(|_| true)),
-        (Question { since_ms: Some(since), ..all() }, Box::new(move |row| row.proposed_at_ms >= since)),
+        (RowFilter { since_ms: Some(since), ..all() }, Box::new(move |row| row.proposed_at_ms >= since)),
         (
-            Question { public_key: Some(key(3)), ..all() },
+            RowFilter { public_key: Some(key(3)), ..all() },
             Box::new(|row| Projection::of(&row.change).public_key() == Some(&key(3))),
         ),
         (
-            Question { tables: Some(BTreeSet::from([Table::PolicyEvents, Table::Exits])), ..all() },
+            RowFilter { tables: Some(BTreeSet::from([Table::PolicyEvents, Table::Exits])), ..all() },
             Box::new(|row| [Table::PolicyEvents, Table::Exits].contains(&Projection::of(&row.change).table())),
         ),
         (
-            Question { client: Some("vc-1\\".to_owned()), node: Some(2), ..all() },
+            RowFilter { client: Some("vc-1\\".to_owned()), node: Some(2), ..all() },
             Box::new(|row| {
                 let asked = row.change.signed().map(|signed| (signed.peer, signed.node));
                 let asked = asked.or_else(|| row.change.refused().map(|refused| (refused.peer, refused.node)));
@@ -70,7 +71,7 @@ async fn questions(
             }),
         ),
         (
-            Question { epochs: Some(100..=2_000), slots: Some(300..=900), ..all() },
+            RowFilter { epochs: Some(100..=2_000), slots: Some(300..=900), ..all() },
             Box::new(|row| match duty(&row.change) {
                 Some((AgreedDuty::Block { slot }, _)) => (300..=900).contains(&slot),
                 Some((AgreedDuty::Attestation { target_epoch, .. }, _)) => (100..=2_000).contains(&target_epoch),
@@ -84,7 +85,7 @@ async fn questions(
         let expected: Vec<ArchiveRow> = rows.iter().filter(|row| matches(row)).cloned().collect();
         assert!(!expected.is_empty(), "{question:?}");
         assert_eq!(archive.show(lineage, &question).await.unwrap(), expected, "{question:?}");
-        let newest = archive.show(lineage, &Question { max: 3, ..question }).await.unwrap();
+        let newest = archive.show(lineage, &RowFilter { max: 3, ..question }).await.unwrap();
         assert_eq!(newest, expected[expected.len() - 3..]);
     }
 }

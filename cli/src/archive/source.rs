@@ -1,7 +1,8 @@
-//! Where an archive lies: a database by its flags or by a node's configuration, or the data directory of a node.
+//! Finds an archive: a database by its flags or by a node's configuration, or the data directory of a node.
 
+use crate::output;
+use crate::records::{CommandResult, usage};
 use crate::run::load;
-use crate::{Exit, output};
 use clap::{Args, ValueEnum};
 use consigner_base::error::one_line;
 use consigner_node::config::{Config, PostgresConfig, PostgresPassword, PostgresServer};
@@ -9,10 +10,6 @@ use consigner_rules::Root;
 use consigner_rules::primitives::ClusterId;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-/// What `pg_stat_activity` shows of the command line.
-#[cfg(feature = "postgres")]
-pub(super) const APPLICATION: &str = "consigner archive";
 
 /// What a build without Postgres answers.
 #[cfg(not(feature = "postgres"))]
@@ -78,46 +75,32 @@ pub(super) struct SourceArgs {
     pub(super) lineage: Option<ClusterId>,
 }
 
-/// An archive.
-#[derive(Debug)]
 pub(super) enum Source {
-    /// A database.
     #[cfg(feature = "postgres")]
-    Database(Box<Database>),
-    /// A node's own.
-    Segments(Segments),
-}
-
-/// An archive in a database.
-#[cfg(feature = "postgres")]
-#[derive(Debug)]
-pub(super) struct Database {
-    /// Where.
-    pub(super) config: PostgresConfig,
-    /// Whose rows; all without.
-    pub(super) lineage: Option<ClusterId>,
+    Database(Box<PostgresConfig>),
+    Local(LocalArchive),
 }
 
 /// An archive in a node's directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Segments {
-    /// The data directory, in which the newest rows lie too; `None` for a copy of segments alone.
+pub(super) struct LocalArchive {
+    /// The data directory, whose store has the newest rows; `None` for a copy of segments alone.
     pub(super) data_dir: Option<PathBuf>,
     /// The segments.
     pub(super) dir: PathBuf,
-    /// Whose they must be.
+    /// The cluster that must have written them.
     pub(super) lineage: ClusterId,
-    /// The chain's, if a configuration says it.
+    /// The genesis validators root and the network's name, if a configuration states them.
     pub(super) genesis: Option<Root>,
-    /// Its name, likewise.
     pub(super) network: Option<String>,
 }
 
 impl DbArgs {
     /// The database that the flags or the configuration name, if they name one.
-    pub(super) fn database(&self) -> Result<Option<PostgresConfig>, Exit> {
-        if self.config.is_some() {
-            return Ok(self.configured()?.and_then(|config| config.archive.postgres).map(|found| self.patient(found)));
+    pub(super) fn database(&self) -> CommandResult<Option<PostgresConfig>> {
+        // Reading a whole archive takes longer than the writes that a node's deadline is meant for.
+        let deadline = Duration::from_secs(self.db_deadline);
+        if let Some(config) = self.configured()? {
+            return Ok(config.archive.postgres.map(|postgres| PostgresConfig { deadline, ..postgres }));
         }
         let Some(url) = self.url.clone() else { return Ok(None) };
         let server = match (&self.db_ca, self.db_insecure_no_tls) {
@@ -125,12 +108,14 @@ impl DbArgs {
                 let identity = self.db_cert.clone().zip(self.db_key.clone());
                 PostgresServer::Verified { ca: ca.clone(), identity }
             }
-            (None, true) => PostgresServer::InTheClear,
+            (None, true) => {
+                output::complain("WARNING: connecting to the database without TLS, as requested");
+                PostgresServer::InTheClear
+            }
             (None, false) => {
-                output::complain(
+                return Err(usage(
                     "the database must prove who it is: give --db-ca (or, knowingly, --db-insecure-no-tls)",
-                );
-                return Err(Exit::Usage);
+                ));
             }
         };
         let password = match (&self.db_password_file, &self.db_password_env) {
@@ -140,104 +125,69 @@ impl DbArgs {
         };
         let can_bind = server != PostgresServer::InTheClear && password != PostgresPassword::None;
         let binds_channel = self.db_channel_binding.map_or(can_bind, |binding| binding == Binding::Require);
-        if server == PostgresServer::InTheClear {
-            output::complain("WARNING: the database is spoken to without TLS, as asked for");
-        }
         let flush_interval = Duration::ZERO;
-        let config = PostgresConfig {
-            url,
-            server,
-            password,
-            binds_channel,
-            batch_rows: 1,
-            flush_interval,
-            deadline: Duration::ZERO,
-        };
-        Ok(Some(self.patient(config)))
+        Ok(Some(PostgresConfig { url, server, password, binds_channel, batch_rows: 1, flush_interval, deadline }))
     }
 
-    /// Reading much takes longer than what a node writes at one time.
-    fn patient(&self, config: PostgresConfig) -> PostgresConfig {
-        PostgresConfig { deadline: Duration::from_secs(self.db_deadline), ..config }
-    }
-
-    fn configured(&self) -> Result<Option<Config>, Exit> {
+    fn configured(&self) -> CommandResult<Option<Config>> {
         self.config.as_deref().map(|file| Ok(load(file, &[])?.config)).transpose()
     }
 }
 
 impl SourceArgs {
-    /// The archive that the flags name.
-    ///
-    /// # Errors
-    /// How the command ends, after the reason was said.
-    pub(super) fn find(&self) -> Result<Source, Exit> {
+    pub(super) fn find(&self) -> CommandResult<Source> {
         if let Some(dir) = &self.data_dir {
-            return in_directory(dir, self.lineage).map(Source::Segments);
+            return in_directory(dir, self.lineage).map(Source::Local);
         }
         if let Some(config) = self.db.database()? {
             #[cfg(feature = "postgres")]
-            return Ok(Source::Database(Box::new(Database { config, lineage: self.lineage })));
+            return Ok(Source::Database(Box::new(config)));
             #[cfg(not(feature = "postgres"))]
-            return usage(format!("{}: {NOT_COMPILED}", config.place()));
+            return Err(usage(format!("{}: {NOT_COMPILED}", config.place())));
         }
         let Some(config) = self.db.configured()? else {
-            return usage(
-                "say which archive: --url or --config for a database, --data-dir for a node's own".to_owned(),
-            );
+            return Err(usage("name an archive: --url or --config for a database, --data-dir for a node's own"));
         };
-        let (network, genesis) = match consigner_node::serve::network::load(&config.network) {
-            Ok((network, root)) => (Some(network.name().to_owned()), Some(root)),
-            Err(error) => return usage(one_line(&error)),
-        };
-        let (data_dir, lineage) = (config.node.data_dir, self.lineage.unwrap_or(config.cluster_id));
-        let dir = data_dir.join(SEGMENTS);
-        Ok(Source::Segments(Segments { data_dir: Some(data_dir), dir, lineage, genesis, network }))
+        let loaded = consigner_node::serve::network::load(&config.network);
+        let (network, genesis) = loaded.map_err(|error| usage(one_line(&error)))?;
+        Ok(Source::Local(LocalArchive {
+            dir: config.node.data_dir.join(SEGMENTS),
+            data_dir: Some(config.node.data_dir),
+            lineage: self.lineage.unwrap_or(config.cluster_id),
+            genesis: Some(genesis),
+            network: Some(network.name().to_owned()),
+        }))
     }
 }
 
-/// A data directory says whose it is; a copy of segments does not.
-fn in_directory(dir: &Path, lineage: Option<ClusterId>) -> Result<Segments, Exit> {
-    match consigner_storage::identity_of(dir) {
-        Ok(identity) => {
-            let own = ClusterId(identity.cluster_id);
-            if lineage.is_some_and(|asked| asked != own) {
-                return usage(format!("{} is of cluster {own}", dir.display()));
-            }
-            let data_dir = Some(dir.to_owned());
-            Ok(Segments { data_dir, dir: dir.join(SEGMENTS), lineage: own, genesis: None, network: None })
+/// A data directory names its cluster; a copy of segments does not.
+fn in_directory(dir: &Path, wanted: Option<ClusterId>) -> CommandResult<LocalArchive> {
+    let copy = |lineage| LocalArchive { data_dir: None, dir: dir.to_owned(), lineage, genesis: None, network: None };
+    match consigner_storage::identity_of(dir).map(|identity| ClusterId(identity.cluster_id)) {
+        Ok(own) if wanted.is_some_and(|wanted| wanted != own) => {
+            Err(usage(format!("{} belongs to cluster {own}", dir.display())))
         }
-        Err(error) => match lineage {
-            Some(lineage) if dir.is_dir() => {
-                Ok(Segments { data_dir: None, dir: dir.to_owned(), lineage, genesis: None, network: None })
-            }
-            Some(_) | None => usage(format!(
-                "{}; for a copy of segments alone, say whose they are: --lineage CLUSTER_ID",
-                one_line(&error)
-            )),
-        },
+        Ok(own) => Ok(LocalArchive { data_dir: Some(dir.to_owned()), dir: dir.join(SEGMENTS), ..copy(own) }),
+        Err(error) => wanted.filter(|_| dir.is_dir()).map(copy).ok_or_else(|| {
+            usage(format!("{}; for a copy of segments, name their cluster: --lineage CLUSTER_ID", one_line(&error)))
+        }),
     }
-}
-
-fn usage<T>(what: String) -> Result<T, Exit> {
-    output::complain(&what);
-    Err(Exit::Usage)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
+    use crate::Exit;
     use clap::Parser as _;
 
     #[derive(Debug, clap::Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         source: SourceArgs,
     }
 
     fn parsed(line: &str) -> SourceArgs {
-        Line::try_parse_from(line.split(' ')).unwrap().source
+        CommandLine::try_parse_from(line.split(' ')).unwrap().source
     }
 
     #[test]
@@ -261,7 +211,7 @@ mod tests {
         assert_eq!(parsed(&format!("x --data-dir {path}")).find().err(), Some(Exit::Usage));
         assert_eq!(parsed("x").find().err(), Some(Exit::Usage));
         let id = "00112233445566778899aabbccddeeff";
-        let Ok(Source::Segments(found)) = parsed(&format!("x --data-dir {path} --lineage {id}")).find() else {
+        let Ok(Source::Local(found)) = parsed(&format!("x --data-dir {path} --lineage {id}")).find() else {
             unreachable!("a copy of segments")
         };
         assert_eq!((found.data_dir, found.dir.as_path()), (None, dir.path()));

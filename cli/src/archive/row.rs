@@ -1,4 +1,4 @@
-//! One row for people and for scripts.
+//! A row as `archive show` prints it.
 
 use crate::records::escaped;
 use consigner_rules::AgreedDuty;
@@ -6,22 +6,22 @@ use consigner_rules::archive::ArchiveRow;
 use consigner_storage::archive::project::{Marks, Projection, unescape};
 use serde::Serialize;
 
-/// What a row says. Numbers beyond 53 bits do not occur but in slots and epochs, which are texts.
+/// Slots and epochs are strings, because they may exceed the 53 bits that every JSON reader holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Line {
+pub(super) struct ShownRow {
     /// The cluster's id.
-    pub(super) lineage: String,
+    lineage: String,
     log_index: u64,
     ordinal: u32,
     time: String,
     time_ms: u64,
     /// `signed`, `refused`, or what happened.
-    pub(super) what: String,
+    what: String,
     /// `block`, `attestation`, `exit`; nothing for an event.
     #[serde(skip_serializing_if = "Option::is_none")]
     duty: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) pubkey: Option<String>,
+    pubkey: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     slot: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,22 +39,18 @@ pub(super) struct Line {
     note: Option<String>,
 }
 
-impl Line {
-    /// Of a row of this cluster.
-    pub(super) fn of(lineage: &str, row: &ArchiveRow, columns: &Projection) -> Self {
+impl ShownRow {
+    pub(super) fn of(lineage: &str, row: &ArchiveRow) -> Self {
+        let columns = &Projection::of(&row.change);
         let text = |number: Option<u64>| number.map(|number| number.to_string());
-        let Marks { slot, source_epoch, target_epoch } = marks(columns);
-        let asked = match columns {
-            Projection::Signed(signed) => Some(signed),
-            Projection::Refused(refused) => Some(&refused.asked),
-            Projection::Event(..) => None,
-        };
-        let (what, note, node) = match columns {
-            Projection::Signed(signed) => ("signed".to_owned(), None, signed.node),
-            Projection::Refused(refused) => ("refused".to_owned(), Some(refused.reason.clone()), refused.asked.node),
+        let Marks { slot, source_epoch, target_epoch } = columns.shown_marks();
+        let asked = columns.request();
+        let (what, note) = match columns {
+            Projection::Signed(_) => ("signed", None),
+            Projection::Refused(refused) => ("refused", Some(refused.reason.clone())),
             Projection::Event(_, event) => {
                 let subject = unescape(&event.subject).unwrap_or_else(|| event.subject.clone());
-                (event.kind.clone(), Some(subject).filter(|subject| !subject.is_empty()), event.node)
+                (event.kind.as_str(), Some(subject).filter(|subject| !subject.is_empty()))
             }
         };
         Self {
@@ -63,7 +59,7 @@ impl Line {
             ordinal: row.ordinal,
             time: consigner_base::time::format_with_millis(row.proposed_at_ms),
             time_ms: row.proposed_at_ms,
-            what,
+            what: what.to_owned(),
             duty: asked.map(|asked| duty(asked.duty)),
             pubkey: columns.public_key().map(ToString::to_string),
             slot: text(slot),
@@ -71,7 +67,7 @@ impl Line {
             target_epoch: text(target_epoch),
             signing_root: asked.map(|asked| asked.signing_root.to_string()),
             client: asked.map(|asked| unescape(&asked.peer).unwrap_or_else(|| asked.peer.clone())),
-            node,
+            node: columns.node(),
             note,
         }
     }
@@ -83,7 +79,6 @@ impl Line {
             None => self.what.clone(),
         };
         let numbers = match (&self.slot, &self.source_epoch, &self.target_epoch) {
-            (Some(slot), None, None) => format!("slot {slot}"),
             (None, Some(source), Some(target)) => format!("{source} -> {target}"),
             (None, None, Some(epoch)) => format!("epoch {epoch}"),
             (slot, source, target) => {
@@ -102,27 +97,7 @@ impl Line {
     }
 }
 
-/// What the cells of a line mean.
 pub(super) const HEAD: [&str; 8] = ["TIME", "LOG", "WHAT", "VALIDATOR", "NUMBERS", "CLIENT", "NODE", "ROOT OR NOTE"];
-
-/// Slot and epochs of any row; the epoch of an exit counts as a target.
-pub(super) fn marks(columns: &Projection) -> Marks {
-    match columns {
-        Projection::Signed(signed) => of_duty(signed.duty),
-        Projection::Refused(refused) => of_duty(refused.asked.duty),
-        Projection::Event(_, event) => event.marks,
-    }
-}
-
-const fn of_duty(duty: AgreedDuty) -> Marks {
-    match duty {
-        AgreedDuty::Block { slot } => Marks { slot: Some(slot), source_epoch: None, target_epoch: None },
-        AgreedDuty::Attestation { source_epoch, target_epoch } => {
-            Marks { slot: None, source_epoch: Some(source_epoch), target_epoch: Some(target_epoch) }
-        }
-        AgreedDuty::VoluntaryExit { epoch, .. } => Marks { slot: None, source_epoch: None, target_epoch: Some(epoch) },
-    }
-}
 
 const fn duty(duty: AgreedDuty) -> &'static str {
     match duty {
@@ -142,7 +117,6 @@ fn short(hex: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::{Change, PublicKey, Root};
 
@@ -152,7 +126,7 @@ mod tests {
         let (public_key, signing_root, peer) = (PublicKey([7; 48]), Root([1; 32]), "vc\u{1b}\0".to_owned());
         let change = Change::SignedVia { public_key, duty, signing_root, peer, node: 2 };
         let row = ArchiveRow { index: 5, ordinal: 0, proposed_at_ms: 0, change };
-        let line = Line::of("c", &row, &Projection::of(&row.change));
+        let line = ShownRow::of("c", &row);
         let cells = line.cells();
         assert_eq!(cells[2..5], ["signed attestation", "0x070707070707..", "3 -> 4"]);
         assert_eq!((cells[5].as_str(), cells[6].as_str()), ("vc\\u{1b}\\u{0}", "2"), "nothing steers the terminal");
@@ -164,7 +138,7 @@ mod tests {
     fn an_event_says_what_happened() {
         let change = Change::PolicyRenewed(4);
         let row = ArchiveRow { index: 9, ordinal: 1, proposed_at_ms: 0, change };
-        let cells = Line::of("c", &row, &Projection::of(&row.change)).cells();
+        let cells = ShownRow::of("c", &row).cells();
         assert_eq!((cells[2].as_str(), cells[7].as_str()), ("policy_renewed", "version 4"));
     }
 }

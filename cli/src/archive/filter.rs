@@ -1,0 +1,161 @@
+//! The flags of `archive show` that select rows.
+
+use crate::records::time_or_age;
+use clap::{Args, ValueEnum};
+use consigner_rules::{Network, PublicKey};
+use consigner_storage::archive::filter::{RowFilter, SHOWN_MAX};
+use consigner_storage::archive::project::Table;
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+/// For networks that are not known by name.
+const SLOTS_PER_EPOCH: u64 = 32;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Kind {
+    /// Signed blocks.
+    Block,
+    /// Signed attestations.
+    Attestation,
+    /// Signed exits.
+    Exit,
+    /// What was refused for ever.
+    Refusal,
+    /// Keys added, removed; histories imported.
+    Key,
+    /// Policy, tokens, limits.
+    Policy,
+    /// Nodes, rules, restores.
+    Cluster,
+}
+
+impl Kind {
+    const fn table(self) -> Table {
+        match self {
+            Self::Block => Table::Blocks,
+            Self::Attestation => Table::Attestations,
+            Self::Exit => Table::Exits,
+            Self::Refusal => Table::Refusals,
+            Self::Key => Table::KeyEvents,
+            Self::Policy => Table::PolicyEvents,
+            Self::Cluster => Table::ClusterEvents,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct FilterArgs {
+    /// Rows of this validator
+    #[arg(long, value_name = "PUBKEY")]
+    pubkey: Option<PublicKey>,
+    /// Attestations with this target, blocks in this epoch: a number, or FROM-TO
+    #[arg(long, value_name = "EPOCH", value_parser = range)]
+    epoch: Option<RangeInclusive<u64>>,
+    /// Blocks at this slot: a number, or FROM-TO
+    #[arg(long, value_name = "SLOT", value_parser = range, conflicts_with = "epoch")]
+    slot: Option<RangeInclusive<u64>>,
+    /// Not before: a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d)
+    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
+    since: Option<u64>,
+    /// Rows of these kinds, with commas
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    kind: Vec<Kind>,
+    /// What this client asked for: the name in its certificate, as the policy has it
+    #[arg(long, value_name = "NAME")]
+    client: Option<String>,
+    /// What was asked of (or happened to) this node
+    #[arg(long, value_name = "ID")]
+    node: Option<u64>,
+    /// At most so many, the newest
+    #[arg(long, value_name = "COUNT", default_value_t = 1000,
+        value_parser = clap::value_parser!(u16).range(1..=SHOWN_MAX as i64))]
+    pub(super) last: u16,
+}
+
+impl FilterArgs {
+    /// The filter for rows of this network. An epoch selects the blocks in it too, and its length depends on the network.
+    pub(super) fn on(&self, network: Option<&str>) -> RowFilter {
+        let length = network.and_then(Network::by_name).map_or(SLOTS_PER_EPOCH, |network| network.slots_per_epoch());
+        let slots_of_epochs = self.epoch.as_ref().map(|epochs| {
+            epochs.start().saturating_mul(length)..=epochs.end().saturating_mul(length).saturating_add(length - 1)
+        });
+        let tables: BTreeSet<Table> = self.kind.iter().map(|kind| kind.table()).collect();
+        RowFilter {
+            public_key: self.pubkey,
+            epochs: self.epoch.clone(),
+            slots: self.slot.clone().or(slots_of_epochs),
+            since_ms: self.since,
+            tables: Some(tables).filter(|tables| !tables.is_empty()),
+            client: self.client.clone(),
+            node: self.node,
+            max: self.last.into(),
+        }
+    }
+}
+
+/// `7`, or `7-9`.
+fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let number = |text: &str| text.parse::<u64>().map_err(|_| "a number, or FROM-TO, is expected".to_owned());
+    match text.split_once('-') {
+        None => number(text).map(|number| number..=number),
+        Some((from, to)) => {
+            let (from, to) = (number(from)?, number(to)?);
+            if from <= to { Ok(from..=to) } else { Err(format!("{from} is greater than {to}")) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser as _;
+    use consigner_rules::archive::ArchiveRow;
+    use consigner_rules::{AgreedDuty, Change, Root};
+    use consigner_storage::archive::project::Projection;
+
+    #[derive(clap::Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        filter: FilterArgs,
+    }
+
+    fn row(duty: AgreedDuty) -> (ArchiveRow, Projection) {
+        let (public_key, signing_root, peer) = (PublicKey([7; 48]), Root([1; 32]), "vc-1".to_owned());
+        let change = Change::SignedVia { public_key, duty, signing_root, peer, node: 2 };
+        let columns = Projection::of(&change);
+        (ArchiveRow { index: 5, ordinal: 0, proposed_at_ms: 1_000, change }, columns)
+    }
+
+    #[test]
+    fn rows_are_chosen_as_the_database_does() {
+        let (vote, votes) = row(AgreedDuty::Attestation { source_epoch: 3, target_epoch: 4 });
+        let (block, blocks) = row(AgreedDuty::Block { slot: 130 });
+        let all = RowFilter::default();
+        assert!(all.selects(&vote, &votes) && all.selects(&block, &blocks));
+        let epoch = CommandLine::parse_from(["x", "--epoch", "4"]).filter;
+        let on_mainnet = epoch.on(Some("mainnet"));
+        assert!(on_mainnet.selects(&vote, &votes) && on_mainnet.selects(&block, &blocks), "slot 130 lies in epoch 4");
+        let on_gnosis = epoch.on(Some("gnosis"));
+        assert!(on_gnosis.selects(&vote, &votes) && !on_gnosis.selects(&block, &blocks), "and on gnosis in epoch 8");
+        let slot = RowFilter { slots: Some(131..=140), ..all.clone() };
+        assert!(!slot.selects(&vote, &votes) && !slot.selects(&block, &blocks));
+        for (wanted, fits) in [
+            (RowFilter { node: Some(2), ..all.clone() }, true),
+            (RowFilter { node: Some(1), ..all.clone() }, false),
+            (RowFilter { client: Some("vc-1".to_owned()), ..all.clone() }, true),
+            (RowFilter { client: Some("vc-2".to_owned()), ..all.clone() }, false),
+            (RowFilter { since_ms: Some(1_001), ..all.clone() }, false),
+            (RowFilter { tables: Some([Table::Blocks].into()), ..all.clone() }, false),
+            (RowFilter { public_key: Some(PublicKey([8; 48])), ..all }, false),
+        ] {
+            assert_eq!(wanted.selects(&vote, &votes), fits, "{wanted:?}");
+        }
+    }
+
+    #[test]
+    fn ranges_are_numbers_in_order() {
+        assert_eq!(range("7"), Ok(7..=7));
+        assert_eq!(range("7-9"), Ok(7..=9));
+        assert!(range("9-7").is_err() && range("x").is_err() && range("").is_err());
+    }
+}

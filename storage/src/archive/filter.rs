@@ -1,0 +1,83 @@
+//! Selects rows for `archive show`, from a database or from segments.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use consigner_rules::archive::ArchiveRow;
+use consigner_rules::{AgreedDuty, PublicKey};
+
+use super::project::{Marks, Projection, SignedColumns, Table, escape};
+
+/// The most rows of one answer.
+pub const SHOWN_MAX: usize = 10_000;
+
+/// Which rows are wanted. `None` restricts nothing.
+#[derive(Debug, Clone, Default)]
+pub struct RowFilter {
+    /// Of this validator.
+    pub public_key: Option<PublicKey>,
+    /// Attestations with their target, and exits with their epoch, in this range; and what `slots` selects.
+    pub epochs: Option<RangeInclusive<u64>>,
+    /// Blocks with their slot in this range; and what `epochs` selects.
+    pub slots: Option<RangeInclusive<u64>>,
+    /// Proposed since then, in milliseconds since the Unix epoch.
+    pub since_ms: Option<u64>,
+    /// From these tables.
+    pub tables: Option<BTreeSet<Table>>,
+    /// Requested by this client.
+    pub client: Option<String>,
+    /// Requested from this node, or about it.
+    pub node: Option<u64>,
+    /// Only this many of the newest, and never more than [`SHOWN_MAX`].
+    pub max: usize,
+}
+
+impl RowFilter {
+    /// Whether the filter selects a row with these columns.
+    pub fn selects(&self, row: &ArchiveRow, columns: &Projection) -> bool {
+        let request = columns.request();
+        let within = |number: Option<u64>, range: &Option<RangeInclusive<u64>>| {
+            request.is_some() && number.zip(range.as_ref()).is_some_and(|(number, range)| range.contains(&number))
+        };
+        let Marks { slot, target_epoch, .. } = columns.shown_marks();
+        let any_time = self.epochs.is_none() && self.slots.is_none();
+        self.public_key.is_none_or(|key| columns.public_key() == Some(&key))
+            && self.since_ms.is_none_or(|since| row.proposed_at_ms >= since)
+            && self.tables.as_ref().is_none_or(|tables| tables.contains(&columns.table()))
+            && self.client.as_ref().is_none_or(|name| request.is_some_and(|request| request.peer == escape(name)))
+            && (self.node.is_none() || self.node == columns.node())
+            && (any_time || within(slot, &self.slots) || within(target_epoch, &self.epochs))
+    }
+}
+
+impl Projection {
+    /// What a client asked to have signed; `None` for an event.
+    pub fn request(&self) -> Option<&SignedColumns> {
+        match self {
+            Self::Signed(signed) => Some(signed),
+            Self::Refused(refused) => Some(&refused.asked),
+            Self::Event(..) => None,
+        }
+    }
+
+    /// The node that was asked, or that an event is about.
+    pub fn node(&self) -> Option<u64> {
+        if let Self::Event(_, event) = self { event.node } else { self.request()?.node }
+    }
+
+    /// Slot and epochs; the epoch of an exit counts as a target.
+    pub fn shown_marks(&self) -> Marks {
+        let duty = match self {
+            Self::Signed(signed) => signed.duty,
+            Self::Refused(refused) => refused.asked.duty,
+            Self::Event(_, event) => return event.marks,
+        };
+        match duty {
+            AgreedDuty::Block { slot } => Marks { slot: Some(slot), ..Marks::default() },
+            AgreedDuty::Attestation { source_epoch, target_epoch } => {
+                Marks { slot: None, source_epoch: Some(source_epoch), target_epoch: Some(target_epoch) }
+            }
+            AgreedDuty::VoluntaryExit { epoch, .. } => Marks { target_epoch: Some(epoch), ..Marks::default() },
+        }
+    }
+}
