@@ -208,7 +208,7 @@ impl<'p> Site<'p> {
         let until = Instant::now() + DEADLINE;
         // Nodes anchor their audit in their own time, so head and mark can move between the two looks.
         loop {
-            let report = verify(&mut archive, &lineages[0], None, |_| {}).await.unwrap();
+            let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
             assert!(report.is_complete(), "{report:#?}");
             let head = report.head.unwrap();
             let view = self.view().await;

@@ -177,7 +177,7 @@ impl<'p> Site<'p> {
     pub async fn verified(&self, id: u64) -> VerifyReport {
         let mut archive = self.connect(READER).await;
         let lineages = archive.lineages().await.unwrap();
-        let report = verify(&mut archive, &lineages[0], None, |_| {}).await.unwrap();
+        let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{report:#?}");
         assert_eq!(report.head, self.cluster(id).archive_mark());
         report

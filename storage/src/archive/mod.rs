@@ -43,7 +43,7 @@ pub use migrate::{Plan, Roles};
 pub use read::Gap;
 pub use rows::RowFault;
 pub use verify::verify;
-pub use verify_report::{FAULTS_NAMED, Fault, FaultKind, Place, Progress, VerifyReport};
+pub use verify_report::{RowLocation, VerifyReport};
 pub use write::{BATCH_ROWS_MAX, Written};
 
 use crate::postgres::Session;

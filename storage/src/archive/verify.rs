@@ -1,14 +1,6 @@
-//! Proves that an archive is what was written, or says where it is not.
+//! Verifies a database: streams its batches and the merged rows of all tables through the walk, in bounded memory.
 //!
-//! ```text
-//! batches, in log order ---------------v
-//! rows of all tables, merged ------> walk: the chain once more, from the columns --> report
-//! the cluster's mark, if asked live ---^
-//! ```
-//! In: a lineage, and the mark that the cluster knows. Out: a [`VerifyReport`]. One read-only transaction sees one moment,
-//! so an exporter may go on writing; what it writes is not looked at. Memory holds a few thousand rows, whatever the
-//! archive holds. A batch that is wrong does not hide the next one: the walk goes on with what that one was written with.
-//! Deliberately absent: repair.
+//! One read-only transaction sees one moment, so an exporter may keep writing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -28,8 +20,8 @@ use super::project::{Marks, Table};
 use super::read::{Gap, gaps, unsigned};
 use super::rows::{Stored, select};
 use super::session::{Parameter, ask, begin_read, column, failed, fixed};
-use super::verify_report::{FaultKind, Place, Progress, VerifyReport};
-use super::verify_walk::Walk;
+use super::verify_report::{RowLocation, VerifyReport};
+use super::verify_walk::{Batch, Walk};
 use super::{Archive, ArchiveError, Lineage};
 
 /// Rows of one table that are fetched at one time; seven tables and some hundred bytes per row make a few megabytes.
@@ -37,7 +29,7 @@ const FETCHED: usize = 2_000;
 
 const WHAT: &str = "be verified";
 
-const LINKS: &str = "SELECT after_index, last_index, rows, rows_after, chain_before, chain_after, gap
+const BATCHES: &str = "SELECT after_index, last_index, rows, rows_after, chain_before, chain_after, gap
     FROM consigner.batches t";
 
 const TOTAL: &str = "SELECT coalesce(sum(rows), 0)::bigint FROM consigner.batches WHERE cluster = $1";
@@ -57,7 +49,7 @@ pub async fn verify(
     archive: &mut Archive,
     lineage: &Lineage,
     mark: Option<ArchiveMark>,
-    progress: impl FnMut(Progress),
+    progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
     let limit = archive.deadline;
     let answer = verified(archive, limit, lineage, mark, progress).await;
@@ -72,36 +64,30 @@ async fn verified(
     limit: Duration,
     lineage: &Lineage,
     mark: Option<ArchiveMark>,
-    mut progress: impl FnMut(Progress),
+    mut progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
     let transaction = within(limit, begin_read(&mut archive.session.client, limit)).await?;
     let reader = Reader { transaction: &transaction, limit, lineage: lineage.id };
     let total = reader.total().await?;
-    let mut links = reader.cursor("consigner_links", LINKS, "last_index, after_index").await?;
+    let mut batches = reader.cursor("consigner_batches", BATCHES, "last_index, after_index").await?;
     let mut rows = Rows::open(&reader).await?;
     let mut walk = Walk::new(lineage, mark);
-    let mut told = 0;
-    while let Some(link) = links.next(&reader, Link::of).await? {
-        walk.begin(&link);
-        while rows.peek(&reader).await?.is_some_and(|(index, _)| index <= link.upto_column()) {
-            if let Some(row) = rows.take() {
-                walk.row(&link, row);
-            }
-            if walk.rows() >= told + FETCHED as u64 {
-                told = walk.rows();
-                progress(Progress { rows: told, total, index: link.after });
+    while let Some(batch) = batches.next(&reader, batch).await? {
+        walk.begin_batch(&batch);
+        while let Some(row) = rows.next(&reader, batch.end.index.cast_signed()).await? {
+            walk.add_row(Some(&batch), row);
+            if walk.report.rows.is_multiple_of(FETCHED as u64) {
+                progress(walk.report.rows, total);
             }
         }
-        walk.end(&link);
-        progress(Progress { rows: walk.rows(), total, index: link.upto });
+        walk.end_batch(&batch);
+        progress(walk.report.rows, total);
     }
-    while rows.peek(&reader).await?.is_some() {
-        if let Some(row) = rows.take() {
-            walk.outside(&row);
-        }
+    while let Some(row) = rows.next(&reader, i64::MAX).await? {
+        walk.add_row(None, row);
     }
     let explained = within(limit, gaps(&transaction, limit, lineage.id)).await?;
-    let mut report = walk.over(explained);
+    let mut report = walk.finish(explained);
     baselines(&reader, &mut report).await?;
     strays(&reader, &mut report).await?;
     Ok(report)
@@ -111,35 +97,10 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Archive
     timeout(limit, work).await.unwrap_or(Err(ArchiveError::Deadline { what: WHAT, limit }))
 }
 
-/// A row of `batches`.
-#[derive(Debug, Clone)]
-pub(super) struct Link {
-    pub(super) after: u64,
-    pub(super) upto: u64,
-    pub(super) rows: u64,
-    pub(super) rows_after: u64,
-    pub(super) chain_before: Root,
-    pub(super) chain_after: Root,
-    pub(super) gap: bool,
-}
-
-impl Link {
-    fn of(row: &Row) -> Result<Self, ArchiveError> {
-        let number = |place| unsigned(column(row, place)?);
-        Ok(Self {
-            after: number(0)?,
-            upto: number(1)?,
-            rows: number(2)?,
-            rows_after: number(3)?,
-            chain_before: Root(fixed(row, 4)?),
-            chain_after: Root(fixed(row, 5)?),
-            gap: column(row, 6)?,
-        })
-    }
-
-    const fn upto_column(&self) -> i64 {
-        self.upto.cast_signed()
-    }
+fn batch(row: &Row) -> Result<Batch, ArchiveError> {
+    let number = |place| unsigned(column(row, place)?);
+    let end = ArchiveMark { index: number(1)?, rows: number(3)?, chain: Root(fixed(row, 5)?) };
+    Ok(Batch { after: number(0)?, rows: number(2)?, chain_before: Root(fixed(row, 4)?), end, is_gap: column(row, 6)? })
 }
 
 /// The transaction, and what all its questions share.
@@ -198,46 +159,36 @@ impl Cursor {
     async fn next<T>(
         &mut self,
         reader: &Reader<'_>,
-        of: fn(&Row) -> Result<T, ArchiveError>,
+        of: impl Fn(&Row) -> Result<T, ArchiveError>,
     ) -> Result<Option<T>, ArchiveError> {
         self.fill(reader).await?;
         self.rows.pop_front().as_ref().map(of).transpose()
     }
 }
 
-/// The rows of all tables, in log order.
-struct Rows {
-    cursors: Vec<(Table, Cursor)>,
-    /// The next row of each table.
-    heads: Vec<Option<Stored>>,
-}
+/// Merges the rows of all tables in log order.
+struct Rows(Vec<(Table, Cursor, Option<Stored>)>);
 
 impl Rows {
     async fn open(reader: &Reader<'_>) -> Result<Self, ArchiveError> {
-        let mut cursors = Vec::new();
+        let mut tables = Vec::new();
         for table in Table::ALL {
             let name = format!("consigner_{}", table.name());
-            let cursor = reader.cursor(&name, &select(table), "t.log_index, t.ordinal").await?;
-            cursors.push((table, cursor));
+            tables.push((table, reader.cursor(&name, &select(table), "t.log_index, t.ordinal").await?, None));
         }
-        Ok(Self { heads: Table::ALL.map(|_| None).into(), cursors })
+        Ok(Self(tables))
     }
 
-    /// The place of the next row.
-    async fn peek(&mut self, reader: &Reader<'_>) -> Result<Option<(i64, i32)>, ArchiveError> {
-        for ((table, cursor), head) in self.cursors.iter_mut().zip(&mut self.heads) {
-            if head.is_none() {
-                cursor.fill(reader).await?;
-                *head = cursor.rows.pop_front().map(|row| Stored::of(*table, &row)).transpose()?;
+    /// The next row, unless it lies after the log index `upto`.
+    async fn next(&mut self, reader: &Reader<'_>, upto: i64) -> Result<Option<Stored>, ArchiveError> {
+        for (table, cursor, next) in &mut self.0 {
+            if next.is_none() {
+                *next = cursor.next(reader, |row| Stored::of(*table, row)).await?;
             }
         }
-        Ok(self.heads.iter().flatten().map(Stored::place).min())
-    }
-
-    /// The next row, after [`Rows::peek`].
-    fn take(&mut self) -> Option<Stored> {
-        let first = self.heads.iter_mut().filter(|head| head.is_some());
-        first.min_by_key(|head| head.as_ref().map(Stored::place))?.take()
+        let candidates = self.0.iter_mut().map(|(_, _, next)| next).filter(|next| next.is_some());
+        let first = candidates.min_by_key(|next| next.as_ref().map(Stored::place));
+        Ok(first.and_then(|next| next.take_if(|row| row.index <= upto)))
     }
 }
 
@@ -253,7 +204,9 @@ async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), Ar
         while let Some(least) = from {
             let Some(number) = reader.number(&next, &[(&least, Type::INT4)]).await? else { break };
             if !lineages.iter().any(|lineage| lineage.id == number) {
-                report.add(Place { table: Some(table), ..Place::default() }, FaultKind::Unlisted { number });
+                let what =
+                    format!("rows lie there under the cluster number {number}, which the table clusters does not have");
+                report.add(RowLocation { table: Some(table), ..RowLocation::default() }, what);
             }
             if report.more_faults > 0 {
                 return Ok(());
@@ -272,8 +225,8 @@ async fn baselines(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(),
         let after = u64::try_from(upto).ok().and_then(|upto| Some((*known.get(&upto)?, upto)));
         let fault = if after.is_none() { Some("there is no such gap".to_owned()) } else { fault };
         if let Some(why) = fault {
-            let place = Place { table: Some("baselines"), index: Some(upto), batch: after, ..Place::default() };
-            report.add(place, FaultKind::Baseline { validator, why });
+            let at = RowLocation { table: Some("baselines"), index: Some(upto), ordinal: None, batch: after };
+            report.add(at, format!("the baseline of validator number {validator} was altered: {why}"));
         }
     }
     Ok(())

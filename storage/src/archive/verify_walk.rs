@@ -1,8 +1,5 @@
-//! The walk of a verification: batch by batch, row by row, with the chain that the rows give.
-//!
-//! In: links and rows in log order. Out: the report. Deliberately absent: the database.
-
-use std::collections::BTreeMap;
+//! Recomputes the chain from batches and rows in log order. A bad batch does not hide the next: each starts from the
+//! chain that it was written with.
 
 use consigner_rules::archive::ArchiveMark;
 use consigner_rules::command::ClusterIdentity;
@@ -13,204 +10,194 @@ use super::Lineage;
 use super::project::Table;
 use super::read::Gap;
 use super::rows::Stored;
-use super::verify::Link;
-use super::verify_report::{FaultKind, Place, VerifyReport};
+use super::verify_report::{RowLocation, VerifyReport};
+use crate::records::{ChainHead, Link};
 
-/// Where the walk is.
-pub(super) struct Walk {
-    report: VerifyReport,
-    /// As the table `clusters` has it.
-    lineage: Lineage,
-    /// What the rows so far give; at the begin of each batch, what that one was written with.
-    mark: ArchiveMark,
-    /// Where the batch before ended, by its own words.
-    last: ArchiveMark,
-    /// What the cluster knows, until the walk has passed it.
-    known: Option<ArchiveMark>,
-    /// The last row: its place and time.
-    row: Option<(i64, i32, i64)>,
-    /// Rows of this batch.
-    in_batch: u64,
-    tables: BTreeMap<Table, u64>,
+/// A row of the table `batches`.
+pub(super) struct Batch {
+    pub(super) after: u64,
+    pub(super) rows: u64,
+    pub(super) chain_before: Root,
+    pub(super) end: ArchiveMark,
+    pub(super) is_gap: bool,
+}
+
+impl Batch {
+    fn location(&self) -> RowLocation {
+        RowLocation { batch: Some((self.after, self.end.index)), ..RowLocation::default() }
+    }
+}
+
+pub(super) struct Walk<'a> {
+    pub(super) report: VerifyReport,
+    lineage: &'a Lineage,
+    /// The chain that the rows of this batch give so far.
+    computed: ArchiveMark,
+    /// The end that the previous batch states.
+    stated: ArchiveMark,
+    /// The cluster's mark, until the walk has passed it.
+    expected: Option<ArchiveMark>,
+    /// Index, ordinal and time of the previous row.
+    previous: Option<(i64, i32, i64)>,
+    rows_in_batch: u64,
     gaps: Vec<(u64, u64)>,
 }
 
-impl Walk {
-    pub(super) fn new(lineage: &Lineage, known: Option<ArchiveMark>) -> Self {
+impl<'a> Walk<'a> {
+    pub(super) fn new(lineage: &'a Lineage, expected: Option<ArchiveMark>) -> Self {
         let begin = ArchiveMark::begin(&lineage.cluster_id);
+        let report = VerifyReport {
+            lineage: lineage.cluster_id,
+            head: None,
+            batches: 0,
+            rows: 0,
+            tables: Table::ALL.map(|table| (table.name(), 0)).into(),
+            gaps: Vec::new(),
+            faults: Vec::new(),
+            more_faults: 0,
+        };
         let mut walk = Self {
-            report: VerifyReport::new(lineage.cluster_id),
-            lineage: lineage.clone(),
-            mark: begin,
-            last: begin,
-            known,
-            row: None,
-            in_batch: 0,
-            tables: Table::ALL.into_iter().map(|table| (table, 0)).collect(),
+            report,
+            lineage,
+            computed: begin,
+            stated: begin,
+            expected,
+            previous: None,
+            rows_in_batch: 0,
             gaps: Vec::new(),
         };
-        walk.pass_known(0);
+        walk.compare_expected(0);
         walk
     }
 
-    /// Rows that were read.
-    pub(super) const fn rows(&self) -> u64 {
-        self.report.rows
-    }
-
-    /// A batch begins.
-    pub(super) fn begin(&mut self, link: &Link) {
+    pub(super) fn begin_batch(&mut self, batch: &Batch) {
+        let at = batch.location();
+        let after = batch.after;
+        let ArchiveMark { index: seq, rows, chain } = self.stated;
+        match (ChainHead { seq, hash: chain }).link(after, &batch.chain_before) {
+            Link::Follows => {}
+            Link::Skips => {
+                self.report.add(at, format!("no batch has the entries ({seq}, {after}]: a batch was deleted"))
+            }
+            Link::Overlaps => {
+                self.report
+                    .add(at, format!("it begins at log index {after}, before the end of the batch before it, {seq}"));
+            }
+            Link::Forks => self.report.add(at, "its chain does not begin where that of the batch before it ends"),
+        }
+        let found = rows.saturating_add(batch.rows);
+        if after == seq && found != batch.end.rows {
+            self.report.add(at, format!("its rows and those before it are {found}, the batch says {}", batch.end.rows));
+        }
         self.report.batches += 1;
-        self.in_batch = 0;
-        let last = self.last;
-        if link.after > last.index {
-            self.fault(link, FaultKind::Hole { after: last.index, upto: link.after });
-        } else if link.after < last.index {
-            self.fault(link, FaultKind::Overlap { after: link.after, upto: last.index });
-        } else if link.chain_before != last.chain {
-            self.fault(link, FaultKind::Broken);
-        }
-        let before = link.rows_after.saturating_sub(link.rows);
-        if link.after == last.index && last.rows.saturating_add(link.rows) != link.rows_after {
-            let found = last.rows.saturating_add(link.rows);
-            self.fault(link, FaultKind::Count { written: link.rows_after, found });
-        }
-        self.mark = ArchiveMark { index: link.after, rows: before, chain: link.chain_before };
+        self.rows_in_batch = 0;
+        let rows = batch.end.rows.saturating_sub(batch.rows);
+        self.computed = ArchiveMark { index: after, rows, chain: batch.chain_before };
     }
 
-    /// A row that lies before the end of this batch.
-    pub(super) fn row(&mut self, link: &Link, row: Stored) {
-        let place = place(&row, Some(link));
-        if row.index <= link.after.cast_signed() {
-            self.outside(&row);
-            return;
-        }
-        self.count(&row);
-        if link.gap {
-            self.report.add(place, FaultKind::InGap);
-            return;
-        }
-        self.in_batch += 1;
-        if !self.follows(&row, place) {
-            return;
-        }
-        match row.archived() {
-            Ok(row) => {
-                self.pass_known(row.index.saturating_sub(1));
-                self.mark.add(&row);
-                if let Change::ClusterInitialised(began) = &row.change {
-                    self.began(place, began);
-                }
-            }
-            Err(fault) => self.report.add(place, fault.into()),
-        }
-    }
-
-    /// The chain covers how the cluster began, so it proves what the table `clusters` says of that. The network's name is
-    /// for people: a lineage that was adopted has it from the first one, by whatever name that called it.
-    fn began(&mut self, place: Place, began: &ClusterIdentity) {
-        let Lineage { cluster_id, network, genesis_validators_root, adopted, .. } = &self.lineage;
-        let listed = told(cluster_id, network, genesis_validators_root);
-        let own = if *adopted { network } else { &began.network };
-        let began = told(&began.cluster_id, own, &began.genesis_validators_root);
-        if listed != began {
-            self.report.add(place, FaultKind::OtherCluster { listed, began });
-        }
-    }
-
-    /// A row that lies in no batch.
-    pub(super) fn outside(&mut self, row: &Stored) {
-        self.count(row);
-        self.report.add(place(row, None), FaultKind::Outside);
-    }
-
-    /// A batch ends.
-    pub(super) fn end(&mut self, link: &Link) {
-        if link.gap {
-            self.gaps.push((link.after, link.upto));
-            self.mark.skip(link.upto);
-        } else {
-            self.mark.pass(link.upto);
-        }
-        if self.in_batch != link.rows {
-            self.fault(link, FaultKind::Rows { written: link.rows, found: self.in_batch });
-        }
-        if self.mark.chain != link.chain_after {
-            let found = self.mark.chain;
-            self.fault(link, FaultKind::Chain { written: link.chain_after, found });
-        }
-        self.pass_known(link.upto);
-        self.last = ArchiveMark { index: link.upto, rows: link.rows_after, chain: link.chain_after };
-        self.report.head = Some(self.last);
-    }
-
-    /// Nothing is left.
-    pub(super) fn over(mut self, explained: Vec<Gap>) -> VerifyReport {
-        if let Some(mark) = self.known.take() {
-            let head = self.last.index;
-            self.report.add(Place::default(), FaultKind::Behind { head, mark: mark.index });
-        }
-        for gap in &self.gaps {
-            if !explained.iter().any(|found| (found.after, found.upto) == *gap) {
-                self.report.add(Place { batch: Some(*gap), ..Place::default() }, FaultKind::Unexplained);
-            }
-        }
-        for gap in explained.iter().map(|gap| (gap.after, gap.upto)) {
-            if !self.gaps.contains(&gap) {
-                let place = Place { table: Some("gaps"), batch: Some(gap), ..Place::default() };
-                self.report.add(place, FaultKind::NoGap);
-            }
-        }
-        self.report.gaps = explained;
-        self.report.tables = self.tables.into_iter().map(|(table, rows)| (table.name(), rows)).collect();
-        self.report
-    }
-
-    fn fault(&mut self, link: &Link, kind: FaultKind) {
-        self.report.add(Place { batch: Some((link.after, link.upto)), ..Place::default() }, kind);
-    }
-
-    fn count(&mut self, row: &Stored) {
+    /// Checks a row that lies before the end of `batch`, or after the last batch.
+    pub(super) fn add_row(&mut self, batch: Option<&Batch>, row: Stored) {
         self.report.rows += 1;
-        *self.tables.entry(row.table).or_default() += 1;
+        if let Some((_, count)) = self.report.tables.iter_mut().find(|(name, _)| *name == row.table.name()) {
+            *count += 1;
+        }
+        let batch = batch.filter(|batch| row.index > batch.after.cast_signed());
+        let within = batch.map(Batch::location).unwrap_or_default();
+        let at =
+            RowLocation { table: Some(row.table.name()), index: Some(row.index), ordinal: Some(row.ordinal), ..within };
+        match batch {
+            None => return self.report.add(at, "it lies in no batch"),
+            Some(batch) if batch.is_gap => return self.report.add(at, "it lies in a gap"),
+            Some(_) => self.rows_in_batch += 1,
+        }
+        let previous = self.previous.replace((row.index, row.ordinal, row.proposed_at_ms));
+        let of_same_entry = previous.filter(|(index, _, _)| *index == row.index);
+        if of_same_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
+            return self.report.add(at, "there is another row in the same place");
+        }
+        let from = of_same_entry.map_or(0, |(_, ordinal, _)| i64::from(ordinal) + 1);
+        if from != i64::from(row.ordinal) {
+            self.report.add(at, format!("the rows of this entry from place {from} on, before this one, are missing"));
+        }
+        if of_same_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
+            self.report.add(at, "its time is another than that of the row before it, which is of the same entry");
+        }
+        let row = match row.archived() {
+            Ok(row) => row,
+            Err(fault) => return self.report.add(at, fault),
+        };
+        self.compare_expected(row.index.saturating_sub(1));
+        self.computed.add(&row);
+        if let Change::ClusterInitialised(identity) = &row.change {
+            self.compare_identity(at, identity);
+        }
     }
 
-    /// Whether the row follows the one before it; what is missing in between is named.
-    fn follows(&mut self, row: &Stored, place: Place) -> bool {
-        let (index, ordinal) = row.place();
-        let before = self.row.replace((index, ordinal, row.proposed_at_ms));
-        let same = before.filter(|(before, _, _)| *before == index);
-        if same.is_some_and(|(_, before, _)| before == ordinal) {
-            self.report.add(place, FaultKind::Doubled);
-            return false;
+    pub(super) fn end_batch(&mut self, batch: &Batch) {
+        let at = batch.location();
+        if batch.is_gap {
+            self.gaps.extend(at.batch);
+            self.computed.skip(batch.end.index);
         }
-        let from = same.map_or(0, |(_, before, _)| i64::from(before) + 1);
-        if from != i64::from(ordinal) {
-            self.report.add(place, FaultKind::Missing { from });
+        self.computed.pass(batch.end.index);
+        if self.rows_in_batch != batch.rows {
+            self.report.add(at, format!("it was written with {} rows and has {}", batch.rows, self.rows_in_batch));
         }
-        if same.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
-            self.report.add(place, FaultKind::TwoTimes);
+        let found = self.computed.chain;
+        let written = batch.end.chain;
+        if found != written {
+            let what = format!("its rows give the chain {found}, it was written with {written}");
+            self.report.add(at, format!("{what}: a row or the batch itself was altered"));
         }
-        true
+        self.compare_expected(batch.end.index);
+        self.stated = batch.end;
+        self.report.head = Some(batch.end);
     }
 
-    /// Compares with what the cluster knows, once everything up to there was passed.
-    fn pass_known(&mut self, passed: u64) {
-        if let Some(mark) = self.known.take_if(|mark| mark.index <= passed) {
-            let ArchiveMark { rows, chain, .. } = self.mark;
-            if (rows, chain) != (mark.rows, mark.chain) {
-                self.report.add(Place::default(), FaultKind::OtherMark { mark, rows, chain });
-            }
+    /// Compares the batches that are gaps with the table `gaps`.
+    pub(super) fn finish(mut self, listed: Vec<Gap>) -> VerifyReport {
+        if let Some(ArchiveMark { index, .. }) = self.expected {
+            let what =
+                format!("the archive ends at log index {}, but it was confirmed up to {index}", self.stated.index);
+            self.report.add(RowLocation::default(), format!("{what}: its end was lost"));
+        }
+        let ranges: Vec<(u64, u64)> = listed.iter().map(|gap| (gap.after, gap.upto)).collect();
+        let at = |table, gap: &(u64, u64)| RowLocation { table, batch: Some(*gap), ..RowLocation::default() };
+        for gap in self.gaps.iter().filter(|gap| !ranges.contains(gap)) {
+            self.report.add(at(None, gap), "the batch is a gap, and the table gaps does not have it");
+        }
+        for gap in ranges.iter().filter(|gap| !self.gaps.contains(gap)) {
+            self.report.add(at(Some("gaps"), gap), "the table gaps has it, and no batch is a gap there");
+        }
+        VerifyReport { gaps: listed, ..self.report }
+    }
+
+    /// The cluster's first row proves what the table `clusters` says. An adopted cluster inherits the network's name from
+    /// the first one, so its name is not compared.
+    fn compare_identity(&mut self, at: RowLocation, identity: &ClusterIdentity) {
+        let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
+            format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
+        };
+        let Lineage { cluster_id, network, genesis_validators_root, adopted, .. } = self.lineage;
+        let listed = describe(cluster_id, network, genesis_validators_root);
+        let network = if *adopted { network } else { &identity.network };
+        let began = describe(&identity.cluster_id, network, &identity.genesis_validators_root);
+        if listed != began {
+            self.report
+                .add(at, format!("the table clusters says {listed}, the row by which the cluster began says {began}"));
         }
     }
-}
 
-fn told(cluster: &ClusterId, network: &str, genesis: &Root) -> String {
-    format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
-}
-
-fn place(row: &Stored, link: Option<&Link>) -> Place {
-    let (index, ordinal) = row.place();
-    let batch = link.map(|link| (link.after, link.upto));
-    Place { table: Some(row.table.name()), index: Some(index), ordinal: Some(ordinal), batch }
+    /// Compares with the cluster's mark, once everything up to it has been `passed`.
+    fn compare_expected(&mut self, passed: u64) {
+        let Some(mark) = self.expected.take_if(|mark| mark.index <= passed) else { return };
+        let ArchiveMark { rows, chain, .. } = self.computed;
+        if rows != mark.rows || chain != mark.chain {
+            let known = format!(
+                "at log index {} the cluster knows {} rows with the chain {}",
+                mark.index, mark.rows, mark.chain
+            );
+            self.report.add(RowLocation::default(), format!("{known}, the archive has {rows} with {chain}"));
+        }
+    }
 }

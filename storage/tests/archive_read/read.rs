@@ -101,7 +101,7 @@ async fn gaps_are_listed_and_are_no_fault() {
     let Some(servers) = Servers::start(dir.path()) else { return };
     servers.migrated("gaps").await;
     let (mut archive, lineage) = servers.entered(crate::common::Door::Pooler, "gaps").await;
-    let empty = verify(&mut archive, &lineage, Some(begin()), |_| ()).await.unwrap();
+    let empty = verify(&mut archive, &lineage, Some(begin()), |_, _| ()).await.unwrap();
     assert!(empty.is_complete() && empty.head.is_none());
     let mut after = begin();
     after.skip(70);
@@ -112,7 +112,7 @@ async fn gaps_are_listed_and_are_no_fault() {
     assert!(gap.reason.starts_with("the disks") && gap.written_at_ms > 1_600_000_000_000);
     let rows = crate::life::imports(71);
     let mark = crate::life::write(&mut archive, &lineage, after, &rows, 90, 3).await;
-    let report = verify(&mut archive, &lineage, Some(mark), |_| ()).await.unwrap();
+    let report = verify(&mut archive, &lineage, Some(mark), |_, _| ()).await.unwrap();
     assert!(report.is_complete(), "{:?}", report.faults);
     assert_eq!((report.head, report.gaps.as_slice()), (Some(mark), gaps.as_slice()));
     assert_eq!(report.lineage, identity(1).cluster_id);
@@ -136,10 +136,10 @@ async fn gaps_are_listed_and_are_no_fault() {
         ),
     ] {
         sql(alter);
-        let report = verify(&mut archive, &lineage, None, |_| ()).await.unwrap();
+        let report = verify(&mut archive, &lineage, None, |_, _| ()).await.unwrap();
         let faults: Vec<String> = report.faults.iter().map(ToString::to_string).collect();
         assert!(faults.iter().any(|fault| fault.contains(named)), "{alter}: {faults:#?}");
         sql(repair);
-        assert!(verify(&mut archive, &lineage, Some(mark), |_| ()).await.unwrap().is_complete(), "{repair}");
+        assert!(verify(&mut archive, &lineage, Some(mark), |_, _| ()).await.unwrap().is_complete(), "{repair}");
     }
 }

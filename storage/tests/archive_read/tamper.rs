@@ -4,7 +4,8 @@ use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::archive::project::{Projection, Table};
-use consigner_storage::archive::{Archive, Fault, Lineage, verify};
+use consigner_storage::archive::{Archive, Lineage, RowLocation, verify};
+use consigner_storage::records::Finding;
 
 use crate::common::{Door, Servers, begin};
 use crate::life::{life, write};
@@ -41,7 +42,7 @@ impl Bench {
     }
 
     /// Mends the tables, does the deed, and verifies.
-    async fn after(&mut self, tables: &[&str], deed: &str) -> Vec<Fault> {
+    async fn after(&mut self, tables: &[&str], deed: &str) -> Vec<Finding<RowLocation>> {
         let mend = |table: &&str| {
             format!(
                 "DELETE FROM consigner.{table}; INSERT INTO consigner.{table} OVERRIDING SYSTEM VALUE TABLE saved.{table};"
@@ -49,7 +50,7 @@ impl Bench {
         };
         let mend: String = tables.iter().map(mend).collect();
         self.sql(&format!("SET session_replication_role = replica; {mend} {deed}"));
-        let report = verify(&mut self.archive, &self.lineage, Some(self.mark), |_| ()).await.unwrap();
+        let report = verify(&mut self.archive, &self.lineage, Some(self.mark), |_, _| ()).await.unwrap();
         assert_eq!(report.is_complete(), report.faults.is_empty());
         report.faults
     }
@@ -59,7 +60,7 @@ impl Bench {
         let faults = self.after(&[table], deed).await;
         let signed = i64::try_from(index).unwrap();
         let named = faults.iter().any(|fault| {
-            let place = fault.place;
+            let place = fault.location;
             let row = (place.table, place.index, place.ordinal) == (Some(table), Some(signed), ordinal.try_into().ok());
             row || place.batch.is_some_and(|(after, upto)| after < index && index <= upto)
         });
@@ -175,7 +176,9 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
         // As who verifies finds it, not as it was entered.
         bench.lineage = bench.archive.lineages().await.unwrap().remove(0);
         let faults = bench.after(&[], "SELECT 1").await;
-        let named = |fault: &Fault| fault.to_string().contains("the row by which the cluster began says cluster");
+        let named = |fault: &Finding<RowLocation>| {
+            fault.to_string().contains("the row by which the cluster began says cluster")
+        };
         assert!(faults.iter().any(named), "{column}: {faults:#?}");
         bench.after(&["clusters"], "SELECT 1").await;
     }

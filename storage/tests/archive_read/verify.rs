@@ -2,7 +2,7 @@
 
 use consigner_rules::Root;
 use consigner_rules::archive::{ArchiveMark, archive_rows};
-use consigner_storage::archive::{ArchiveDb, ChannelBinding, FaultKind, verify};
+use consigner_storage::archive::{ArchiveDb, ChannelBinding, verify};
 
 use crate::common::{Door, Servers, begin, vote};
 use crate::life::archived;
@@ -23,14 +23,13 @@ async fn some_thousand_rows_are_proven_while_more_come() {
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
         let mut told = Vec::new();
-        let report = verify(&mut reader, &lineage, Some(mark), |progress| told.push(progress)).await.unwrap();
+        let report = verify(&mut reader, &lineage, Some(mark), |rows, total| told.push((rows, total))).await.unwrap();
         assert!(report.is_complete(), "{:?}", report.faults);
         assert_eq!((report.head, report.rows), (Some(mark), rows.len() as u64));
         assert_eq!(report.tables.iter().map(|(_, rows)| rows).sum::<u64>(), report.rows);
         assert!(report.tables.iter().all(|(_, rows)| *rows > 0), "a row of every table: {:?}", report.tables);
-        let last = told.last().unwrap();
-        assert_eq!((last.rows, last.total, last.index), (report.rows, report.rows, mark.index));
-        assert!(told.len() >= 5 && told.is_sorted_by_key(|progress| progress.rows));
+        assert_eq!(told.last(), Some(&(report.rows, report.rows)));
+        assert!(told.len() >= 5 && told.is_sorted());
     }
     // The exporter writes in the middle of a verification: it is told at its first batch, and waits until it is written.
     let mut head = mark;
@@ -38,7 +37,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
         let (before, mut written) = (head, false);
-        let report = verify(&mut reader, &lineage, Some(before), |_| {
+        let report = verify(&mut reader, &lineage, Some(before), |_, _| {
             if !written {
                 written = true;
                 let rows: Vec<_> = archive_rows(before.index + 1, 5, vec![vote(1, 1 << 40, 1 << 41)]).collect();
@@ -52,7 +51,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
         assert!(written && report.is_complete(), "{:?}", report.faults);
         assert_eq!(report.head, Some(before), "what came meanwhile is not looked at");
     }
-    let report = verify(&mut writer, &lineage, Some(head), |_| ()).await.unwrap();
+    let report = verify(&mut writer, &lineage, Some(head), |_, _| ()).await.unwrap();
     assert!(report.is_complete() && report.head == Some(head));
     marks(&servers, mark, rows.len() as u64).await;
 }
@@ -64,22 +63,19 @@ async fn marks(servers: &Servers, mark: ArchiveMark, rows: u64) {
     let mut within = begin();
     own.iter().for_each(|row| within.add(row));
     for known in [begin(), within, ArchiveMark { index: 777, ..within }, mark] {
-        let report = verify(&mut archive, &lineage, Some(known), |_| ()).await.unwrap();
+        let report = verify(&mut archive, &lineage, Some(known), |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{known:?}: {:?}", report.faults);
     }
     let other = ArchiveMark { chain: Root([1; 32]), ..within };
     let more = ArchiveMark { rows: rows + 1, ..mark };
     for known in [other, more] {
-        let report = verify(&mut archive, &lineage, Some(known), |_| ()).await.unwrap();
-        let named = |kind: &FaultKind| matches!(kind, FaultKind::OtherMark { mark, .. } if *mark == known);
-        assert!(
-            report.faults.len() == 1 && report.faults.iter().all(|fault| named(&fault.kind)),
-            "{:?}",
-            report.faults
-        );
+        let report = verify(&mut archive, &lineage, Some(known), |_, _| ()).await.unwrap();
+        let ArchiveMark { index, rows, chain } = known;
+        let named = format!("at log index {index} the cluster knows {rows} rows with the chain {chain},");
+        assert!(report.faults.len() == 1 && report.faults[0].what.starts_with(&named), "{:?}", report.faults);
     }
     let ahead = ArchiveMark { index: 1 << 40, ..mark };
-    let report = verify(&mut archive, &lineage, Some(ahead), |_| ()).await.unwrap();
-    let behind = |kind: &FaultKind| matches!(kind, FaultKind::Behind { mark, .. } if *mark == 1 << 40);
-    assert!(report.faults.len() == 1 && behind(&report.faults[0].kind), "{:?}", report.faults);
+    let report = verify(&mut archive, &lineage, Some(ahead), |_, _| ()).await.unwrap();
+    let behind = format!("it was confirmed up to {}: its end was lost", ahead.index);
+    assert!(report.faults.len() == 1 && report.faults[0].what.ends_with(&behind), "{:?}", report.faults);
 }

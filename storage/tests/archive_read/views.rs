@@ -46,7 +46,7 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     let Some(servers) = Servers::start(dir.path()) else { return };
     let (mut archive, lineages, rows, lost) = two_lives(&servers).await;
     for lineage in &lineages {
-        let report = verify(&mut archive, lineage, None, |_| ()).await.unwrap();
+        let report = verify(&mut archive, lineage, None, |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{:?}", report.faults);
     }
     let mut archive = servers.db(READER, DATABASE).connect().await.unwrap();
