@@ -66,7 +66,7 @@ struct Verified {
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let source = args.source.find()?;
     let mut live = None;
-    if args.access.flags_name_cluster() {
+    if !args.offline && args.access.flags_name_cluster() {
         let client = args.access.admin().map_err(|error| error.report())?;
         live = Some(Live::before(client).await.map_err(failed)?);
     }
