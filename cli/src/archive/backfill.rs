@@ -1,4 +1,4 @@
-//! `consigner archive backfill`: has the leader do now what it does by itself for a database that lost rows.
+//! `consigner archive backfill`: has the leader refill a database that lost rows now, without waiting for its next try.
 
 use crate::access::AccessArgs;
 use crate::records::{CommandResult, failed, printed_json};

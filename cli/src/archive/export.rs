@@ -12,7 +12,7 @@ use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::records::Which;
 use consigner_api::wire::File;
-use consigner_base::error::{Context as _, Result, one_line};
+use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use consigner_raft::restore;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
@@ -221,7 +221,7 @@ async fn export_database(
 
 fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> Result<Export> {
     let disk = match &archive.data_dir {
-        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| one_line(&error)),
+        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string()),
         None => Err("a copy of segments alone has none".to_owned()),
     };
     let known = disk.as_ref().ok().map(|disk| disk.identity.genesis_validators_root);

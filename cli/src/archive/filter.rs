@@ -99,7 +99,8 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     match text.split_once('-') {
         None => number(text).map(|number| number..=number),
         Some((from, to)) => {
-            let (from, to) = (number(from)?, number(to)?);
+            let from = number(from)?;
+            let to = number(to)?;
             if from <= to { Ok(from..=to) } else { Err(format!("{from} is greater than {to}")) }
         }
     }

@@ -22,14 +22,14 @@ const UNREACHABLE: &str = "the cluster cannot be asked what it knows";
 pub(super) struct Live {
     client: ClusterClient,
     before: Maxima,
-    /// How far the cluster agreed that the archive is.
+    /// The end of the archive that the cluster agreed on.
     pub(super) mark: Option<ArchiveMark>,
     /// Which cluster it is; nodes of older versions do not say.
     #[cfg(feature = "postgres")]
     pub(super) cluster_id: Option<String>,
 }
 
-/// What came of the comparison.
+/// The result of the comparison.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Compared {
     /// Validators that were compared.
@@ -68,7 +68,7 @@ impl Live {
         })
     }
 
-    /// Compares with what was read, which ends with log index `after`. `is_whole`: from the cluster's begin.
+    /// Compares with the maxima of the rows up to `after`; `is_whole` if those start with the cluster's first row.
     pub(super) async fn compare(&self, mut read: Maxima, after: u64, is_whole: bool) -> Result<Compared> {
         let mut compared = Compared { mark: self.mark.map(|mark| mark.index), ..Compared::default() };
         let since = self.add_newer_rows(after, &mut read).await?;

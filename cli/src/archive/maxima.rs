@@ -98,8 +98,8 @@ impl Maxima {
     /// Describes each number that is higher here than in `other`, with `lacking` between the two values.
     pub(super) fn beyond<'a>(&'a self, other: &'a Self, lacking: &'a str) -> impl Iterator<Item = String> + 'a {
         self.iter().flat_map(move |(key, marks)| {
-            let (theirs, floor) = (other.get(&key), other.floor);
-            let named = NAMES.into_iter().zip(marks.into_iter().zip(theirs.into_iter().zip(floor)));
+            let theirs = other.get(&key);
+            let named = NAMES.into_iter().zip(marks.into_iter().zip(theirs.into_iter().zip(other.floor)));
             let beyond = named.filter(|(_, (own, (theirs, floor)))| *own > (*theirs).max(*floor));
             beyond.map(move |(name, (own, (theirs, _)))| {
                 let text = |number: Option<u64>| number.map_or_else(|| "none".to_owned(), |number| number.to_string());

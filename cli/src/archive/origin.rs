@@ -1,4 +1,4 @@
-//! Whether the rows of a database tell what validators signed before the first row of their cluster.
+//! Finds validators whose history from before a restore is not in the rows of a database.
 
 use consigner_node::archive::first_few;
 use consigner_rules::primitives::ClusterId;
@@ -9,35 +9,35 @@ use std::collections::BTreeSet;
 /// in no row of it, so the rows of the cluster before it are needed, too.
 #[derive(Debug, Default)]
 pub(super) struct Origins {
-    /// Whether a cluster was seen that began with nothing.
-    is_known: bool,
+    /// Whether a cluster that started from scratch was seen.
+    has_first_cluster: bool,
     seen: BTreeSet<PublicKey>,
-    /// Validators that were signing, or came without a history, before any row told what they had signed.
+    /// Validators that were signing, or came without a history, before any row had their history.
     unknown: BTreeSet<PublicKey>,
 }
 
 impl Origins {
     pub(super) fn add(&mut self, change: &Change) {
-        self.is_known |= matches!(change, Change::ClusterInitialised(_));
-        let (key, is_told) = if let Some(signed) = change.signed() {
+        self.has_first_cluster |= matches!(change, Change::ClusterInitialised(_));
+        let (key, has_history) = if let Some(signed) = change.signed() {
             (signed.public_key, false)
         } else if let Change::KeyAdded(key) = change {
-            // In a restored cluster it may be one that comes back to a history of before.
-            (*key, self.is_known)
+            // In a restored cluster the key may be returning to an older history.
+            (*key, self.has_first_cluster)
         } else if let Change::HistoryMerged(history) = change {
             (history.public_key, true)
         } else {
             return;
         };
-        if self.seen.insert(key) && !is_told {
+        if self.seen.insert(key) && !has_history {
             self.unknown.insert(key);
         }
     }
 
-    /// What is missing behind the last row of a cluster, in words; only these validators are named.
+    /// Describes what is missing, after the last row of a cluster was added; names only wanted validators.
     pub(super) fn missing(&self, cluster: &ClusterId, is_wanted: impl Fn(&PublicKey) -> bool) -> Option<String> {
         let unknown: Vec<&PublicKey> = self.unknown.iter().filter(|&key| is_wanted(key)).collect();
-        if self.is_known && unknown.is_empty() {
+        if self.has_first_cluster && unknown.is_empty() {
             return None;
         }
         let named = match unknown.len() {

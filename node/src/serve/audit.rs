@@ -23,13 +23,13 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Changes come in bursts (an import of a thousand keys): one anchor for what comes within this time.
-const SOON: Duration = Duration::from_secs(2);
+const ANCHOR_DELAY: Duration = Duration::from_secs(2);
 
 /// How long an anchor may take before it is tried again later.
-const PROPOSE: Duration = Duration::from_secs(10);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the cluster may take to say what it remembers of this log; then it is asked again.
-const BARRIER: Duration = Duration::from_secs(5);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Between two tries while there is no leader.
 const RETRY: Duration = Duration::from_secs(1);
@@ -80,17 +80,17 @@ impl NodeAudit {
         let mut due = Instant::now();
         loop {
             tokio::select! {
-                () = self.changed.notified() => sleep(SOON).await,
+                () = self.changed.notified() => sleep(ANCHOR_DELAY).await,
                 () = tokio::time::sleep_until(due) => {}
             }
-            let done = self.clone().anchor_now(&cluster, PROPOSE).await;
+            let done = self.clone().anchor_now(&cluster, PROPOSE_TIMEOUT).await;
             due = Instant::now() + if done { every } else { RETRY };
         }
     }
 
     /// Starts a new segment if the chain lacks an anchored line. Returns `false` if it must be tried again.
     async fn compare(self: Arc<Self>, cluster: &Cluster) -> bool {
-        if self.log.log().is_err() || cluster.ready().is_err() || cluster.barrier(BARRIER).await.is_err() {
+        if self.log.log().is_err() || cluster.ready().is_err() || cluster.barrier(BARRIER_TIMEOUT).await.is_err() {
             return false;
         }
         let own = |state: &consigner_rules::State| {
@@ -226,7 +226,7 @@ impl AuditSink for NodeAudit {
         let changed = self.changed.clone();
         let done = Box::new(move |result: Result<u64, AuditError>| {
             changed.notify_one();
-            // Nobody waits any more when the caller hung up; the line is written all the same.
+            // The caller may have hung up; the line is written anyway.
             drop(answer.send(result));
         });
         log.append_durably(entry(line), done);

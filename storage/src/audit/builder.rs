@@ -65,7 +65,7 @@ impl RecordBuilder {
             self.signer.key.sign(CHECKPOINT_PURPOSE, &mut line);
         }
         self.head = ChainHead { seq: envelope.seq, hash: hash_of(line.as_bytes()) };
-        self.text.extend([&line, HASH_FIELD, &hex::encode(self.head.hash), "\"}\n"]);
+        self.text.extend([line.as_str(), HASH_FIELD, &hex::encode(self.head.hash), "\"}\n"]);
         self.lines += 1;
         Ok(())
     }

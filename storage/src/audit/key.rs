@@ -55,7 +55,7 @@ impl AuditKey {
     /// Reads the key file; `None` if it is damaged.
     pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
         let text = Zeroizing::new(disk::read_file(disk, &dir.join(KEY))?);
-        let seed = std::str::from_utf8(&text).ok().and_then(|text| unhex(text.strip_suffix('\n')?));
+        let seed = std::str::from_utf8(&text).ok().and_then(|text| unhex::<32>(text.strip_suffix('\n')?));
         Ok(seed.map(Zeroizing::new).and_then(|seed| Self::from_seed(&seed)))
     }
 

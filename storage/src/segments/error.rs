@@ -1,4 +1,4 @@
-//! What can be wrong with segments.
+//! Errors and faults of segments.
 
 use std::fmt;
 use std::io;
@@ -21,7 +21,7 @@ pub enum SegmentError {
         #[source]
         source: io::Error,
     },
-    /// A segment is not what was written.
+    /// A segment is damaged.
     #[error("archive: {0}")]
     Fault(SegmentFault),
     /// Two rows of one log index differ.
@@ -39,7 +39,7 @@ pub enum SegmentError {
     /// A row is longer than any that this version writes.
     #[error("archive: the row of log index {0} is too long for a segment")]
     TooLong(u64),
-    /// Rows were given that do not rise, or lie outside their range.
+    /// A row is out of order, or outside its range.
     #[error("archive: row {index} does not belong to the entries after {after}, up to {upto}")]
     Misplaced {
         /// The row.
@@ -58,14 +58,14 @@ impl SegmentError {
     }
 }
 
-/// A file, or a part of one, that is not what was written. The file is kept.
+/// A damaged file, or a damaged part of one. The file is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentFault {
     /// Name of the file.
     pub name: String,
-    /// Entries after this log index cannot be read from it ..
+    /// The entries `(after, upto]` cannot be read from it.
     pub after: u64,
-    /// .. up to and with this one; the same when it is not known which.
+    /// Equal to `after` if it is not known which entries are affected.
     pub upto: u64,
     /// What is wrong.
     pub why: String,

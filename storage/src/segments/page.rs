@@ -15,7 +15,7 @@ pub(crate) struct Page {
     rows: BTreeMap<u64, Vec<u8>>,
     bytes: usize,
     max: usize,
-    /// Nothing behind this index belongs to the page any more.
+    /// The last index that may still belong to the page.
     bound: u64,
     conflict: Option<u64>,
 }
@@ -26,17 +26,17 @@ impl Page {
         Self { after, rows: BTreeMap::new(), bytes: 0, max, bound: upto, conflict: None }
     }
 
-    /// Rows up to this index are of no use.
+    /// The page starts after this index.
     pub(crate) fn after(&self) -> u64 {
         self.after
     }
 
-    /// How many rows there may be.
+    /// The most rows that it takes.
     pub(crate) fn max(&self) -> usize {
         self.max
     }
 
-    /// Rows behind this index are of no use any more.
+    /// Rows after this index are no longer taken.
     pub(crate) fn bound(&self) -> u64 {
         self.bound
     }
@@ -50,7 +50,7 @@ impl Page {
             if *known != row {
                 self.conflict = Some(index);
                 self.bound = index - 1;
-                self.drop_behind();
+                self.truncate_to_bound();
             }
             return;
         }
@@ -63,7 +63,7 @@ impl Page {
         }
     }
 
-    fn drop_behind(&mut self) {
+    fn truncate_to_bound(&mut self) {
         let bound = self.bound;
         self.rows.retain(|index, _| *index <= bound);
         self.bytes = self.rows.values().map(Vec::len).sum();
@@ -89,10 +89,10 @@ impl Page {
         Ok(())
     }
 
-    /// The rows up to the first index that `coverage` lacks.
+    /// Ends the page before the first index that `coverage` lacks.
     pub(crate) fn cut(&mut self, coverage: &Ranges) {
         self.bound = self.bound.min(coverage.reach(self.after).unwrap_or(self.after));
-        self.drop_behind();
+        self.truncate_to_bound();
     }
 
     /// The rows, in log order. Fails if the sources disagree about the very first.
@@ -104,5 +104,5 @@ impl Page {
     }
 }
 
-/// A page is in memory whole; a row may be a quarter of a megabyte, and `max` is the caller's.
+/// Bounds memory whatever `max` is: one row may take a quarter of a megabyte.
 const PAGE_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -22,11 +22,13 @@ impl Ranges {
         if upto <= after {
             return;
         }
-        let (mut from, mut to) = (after, upto);
+        let mut from = after;
+        let mut to = upto;
         self.0.retain(|&(start, end)| {
             let touches = start <= to && end >= from;
             if touches {
-                (from, to) = (from.min(start), to.max(end));
+                from = from.min(start);
+                to = to.max(end);
             }
             !touches
         });
@@ -57,7 +59,7 @@ impl Ranges {
         }
     }
 
-    /// How far everything behind `after` is covered; `None` if the next index is not.
+    /// The end of the unbroken range after `after`; `None` if the next index is not.
     #[must_use]
     pub fn reach(&self, after: u64) -> Option<u64> {
         self.0.iter().find(|&&(start, end)| start <= after && after < end).map(|&(_, end)| end)
@@ -69,7 +71,7 @@ impl Ranges {
         index.checked_sub(1).is_some_and(|before| self.reach(before).is_some())
     }
 
-    /// What of `(after, upto]` is not covered.
+    /// The parts of `(after, upto]` that are not covered.
     #[must_use]
     pub fn gaps(&self, after: u64, upto: u64) -> Ranges {
         let mut gaps = Ranges::default();
@@ -78,7 +80,7 @@ impl Ranges {
         gaps
     }
 
-    /// What of them lies in `(after, upto]`.
+    /// The intersection with `(after, upto]`.
     #[must_use]
     pub fn within(&self, after: u64, upto: u64) -> Ranges {
         let cut = self.0.iter().map(|&(start, end)| (start.max(after), end.min(upto)));
