@@ -1,32 +1,24 @@
-//! Leave to do what cannot be undone: `--yes`, or the word from somebody who has read the question.
+//! Confirmation of what cannot be undone: `--yes`, or a typed "yes".
 
-use super::{Exit, output};
+use crate::exit::{CommandResult, failed, usage};
+use crate::output;
 use std::io::IsTerminal as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
 /// How long an answer from a pipe may take: one that nobody writes to must not hold up a script.
-const PIPE_PATIENCE: Duration = Duration::from_secs(5);
+const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks, unless `yes` was given.
-///
-/// # Errors
-/// How the command ends: usage where nobody can be asked, failed where the answer was no.
-pub(crate) fn confirmed(yes: bool, question: &str) -> Result<(), Exit> {
+/// Asks the question, unless `yes` was given.
+pub(crate) fn confirmed(yes: bool, question: &str) -> CommandResult<()> {
     if yes {
         return Ok(());
     }
     output::complain(&format!("{question} Type \"yes\" to go on:"));
     match answer() {
         Some(word) if word.trim() == "yes" => Ok(()),
-        Some(_) => {
-            output::complain("nothing was changed");
-            Err(Exit::Failed)
-        }
-        None => {
-            output::complain("nobody can be asked here, and nothing was changed: give --yes");
-            Err(Exit::Usage)
-        }
+        Some(_) => Err(failed("nothing was changed")),
+        None => Err(usage("nobody can be asked here, and nothing was changed: give --yes")),
     }
 }
 
@@ -42,5 +34,5 @@ fn answer() -> Option<String> {
     }
     let (sender, answered) = mpsc::channel();
     std::thread::spawn(move || sender.send(read()));
-    answered.recv_timeout(PIPE_PATIENCE).ok().flatten()
+    answered.recv_timeout(PIPE_TIMEOUT).ok().flatten()
 }

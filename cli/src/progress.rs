@@ -1,4 +1,4 @@
-//! One line that tells how far a long command is: rewritten on a terminal, repeated every few seconds in a log.
+//! One line that shows the progress of a long command: rewritten on a terminal, repeated every few seconds in a log.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ pub struct Progress {
     noun: &'static str,
     total: u64,
     begun: Instant,
-    told: Instant,
+    shown: Instant,
     terminal: bool,
     open_line: bool,
 }
@@ -26,22 +26,22 @@ impl Progress {
     pub fn new(verb: &'static str, noun: &'static str, total: u64) -> Self {
         let now = Instant::now();
         let terminal = std::io::stderr().is_terminal();
-        Self { verb, noun, total, begun: now, told: now, terminal, open_line: false }
+        Self { verb, noun, total, begun: now, shown: now, terminal, open_line: false }
     }
 
-    /// Tells it, if it is time to.
+    /// Shows the count, the rate and the time left, if an update is due.
     pub fn reached(&mut self, done: u64) {
         let (verb, noun, total, elapsed) = (self.verb, self.noun, self.total, self.begun.elapsed());
-        self.tell(|| text(verb, noun, done, total, elapsed));
+        self.show(|| text(verb, noun, done, total, elapsed));
     }
 
-    /// Tells a text of the caller's, if it is time to.
-    pub fn tell(&mut self, text: impl FnOnce() -> String) {
+    /// Shows the caller's text, if an update is due.
+    pub fn show(&mut self, text: impl FnOnce() -> String) {
         let every = if self.terminal { TERMINAL_EVERY } else { LOG_EVERY };
-        if self.told.elapsed() < every {
+        if self.shown.elapsed() < every {
             return;
         }
-        self.told = Instant::now();
+        self.shown = Instant::now();
         let text = text();
         let mut stderr = std::io::stderr().lock();
         let _closed_by_the_reader = if self.terminal {
@@ -59,12 +59,6 @@ impl Progress {
             let mut stderr = std::io::stderr().lock();
             let _closed_by_the_reader = write!(stderr, "\r\u{1b}[K").and_then(|()| stderr.flush());
         }
-    }
-
-    /// Since the beginning.
-    #[must_use]
-    pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
     }
 }
 

@@ -1,16 +1,13 @@
 //! How the archive stands, by every node; and the call that fills a database again.
 
-use super::{CallError, ClusterClient, LOOK, OPERATE};
+use super::{CallError, ClusterClient, retry};
 use crate::wire::path;
 use crate::{ArchiveView, Backfilled, MarkView};
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a backfill is tried again while an election goes on.
 const ELECTION: Duration = Duration::from_secs(30);
-
-/// Pause between two such tries.
-const ELECTION_PAUSE: Duration = Duration::from_millis(300);
 
 /// What one endpoint says.
 #[derive(Debug)]
@@ -23,20 +20,13 @@ pub struct Look {
 
 /// Asks every endpoint; the order is theirs.
 pub async fn looks(client: &ClusterClient) -> Vec<Look> {
-    let mut looks = Vec::new();
-    for endpoint in client.endpoints() {
-        let view = look(&client.only(endpoint)).await;
-        looks.push(Look { endpoint: endpoint.clone(), view });
-    }
-    looks
+    let views = client.ask_each(look).await;
+    views.into_iter().map(|(endpoint, view)| Look { endpoint: endpoint.clone(), view }).collect()
 }
 
 /// What one node says.
-///
-/// # Errors
-/// See [`CallError`].
 pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
-    client.get_json(path::ARCHIVE, LOOK).await?.json()
+    client.get(path::ARCHIVE).await
 }
 
 /// The furthest mark that any node knows; `None`: nothing was archived yet.
@@ -65,13 +55,6 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<MarkView>, CallError>
 /// # Errors
 /// [`CallError::Status`] 409 when a gap would have to be accepted, or there is no database.
 pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<Backfilled, CallError> {
-    let until = Instant::now() + ELECTION;
-    loop {
-        let body = json!({ "accept_gap": accept_gap }).to_string();
-        match client.post_json(path::ARCHIVE_BACKFILL, body, OPERATE).await?.ok() {
-            Ok(answer) => return answer.json(),
-            Err(error) if error.may_pass() && Instant::now() < until => tokio::time::sleep(ELECTION_PAUSE).await,
-            Err(error) => return Err(error),
-        }
-    }
+    let request = json!({ "accept_gap": accept_gap });
+    retry(ELECTION, CallError::may_pass, || client.post(path::ARCHIVE_BACKFILL, &request)).await
 }

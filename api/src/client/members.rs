@@ -12,11 +12,10 @@ pub type Members = BTreeMap<u64, Result<String, String>>;
 /// # Errors
 /// No endpoint tells the members.
 pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
-    let asked = client.endpoints().iter().map(|url| async move { (url, admin::status(&client.only(url)).await) });
     let mut endpoints = BTreeMap::new();
     let mut answered = Vec::new();
     let mut failure = CallError::NoEndpoint;
-    for (url, status) in futures::future::join_all(asked).await {
+    for (url, status) in client.ask_each(admin::status).await {
         match status {
             Ok(status) => {
                 endpoints.insert(status.node, url.clone());

@@ -20,13 +20,19 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Deadline of a call that only looks.
 pub const LOOK: Duration = Duration::from_secs(10);
 
 /// Deadline of a call that moves a whole history.
 pub const OPERATE: Duration = Duration::from_secs(300);
+
+/// How long a cluster may be without a leader, or unreachable, before a command gives up.
+pub const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The pause between two tries.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// Deadline of the other endpoints once a node out of contact has answered: during an outage they may never do.
 const SECOND_OPINION: Duration = Duration::from_secs(4);
@@ -79,7 +85,6 @@ pub enum CallError {
 
 impl CallError {
     /// Whether the same call may succeed a moment later: nobody answered, or the cluster could not (an election).
-    #[must_use]
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Unreachable(_) => true,
@@ -93,9 +98,6 @@ impl CallError {
 
 impl ClusterClient {
     /// A client for these endpoints, each `https://host:port`.
-    ///
-    /// # Errors
-    /// Certificates that cannot be used, or no endpoint at all.
     pub fn new(endpoints: Vec<String>, tls: &ClientTls, idle_per_host: usize) -> Result<Self, CallError> {
         if endpoints.is_empty() {
             return Err(CallError::NoEndpoint);
@@ -106,27 +108,23 @@ impl ClusterClient {
     }
 
     /// The same identity towards one endpoint only.
-    #[must_use]
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
         Self { http: self.http.clone(), endpoints, instance: Arc::default(), contact: Arc::default() }
     }
 
     /// The same client, following redirects to the leader or not (default: not).
-    #[must_use]
     pub fn following(mut self, follow: bool) -> Self {
         self.http = self.http.follow_redirects(follow);
         self
     }
 
     /// Where it goes.
-    #[must_use]
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
     /// The instance of the cluster that answered first, if it has one.
-    #[must_use]
     pub fn instance(&self) -> Option<&str> {
         self.instance.get()?.to_str().ok()
     }
@@ -134,9 +132,6 @@ impl ClusterClient {
     /// Sends one request to one URL path of the first endpoint that answers. Passed over are a node that answers 503, one of
     /// another cluster than the first that answered, and one that is not in the cluster or out of contact. If all are, the
     /// most telling answer is returned.
-    ///
-    /// # Errors
-    /// [`CallError::Unreachable`] when none answers. Other statuses are answers.
     pub async fn call(
         &self,
         method: Method,
@@ -176,18 +171,12 @@ impl ClusterClient {
     }
 
     /// `GET` that expects JSON.
-    ///
-    /// # Errors
-    /// As [`Self::call`], and [`CallError::Status`] for every status but 200.
     pub async fn get_json(&self, path: &str, deadline: Duration) -> Result<Answer, CallError> {
         let accept = [(ACCEPT, HeaderValue::from_static("application/json"))];
         self.call(Method::GET, path, &accept, Bytes::new(), deadline).await?.ok()
     }
 
     /// `POST` of JSON.
-    ///
-    /// # Errors
-    /// As [`Self::call`]; every status is an answer.
     pub async fn post_json(&self, path: &str, body: impl Into<Bytes>, deadline: Duration) -> Result<Answer, CallError> {
         let json = HeaderValue::from_static("application/json");
         let headers = [(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
@@ -214,6 +203,13 @@ impl ClusterClient {
         self.post_json(path, json!(request).to_string(), deadline).await?.ok()?.json()
     }
 
+    /// Asks every endpoint on its own, all at once. The answers are in the order of the endpoints.
+    pub async fn ask_each<T>(&self, ask: impl AsyncFn(&Self) -> T) -> Vec<(&String, T)> {
+        let ask = &ask;
+        futures::future::join_all(self.endpoints.iter().map(|url| async move { (url, ask(&self.only(url)).await) }))
+            .await
+    }
+
     /// The status of a plain `GET`, or `None` when there is no answer.
     pub async fn probe(&self, path: &str, deadline: Duration) -> Option<StatusCode> {
         self.call(Method::GET, path, &[], Bytes::new(), deadline).await.ok().map(|answer| answer.response.status)
@@ -231,15 +227,11 @@ pub struct Answer {
 
 impl Answer {
     /// This answer if its status is 200.
-    ///
-    /// # Errors
-    /// [`CallError::Status`] otherwise.
     pub fn ok(self) -> Result<Self, CallError> {
         if self.response.status == StatusCode::OK { Ok(self) } else { Err(self.refusal()) }
     }
 
     /// The answer as an error.
-    #[must_use]
     pub fn refusal(self) -> CallError {
         let mut message = self.message();
         let is_unexplained = matches!(self.response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::FORBIDDEN);
@@ -250,7 +242,6 @@ impl Answer {
     }
 
     /// The `error` of a JSON body, or the beginning of the body as text.
-    #[must_use]
     pub fn message(&self) -> String {
         let body = &self.response.body;
         let parsed: Option<serde_json::Value> = serde_json::from_slice(body).ok();
@@ -262,11 +253,23 @@ impl Answer {
     }
 
     /// The body as a JSON value of this type.
-    ///
-    /// # Errors
-    /// [`CallError::Answer`].
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, CallError> {
         serde_json::from_slice(&self.response.body)
             .map_err(|error| CallError::Answer { url: self.url.clone(), reason: error.to_string() })
+    }
+}
+
+/// Repeats a call while its error is transient: an election, a failover or a restart takes some seconds.
+pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+    timeout: Duration,
+    is_transient: impl Fn(&E) -> bool,
+    call: impl Fn() -> F,
+) -> Result<T, E> {
+    let begun = Instant::now();
+    loop {
+        match call().await {
+            Err(error) if is_transient(&error) && begun.elapsed() < timeout => tokio::time::sleep(RETRY_PAUSE).await,
+            ended => return ended,
+        }
     }
 }

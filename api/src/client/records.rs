@@ -1,21 +1,18 @@
 //! Histories as the operator's calls give them: the interchange, pages of what was recorded, watermarks.
 
-use super::{CallError, ClusterClient, OPERATE};
+use super::{CallError, ClusterClient, OPERATE, retry};
 use crate::wire::{
     ClearHighWatermark, File, HighChanged, HighMark, Marks, Number, Page, RaiseWatermarks, Raised, SetHighWatermark,
     Watermarks, path,
 };
 use consigner_rules::PublicKey;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Public keys that are named in a URL, which has room for some 600; of more, all are asked for and chosen from here.
 const NAMED_MAX: usize = 200;
 
 /// How long a page is asked for again while the node is busy with another history, or an election goes on.
 const BUSY: Duration = Duration::from_secs(30);
-
-/// Pause between two such tries.
-const BUSY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Which validators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,7 +47,7 @@ impl Which {
 
 /// The minimal interchange.
 pub async fn minimal(client: &ClusterClient, which: &Which) -> Result<File, CallError> {
-    let mut file: File = patiently(client, &format!("{}?{}", path::HISTORY_EXPORT, which.query())).await?;
+    let mut file: File = get_when_free(client, &format!("{}?{}", path::HISTORY_EXPORT, which.query())).await?;
     let wanted = which.wanted();
     file.data.retain(|validator| wanted(&validator.pubkey));
     Ok(file)
@@ -66,28 +63,22 @@ pub async fn recorded(
     let upto = upto.map(|upto| format!("&upto={upto}")).unwrap_or_default();
     let query = which.query();
     let keys = if query.is_empty() { query } else { format!("&{query}") };
-    let mut page: Page = patiently(client, &format!("{}?after={after}{upto}{keys}", path::HISTORY_RECORDED)).await?;
+    let mut page: Page =
+        get_when_free(client, &format!("{}?after={after}{upto}{keys}", path::HISTORY_RECORDED)).await?;
     let wanted = which.wanted();
     page.interchange.data.retain(|validator| wanted(&validator.pubkey));
     Ok(page)
 }
 
-/// Asks again while the answer may become another.
-async fn patiently<T: serde::de::DeserializeOwned>(client: &ClusterClient, path: &str) -> Result<T, CallError> {
-    let until = Instant::now() + BUSY;
-    loop {
-        match client.get_json(path, OPERATE).await {
-            Ok(answer) => return answer.json(),
-            Err(error @ CallError::Status { .. }) if error.may_pass() && Instant::now() < until => {}
-            Err(error) => return Err(error),
-        }
-        tokio::time::sleep(BUSY_PAUSE).await;
-    }
+/// Asks again while the node is busy.
+async fn get_when_free<T: serde::de::DeserializeOwned>(client: &ClusterClient, path: &str) -> Result<T, CallError> {
+    let is_busy = |error: &CallError| matches!(error, CallError::Status { .. }) && error.may_pass();
+    retry(BUSY, is_busy, || client.get_json(path, OPERATE)).await?.json()
 }
 
 /// All watermarks, or those of some validators.
 pub async fn watermarks(client: &ClusterClient, which: &Which) -> Result<Watermarks, CallError> {
-    let mut found: Watermarks = patiently(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
+    let mut found: Watermarks = get_when_free(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
     let wanted = which.wanted();
     found.data.retain(|line| wanted(&line.pubkey));
     Ok(found)
@@ -101,7 +92,8 @@ pub async fn raise(
     client: &ClusterClient,
     to: &Marks,
     which: &Which,
-    (dry_run, allow_future): (bool, bool),
+    dry_run: bool,
+    allow_future: bool,
 ) -> Result<Raised, CallError> {
     let pubkeys = match which {
         Which::All => None,

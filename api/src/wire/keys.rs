@@ -42,12 +42,6 @@ pub struct PlainKey<S> {
     pub secret: S,
 }
 
-impl<S> std::fmt::Debug for ImportKeys<S> {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("ImportKeys(..)")
-    }
-}
-
 /// What happened to one key of an import or a deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyStatus {

@@ -1,20 +1,21 @@
 //! `consigner cluster backup`, `consigner cluster backup verify`.
 //!
-//! In: the content of a backup from any node. Out: one file that may lie anywhere, read back before it counts.
-//! Deliberately absent: overwriting an older backup, and telling the nodes the passphrase.
+//! The file is encrypted here, so the nodes never learn the passphrase, and read back before it counts.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use consigner_api::client::{CallError, ClusterClient, OPERATE};
+use consigner_api::client::{ClusterClient, OPERATE};
 use consigner_api::wire::path;
-use consigner_keys::backup::{BackupFileError, BackupPassphrase, decrypt, encrypt};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::time::format_ms;
+use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
 use consigner_keys::secret_file::{Reading, SecretFile};
-use consigner_node::files::{self, PrivateFileError};
+use consigner_node::files;
 use consigner_raft::{BackupSummary, Maxima, read_backup};
-use consigner_rules::State;
 use http::Method;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -29,14 +30,14 @@ pub(super) struct BackupArgs {
     /// File to write; must not exist yet
     #[arg(long, value_name = "FILE", required = true)]
     to: Option<PathBuf>,
-    /// File with the passphrase, 16 bytes or more, its owner's alone (chmod 600)
+    /// File with the passphrase, 16 bytes or more, readable only by its owner (chmod 600)
     #[arg(long, value_name = "FILE", required = true)]
     passphrase_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Read a backup back: every byte, every record, what it says about itself
+    /// Decrypt a backup, check all of it and print its summary
     #[command(after_help = EXAMPLES)]
     Verify(VerifyArgs),
 }
@@ -65,69 +66,17 @@ Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 /// The longest passphrase fits, also in UTF-16.
 const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
 
-/// Why there is no backup, or why one is not used.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum BackupFault {
-    /// The passphrase file.
-    #[error(transparent)]
-    Private(#[from] PrivateFileError),
-    /// A file cannot be read.
-    #[error("{} cannot be read", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// Nothing is overwritten.
-    #[error("{} exists; a backup never overwrites a file", .0.display())]
-    Exists(PathBuf),
-    /// The file cannot be written.
-    #[error("{} cannot be written", path.display())]
-    Write {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// A disk that does not keep what it is given.
-    #[error("{} does not hold what was written to it; it is no backup", .0.display())]
-    ReadBack(PathBuf),
-    /// The passphrase or the file.
-    #[error("{}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: BackupFileError,
-    },
-    /// What is in it.
-    #[error("{}: {reason}", path.display())]
-    Content {
-        /// The file, or who sent it.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: consigner_base::error::Error,
-    },
-    /// The cluster.
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// A bug.
-    #[error("the encryption of the backup panicked")]
-    Panicked,
-}
-
 pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     if let Some(BackupCommand::Verify(args)) = &args.command {
-        tell(&args.file, &verify(args)?, args.json);
+        print(&args.file, &verify(args)?, args.json);
         return Ok(Exit::Done);
     }
     let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else { return Ok(Exit::Usage) };
-    tell(to, &make(&args.access.admin()?, to, passphrase_file).await?, args.access.json);
+    print(to, &make(&args.access.admin()?, to, passphrase_file).await?, args.access.json);
     Ok(Exit::Done)
 }
 
-async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary, BackupFault> {
+async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary> {
     let passphrase = read_passphrase(passphrase_file)?;
     // No refusal: a nightly backup must not stop over this.
     if !passphrase.is_as_typed() {
@@ -137,64 +86,56 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
         ));
     }
     if to.exists() {
-        return Err(BackupFault::Exists(to.to_owned()));
+        bail!("{} exists; a backup never overwrites a file", to.display());
     }
     let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), OPERATE).await?.ok()?;
     let content = answer.response.body;
-    let (summary, _) =
-        read_backup(&content).map_err(|reason| BackupFault::Content { path: answer.url.into(), reason })?;
+    let (summary, _) = read_backup(&content).context(&answer.url)?;
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
-    let file = encrypted
-        .map_err(|_| BackupFault::Panicked)?
-        .map_err(|source| BackupFault::File { path: to.to_owned(), source })?;
-    if let Err(source) = files::create(to, &file, files::SECRET) {
-        if source.kind() != std::io::ErrorKind::AlreadyExists {
-            // Ours, and not whole: it would only be taken for a backup.
-            let _best_effort = std::fs::remove_file(to);
-        }
-        return Err(BackupFault::Write { path: to.to_owned(), source });
+    let Ok(encrypted) = encrypted else { bail!("the encryption of the backup panicked") };
+    let file = encrypted.with_context(|| to.display().to_string())?;
+    let written = files::create(to, &file, files::SECRET);
+    if written.as_ref().is_err_and(|error| error.kind() != std::io::ErrorKind::AlreadyExists) {
+        // A partial file would be mistaken for a backup.
+        let _best_effort = std::fs::remove_file(to);
     }
-    if read_file(to)? == file { Ok(summary) } else { Err(BackupFault::ReadBack(to.to_owned())) }
+    written.with_context(|| format!("{} cannot be written", to.display()))?;
+    if read_file(to)? != file {
+        bail!("{} does not hold what was written to it; it is no backup", to.display());
+    }
+    Ok(summary)
 }
 
-fn verify(args: &VerifyArgs) -> Result<BackupSummary, BackupFault> {
+fn verify(args: &VerifyArgs) -> Result<BackupSummary> {
     let content = open(&args.file, &read_passphrase(&args.passphrase_file)?)?;
-    let (summary, _state): (_, State) =
-        read_backup(&content).map_err(|reason| BackupFault::Content { path: args.file.clone(), reason })?;
+    let (summary, _state) = read_backup(&content).with_context(|| args.file.display().to_string())?;
     Ok(summary)
 }
 
 /// The content of the file of a backup.
-pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>, BackupFault> {
-    let (content, reading) =
-        decrypt(passphrase, &read_file(file)?).map_err(|source| BackupFault::File { path: file.to_owned(), source })?;
+pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>> {
+    let (content, reading) = decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
     if reading != Reading::Plain {
         output::complain(&format!("warning: {} opens with {reading}", file.display()));
     }
     Ok(content)
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, BackupFault> {
-    std::fs::read(path).map_err(|source| BackupFault::Read { path: path.to_owned(), source })
+fn read_file(path: &Path) -> Result<Vec<u8>> {
+    std::fs::read(path).with_context(|| format!("{} cannot be read", path.display()))
 }
 
 /// Reads a passphrase file that is its owner's alone.
-pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase, BackupFault> {
+pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
     let file = files::open_owners_alone(path)?;
     let content = consigner_base::file::read_open(&file, PASSPHRASE_FILE_BYTES_MAX);
-    let content = content.map_err(|source| BackupFault::Read { path: path.to_owned(), source })?;
-    BackupPassphrase::new(&SecretFile::new(content))
-        .map_err(|source| BackupFault::File { path: path.to_owned(), source })
+    let content = content.with_context(|| format!("{} cannot be read", path.display()))?;
+    BackupPassphrase::new(&SecretFile::new(content)).with_context(|| path.display().to_string())
 }
 
-fn tell(file: &Path, summary: &BackupSummary, json: bool) {
+fn print(file: &Path, summary: &BackupSummary, json: bool) {
     if json {
-        let report = serde_json::json!({ "file": file, "backup": summary });
-        match serde_json::to_string_pretty(&report) {
-            Ok(text) => output::line(&text),
-            Err(error) => output::complain(&error.to_string()),
-        }
-        return;
+        return output::json(&serde_json::json!({ "file": file, "backup": summary }));
     }
     let BackupSummary { identity, position, keys, records, digest, members, taken_at_ms, node, version, .. } = summary;
     let at = position.map_or_else(|| "nothing".to_owned(), |at| format!("index {} of term {}", at.index, at.term));
@@ -207,10 +148,7 @@ fn tell(file: &Path, summary: &BackupSummary, json: bool) {
     ));
     output::line(&format!("  chain     {}", identity.genesis_validators_root));
     output::line(&format!("  up to     {at}, {records} records, digest {digest}"));
-    output::line(&format!(
-        "  made      {} by node {node}, version {version}",
-        consigner_base::time::format_ms(*taken_at_ms)
-    ));
+    output::line(&format!("  made      {} by node {node}, version {version}", format_ms(*taken_at_ms)));
     output::line(&format!("  keys      {keys} sealed"));
     output::line(&format!("  signed    {}", describe(&summary.maxima)));
 }

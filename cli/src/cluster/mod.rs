@@ -74,7 +74,7 @@ pub async fn main(args: ClusterArgs) -> CommandResult {
         ClusterCommand::JoinToken(args) => join_token::main(&args).await,
         ClusterCommand::AcceptRestart(args) => accept_restart::main(&args).await,
         ClusterCommand::Backup(args) => backup::main(&args).await,
-        ClusterCommand::Restore(args) => Ok(restore::main(&args).await),
+        ClusterCommand::Restore(args) => restore::main(&args).await,
         ClusterCommand::Resume(args) => resume::main(&args).await,
     }
 }

@@ -1,16 +1,20 @@
 //! `--complete`: the pages of one node's outbox, joined, and over them the minimal export, so that the file covers
 //! everything that was ever signed whatever the node still has.
 //!
-//! In: pages, bounded in size. Out: a file, written as it comes. A validator is listed again when the records that are
+//! The file is written as the pages arrive. A validator is listed again when the records that are
 //! gathered at one time do not hold all of its own; importers add such lists up (EIP-3076 has tests of it).
 
-use super::export::ExportError;
 use super::sink::Sink;
+use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, Which};
-use consigner_api::client::{CallError, ClusterClient};
-use consigner_api::wire::{File, Page, Validator};
+use consigner_api::wire::{File, Validator};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
 use std::collections::BTreeMap;
 use std::path::Path;
+
+/// The context of an error of the output file.
+pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
 
 /// Records gathered before they are written: some 60 MB in memory.
 const GATHERED_MAX: usize = 250_000;
@@ -58,15 +62,19 @@ struct Gathered {
 }
 
 /// Writes everything that one node has, and what covers the rest.
-pub(super) async fn export(client: &ClusterClient, which: &Which, to: Option<&Path>) -> Result<Exported, ExportError> {
-    let (client, first) = first_page(client, which).await?;
-    let mut sink = Sink::new(to, &first.interchange.metadata)?;
+pub(super) async fn export(client: &ClusterClient, which: &Which, to: Option<&Path>) -> Result<Exported> {
+    // One node gives all pages, because each has its own outbox.
+    let (client, first) = client.first_to_answer(async |node| records::recorded(node, "0", None, which).await).await?;
+    let mut sink = Sink::new(to, &first.interchange.metadata).context(CANNOT_WRITE)?;
     let mut gathered = Gathered::default();
-    let (node, upto) = (first.node, first.upto.clone());
+    let node = first.node;
+    let upto = first.upto.clone();
     let mut page = first;
     let mut complete_from = 0;
     loop {
-        check(&page, node)?;
+        if page.node != node {
+            bail!("node {} answered after node {node}: name one node, not a load balancer", page.node);
+        }
         // A hole may be filled between two pages; what it held is missing in the first.
         complete_from = number(&page.complete_from_log_index)?.max(complete_from);
         gathered.take(page.interchange)?;
@@ -78,30 +86,21 @@ pub(super) async fn export(client: &ClusterClient, which: &Which, to: Option<&Pa
     let minimal = records::minimal(&client, which).await?;
     gathered.cover(minimal)?;
     gathered.write(&mut sink, 0)?;
-    sink.finish()?;
-    let (validators, records) = (gathered.maxima.len(), gathered.written);
-    Ok(Exported { validators, records, complete_from: Some(complete_from.to_string()), node })
+    sink.finish().context(CANNOT_WRITE)?;
+    Ok(Exported {
+        validators: gathered.maxima.len(),
+        records: gathered.written,
+        complete_from: Some(complete_from.to_string()),
+        node,
+    })
 }
 
-/// The first node that answers gives all pages: each has an outbox of its own.
-async fn first_page(client: &ClusterClient, which: &Which) -> Result<(ClusterClient, Page), CallError> {
-    client.first_to_answer(async |node| records::recorded(node, "0", None, which).await).await
-}
-
-fn check(page: &Page, node: u64) -> Result<(), ExportError> {
-    if page.node == node {
-        return Ok(());
-    }
-    let reason = format!("node {} answered after node {node}: name one node, not a load balancer", page.node);
-    Err(ExportError::Answer(reason))
-}
-
-fn number(text: &str) -> Result<u64, ExportError> {
-    text.parse().map_err(|_| ExportError::Answer(format!("{text:?} is no number")))
+fn number(text: &str) -> Result<u64> {
+    text.parse().ok().with_context(|| format!("the answer is not understood: {text:?} is no number"))
 }
 
 impl Gathered {
-    fn take(&mut self, file: File) -> Result<(), ExportError> {
+    fn take(&mut self, file: File) -> Result<()> {
         for mut validator in file.data {
             let maxima = self.maxima.entry(validator.pubkey.clone()).or_default();
             for block in &validator.signed_blocks {
@@ -123,23 +122,16 @@ impl Gathered {
     }
 
     /// Adds of the minimal export what nothing in the file covers: of a gap, and of the last moments.
-    fn cover(&mut self, minimal: File) -> Result<(), ExportError> {
+    fn cover(&mut self, minimal: File) -> Result<()> {
         let mut missing = Vec::new();
         for mut validator in minimal.data {
             let known = self.maxima.get(&validator.pubkey).copied().unwrap_or_default();
-            let (mut blocks, mut votes) = (Vec::new(), Vec::new());
-            for block in validator.signed_blocks {
-                if Some(number(&block.slot)?) > known.slot {
-                    blocks.push(block);
-                }
-            }
-            for vote in validator.signed_attestations {
-                let (source, target) = (number(&vote.source_epoch)?, number(&vote.target_epoch)?);
-                if Some(source) > known.source || Some(target) > known.target {
-                    votes.push(vote);
-                }
-            }
-            (validator.signed_blocks, validator.signed_attestations) = (blocks, votes);
+            // What is no number stays, and `take` refuses it.
+            let is_above = |text: &str, known| text.parse::<u64>().ok().is_none_or(|number| Some(number) > known);
+            validator.signed_blocks.retain(|block| is_above(&block.slot, known.slot));
+            validator.signed_attestations.retain(|vote| {
+                is_above(&vote.source_epoch, known.source) || is_above(&vote.target_epoch, known.target)
+            });
             if !(validator.signed_blocks.is_empty() && validator.signed_attestations.is_empty()) {
                 missing.push(validator);
             }
@@ -148,13 +140,13 @@ impl Gathered {
     }
 
     /// Writes what is waiting if it is more than `limit`.
-    fn write(&mut self, sink: &mut Sink, limit: usize) -> std::io::Result<()> {
+    fn write(&mut self, sink: &mut Sink, limit: usize) -> Result<()> {
         if self.count <= limit {
             return Ok(());
         }
         self.written += self.count as u64;
         self.count = 0;
-        std::mem::take(&mut self.waiting).values().try_for_each(|validator| sink.add(validator))
+        std::mem::take(&mut self.waiting).values().try_for_each(|validator| sink.add(validator)).context(CANNOT_WRITE)
     }
 }
 

@@ -1,15 +1,16 @@
 //! `consigner history export`.
 
 use super::chosen::KeysArgs;
-use super::complete::{self, Exported};
+use super::complete::{self, CANNOT_WRITE, Exported};
 use super::sink::Sink;
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
+use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, Which};
-use consigner_api::client::{CallError, ClusterClient};
+use consigner_base::error::{Context as _, Result};
 use serde_json::json;
-use std::io;
 use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "Examples:
@@ -39,49 +40,22 @@ pub(super) struct ExportArgs {
     keys: KeysArgs,
 }
 
-/// Why there is no file.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ExportError {
-    /// The cluster did not give it.
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// The cluster gave something else.
-    #[error("the answer is not understood: {0}")]
-    Answer(String),
-    /// It cannot be written.
-    #[error("the file cannot be written")]
-    Write(#[from] io::Error),
-}
-
-/// Runs the command.
-pub(super) async fn main(args: &ExportArgs) -> Exit {
-    let which = match args.keys.which() {
-        Ok(which) => which,
-        Err(complaint) => {
-            output::complain(&complaint);
-            return Exit::Usage;
-        }
-    };
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
+pub(super) async fn main(args: &ExportArgs) -> CommandResult {
+    let which = args.keys.which().map_err(usage)?;
+    let client = args.access.admin()?;
     let to = args.to.as_deref();
     let exported =
         if args.complete { complete::export(&client, &which, to).await } else { minimal(&client, &which, to).await };
-    match exported {
-        Ok(exported) => report(args, &exported),
-        Err(error) => fail(&error),
-    }
+    Ok(report(args, &exported?))
 }
 
-async fn minimal(client: &ClusterClient, which: &Which, to: Option<&Path>) -> Result<Exported, ExportError> {
+async fn minimal(client: &ClusterClient, which: &Which, to: Option<&Path>) -> Result<Exported> {
     let file = records::minimal(client, which).await?;
-    let mut sink = Sink::new(to, &file.metadata)?;
+    let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {
-        sink.add(validator)?;
+        sink.add(validator).context(CANNOT_WRITE)?;
     }
-    sink.finish()?;
+    sink.finish().context(CANNOT_WRITE)?;
     Ok(Exported { validators: file.data.len(), ..Exported::default() })
 }
 

@@ -1,66 +1,57 @@
 //! Reads interchange files (EIP-3076): one, several, or a directory with one for each key.
 
-use consigner_base::text;
-use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange, InterchangeError};
+use crate::exit::{CommandError, CommandResult, failed, usage};
+use consigner_base::error::Context as _;
+use consigner_base::{file, text};
+use consigner_keys::source::looks_like_keystore;
+use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange};
 use serde::de::IgnoredAny;
-use std::io;
 use std::path::{Path, PathBuf};
 
-/// Also ends a circle of links.
+/// Also ends a loop of symbolic links.
 const DEPTH_MAX: usize = 4;
 
-/// Why nothing of the files is used.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum HistoryFileError {
-    #[error("{} cannot be read", path.display())]
-    Read { path: PathBuf, source: io::Error },
-    #[error("{} is no history (EIP-3076) that can be used; mend it, or export it again", path.display())]
-    Content { path: PathBuf, source: InterchangeError },
-    #[error("{} is for another chain than the files before it: leave out those of other networks", path.display())]
-    MixedChains { path: PathBuf },
-    #[error("no interchange file (EIP-3076) in {places}")]
-    NoFile { places: String },
-}
+/// Part of a field name that every interchange has.
+const FORMAT_FIELD: &str = "interchange_format";
 
-/// All that these files and directories say, as one interchange.
+/// Merges these files and directories into one interchange.
 ///
-/// # Errors
-/// The first file that cannot be used. None is used then: history that is missing is permission to sign.
-pub(crate) fn read_histories(paths: &[PathBuf]) -> Result<Interchange, HistoryFileError> {
+/// One unusable file fails all of them, because a missing history permits signing.
+pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
     let mut all: Option<Interchange> = None;
     for named in paths {
         let mut found = false;
         for path in files_of(named, 0)? {
-            let text = text::read(&path, FILE_BYTES_MAX as u64).map_err(unreadable(&path))?;
-            let file = match Interchange::parse(text.as_bytes()) {
-                Ok(file) => file,
-                Err(_) if path != *named && belongs_to_keys(&text) => continue,
-                Err(source) => return Err(HistoryFileError::Content { path, source }),
-            };
+            let Some(history) = read_history(&path, path == *named)? else { continue };
             match &mut all {
-                Some(all) => all.merge(file).map_err(|_| HistoryFileError::MixedChains { path })?,
-                None => all = Some(file),
+                Some(all) => all.merge(history).map_err(|_| {
+                    let path = path.display();
+                    failed(format!(
+                        "{path} is for another chain than the files before it: leave out those of other networks"
+                    ))
+                })?,
+                None => all = Some(history),
             }
             found = true;
         }
         if !found {
-            return Err(HistoryFileError::NoFile { places: named.display().to_string() });
+            return Err(usage(format!("no interchange file (EIP-3076) in {}", named.display())));
         }
     }
-    all.ok_or_else(|| HistoryFileError::NoFile { places: "the command line".to_owned() })
+    all.ok_or_else(|| usage("no interchange file (EIP-3076) in the command line"))
 }
 
-/// The file itself, or the files of a directory and of its folders that may be histories, without hidden ones.
-fn files_of(path: &Path, depth: usize) -> Result<Vec<PathBuf>, HistoryFileError> {
+/// The path itself, or all files below a directory that are not hidden.
+fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
     if !path.is_dir() {
-        return Ok(if depth == 0 || may_be_history(path) { vec![path.to_owned()] } else { Vec::new() });
+        return Ok(vec![path.to_owned()]);
     }
     if depth > DEPTH_MAX {
-        return Err(unreadable(path)(io::Error::other(format!("more than {DEPTH_MAX} folders deep"))));
+        return Err(unreadable(path, format!("more than {DEPTH_MAX} folders deep")));
     }
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(path).map_err(unreadable(path))? {
-        let entry = entry.map_err(unreadable(path))?;
+    for entry in std::fs::read_dir(path).map_err(|error| unreadable(path, error))? {
+        let entry = entry.map_err(|error| unreadable(path, error))?;
         if !entry.file_name().as_encoded_bytes().starts_with(b".") {
             files.extend(files_of(&entry.path(), depth + 1)?);
         }
@@ -69,41 +60,49 @@ fn files_of(path: &Path, depth: usize) -> Result<Vec<PathBuf>, HistoryFileError>
     Ok(files)
 }
 
-/// By its name, which includes `history.json.txt` and `history.json.gz`, or else by its content.
-fn may_be_history(file: &Path) -> bool {
-    let has_format = |text: text::Text| text.contains("interchange_format");
-    file.file_name().unwrap_or_default().to_string_lossy().to_lowercase().contains(".json")
-        || (file.is_file() && text::read(file, FILE_BYTES_MAX as u64).is_ok_and(has_format))
+/// Reads one file. `None`: it was only found in a directory, and is clearly something else.
+fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange>> {
+    // This includes `history.json.txt` and `history.json.gz`.
+    let is_expected =
+        is_named || path.file_name().unwrap_or_default().to_string_lossy().to_lowercase().contains(".json");
+    // Opening a pipe would block.
+    if !is_expected && path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Ok(None);
+    }
+    let bytes = file::read(path, FILE_BYTES_MAX as u64).map_err(|error| unreadable(path, error))?;
+    let text = match text::decode(&bytes) {
+        Ok(text) if is_expected || text.contains(FORMAT_FIELD) => text,
+        Err(error) if is_expected || bytes.windows(FORMAT_FIELD.len()).any(|part| part == FORMAT_FIELD.as_bytes()) => {
+            return Err(unreadable(path, error));
+        }
+        Ok(_) | Err(_) => return Ok(None),
+    };
+    let parsed = Interchange::parse(text.as_bytes());
+    if parsed.is_err() && !is_named && belongs_to_keys(&text) {
+        return Ok(None);
+    }
+    let context =
+        || format!("{} is no history (EIP-3076) that can be used; mend it, or export it again", path.display());
+    Ok(Some(parsed.with_context(context)?))
 }
 
-/// Whether this is a keystore or deposit data: tools write histories into the folder that has these.
+/// Whether this is a keystore or deposit data: tools write histories into the folder that holds those.
 fn belongs_to_keys(text: &str) -> bool {
-    #[derive(serde::Deserialize)]
-    struct Keystore {
-        #[serde(rename = "crypto")]
-        _crypto: IgnoredAny,
-    }
     #[derive(serde::Deserialize)]
     struct Deposit {
         #[serde(rename = "deposit_data_root")]
         _root: IgnoredAny,
     }
-    // A struct is read from an array, too.
-    if text.trim_start().starts_with('{') {
-        serde_json::from_str::<Keystore>(text).is_ok()
-    } else {
-        serde_json::from_str::<Vec<Deposit>>(text).is_ok()
-    }
+    (looks_like_keystore(text) && !text.contains(FORMAT_FIELD)) || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
 }
 
-fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> HistoryFileError {
-    move |source| HistoryFileError::Read { path: path.to_owned(), source }
+fn unreadable(path: &Path, why: impl std::fmt::Display) -> CommandError {
+    usage(format!("{} cannot be read: {why}", path.display()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_base::error::one_line;
     use consigner_rules::{PublicKey, Root};
     use serde_json::json;
 
@@ -114,7 +113,7 @@ mod tests {
     }
 
     fn slots(paths: &[PathBuf]) -> Result<Vec<u64>, String> {
-        let all = read_histories(paths).map_err(|error| one_line(&error))?;
+        let all = read_histories(paths).map_err(|error| error.to_string())?;
         Ok(all.reduce().iter().map(|history| history.block.unwrap().slot).collect())
     }
 
@@ -134,12 +133,25 @@ mod tests {
         write("deposit_data-1.json", br#"[{"deposit_data_root": "00"}]"#);
         write("._a.json", b"\0\x05\x16\x07");
         write("password.txt", b"secret");
+        write("slashing.sqlite", b"SQLite format 3\0\xff");
         std::fs::create_dir(dir.path().join("newer")).unwrap();
         write("newer/export", history(7, 3, 30).as_bytes());
         assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20, 30]));
         assert_eq!(slots(&[dir.path().join("c.json"), dir.path().join("newer")]), Ok(vec![10, 30]));
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
         assert!(named.ends_with("export it again: metadata: missing"), "{named}");
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_refuses_the_directory_whatever_its_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let export = dir.path().join("export");
+        std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
+        std::os::unix::fs::symlink(dir.path().join("gone"), &export).unwrap();
+        assert!(slots(&[dir.path().into()]).unwrap_err().contains("export cannot be read"));
+        std::fs::remove_file(&export).unwrap();
+        std::fs::write(&export, [history(7, 2, 20).as_bytes(), b"\xff"].concat()).unwrap();
+        assert!(slots(&[dir.path().into()]).unwrap_err().contains("export cannot be read: line 1 is not UTF-8"));
     }
 
     #[test]

@@ -1,15 +1,15 @@
 //! `consigner history import`: interchange files, or the database of Web3Signer.
 
-use super::files::{HistoryFileError, read_histories};
+use super::files::read_histories;
+use super::import_report::{exit_code, print, unrecorded};
 #[cfg(feature = "postgres")]
 use super::web3signer;
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::CommandResult;
+use crate::output;
 use clap::Args;
-use consigner_api::client::ClusterClient;
 use consigner_api::client::admin;
 use consigner_api::wire::{Data, ImportLine};
-use consigner_base::error::one_line;
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use std::path::PathBuf;
 
@@ -39,61 +39,41 @@ pub(super) struct ImportArgs {
     #[cfg_attr(feature = "postgres", arg(required_unless_present = "web3signer_db", conflicts_with = "web3signer_db"))]
     #[cfg_attr(not(feature = "postgres"), arg(required = true))]
     from: Vec<PathBuf>,
-    /// Take a history that ends far ahead of the clock: its validators sign nothing until then
+    /// Accept a history that ends far ahead of the clock: its validators sign nothing until then
     #[arg(long, requires = "from")]
     allow_future: bool,
     #[cfg(feature = "postgres")]
     #[command(flatten)]
     db: web3signer::DbArgs,
-    /// Take Web3Signer's high watermark over although the cluster holds keys: it stops them, too
+    /// Adopt Web3Signer's high watermark even if the cluster holds keys, which it then stops too
     #[cfg(feature = "postgres")]
     #[arg(long, requires = "web3signer_db")]
     high_watermark: bool,
 }
 
-/// Runs the command.
-pub(super) async fn main(args: ImportArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
+pub(super) async fn main(args: ImportArgs) -> CommandResult {
+    let client = args.access.admin()?;
     #[cfg(feature = "postgres")]
     if args.db.given() {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
-    from_files(&args.access, &args.from, args.allow_future, &client).await
-}
-
-async fn from_files(access: &AccessArgs, paths: &[PathBuf], allow_future: bool, client: &ClusterClient) -> Exit {
-    let file = match read_histories(paths) {
-        Ok(file) => file,
-        Err(error @ (HistoryFileError::Content { .. } | HistoryFileError::MixedChains { .. })) => return fail(&error),
-        Err(error @ (HistoryFileError::Read { .. } | HistoryFileError::NoFile { .. })) => {
-            output::complain(&one_line(&error));
-            return Exit::Usage;
-        }
-    };
-    match admin::import(client, to_send(&file).into_bytes().into(), allow_future).await {
-        Ok(mut report) => {
-            warn_of_unusable_roots(&mut report, &file);
-            if !access.printed_json(&report) {
-                print(&report);
-            }
-            let unrecorded = unrecorded(&report);
-            if report.data.is_empty() {
-                output::complain("WARNING: the file names no validator: nothing is known of what any has signed");
-            }
-            if unrecorded > 0 {
-                output::complain(&format!(
-                    "WARNING: the file has no record at all of {unrecorded} validators: nothing is known of what they \
-                     signed. An export of Web3Signer is like that after `watermark-repair`; its database has what the \
-                     export lacks (--web3signer-db)"
-                ));
-            }
-            judge(&report)
-        }
-        Err(error) => fail(&error),
+    let file = read_histories(&args.from)?;
+    let mut report = admin::import(&client, to_send(&file).into(), args.allow_future).await?;
+    warn_of_unusable_roots(&mut report, &file);
+    if !args.access.printed_json(&report) {
+        print(&report);
     }
+    if report.data.is_empty() {
+        output::complain("WARNING: the file names no validator: nothing is known of what any has signed");
+    }
+    if let unrecorded @ 1.. = unrecorded(&report) {
+        output::complain(&format!(
+            "WARNING: the file has no record at all of {unrecorded} validators: nothing is known of what they signed. An \
+             export of Web3Signer is like that after `watermark-repair`; its database has what the export lacks \
+             (--web3signer-db)"
+        ));
+    }
+    Ok(exit_code(&report))
 }
 
 /// The text to send. What is too large for a node is reduced here to what the node would keep of it.
@@ -114,66 +94,12 @@ fn to_send(file: &Interchange) -> String {
     reduced.to_json()
 }
 
-/// The node cannot tell of these: it gets their records without a root.
+/// The node cannot warn of these itself: it receives their records without a root.
 fn warn_of_unusable_roots(report: &mut Data<ImportLine>, file: &Interchange) {
     for line in &mut report.data {
         let records = line.pubkey.parse().ok().and_then(|key| file.validators().get(&key));
         if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {
             line.message.push_str(&format!("; warning: {}", Warning::UnusableRoots { count }));
         }
-    }
-}
-
-/// A table for people.
-pub(super) fn print(report: &Data<ImportLine>) {
-    let mark = |mark: &Option<String>| mark.clone().unwrap_or_else(|| "-".to_owned());
-    let rows: Vec<Vec<String>> = report
-        .data
-        .iter()
-        .map(|line| {
-            let marks = [mark(&line.slot), mark(&line.source_epoch), mark(&line.target_epoch)];
-            let ends = [line.pubkey.clone(), line.status.clone()].into_iter().chain(marks);
-            ends.chain([line.message.clone()]).collect()
-        })
-        .collect();
-    output::line(&output::table(&["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"], &rows));
-    let failed = report.data.iter().filter(|line| line.status == "error").count();
-    output::line(&format!("{} validators, {failed} failed", report.data.len()));
-}
-
-/// Validators of which no record came along.
-fn unrecorded(report: &Data<ImportLine>) -> usize {
-    let is_bare = |line: &&ImportLine| {
-        line.status == "unchanged" && line.slot.is_none() && line.source_epoch.is_none() && line.target_epoch.is_none()
-    };
-    report.data.iter().filter(is_bare).count()
-}
-
-/// 0, 1 or 3, by how many validators failed. What says nothing of anybody must not pass for a history, nor what proves two
-/// signers for a sound one.
-pub(super) fn judge(report: &Data<ImportLine>) -> Exit {
-    let failed = report.data.iter().filter(|line| line.status == "error").count();
-    match failed {
-        0 if unrecorded(report) == report.data.len() => Exit::Partly,
-        0 if report.data.iter().any(|line| line.two_signers) => Exit::Partly,
-        0 => Exit::Done,
-        _ if failed == report.data.len() => Exit::Failed,
-        _ => Exit::Partly,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn exit_codes_tell_all_some_and_none() {
-        let line = |status: &&str| ImportLine { status: (*status).to_owned(), ..ImportLine::default() };
-        let report = |statuses: &[&str]| Data { data: statuses.iter().map(line).collect() };
-        assert_eq!(judge(&report(&[])), Exit::Partly, "no validator");
-        assert_eq!(judge(&report(&["merged", "unchanged"])), Exit::Done);
-        assert_eq!(judge(&report(&["unchanged", "unchanged"])), Exit::Partly, "no record of anybody");
-        assert_eq!(judge(&report(&["merged", "error"])), Exit::Partly);
-        assert_eq!(judge(&report(&["error", "error"])), Exit::Failed);
     }
 }

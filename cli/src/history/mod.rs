@@ -5,18 +5,19 @@ mod complete;
 mod export;
 mod files;
 mod import;
+mod import_report;
 mod sink;
 mod watermark;
 #[cfg(feature = "postgres")]
 mod web3signer;
 
 pub(crate) use chosen::{KeysArgs, listed};
-pub(crate) use files::{HistoryFileError, read_histories};
+pub(crate) use files::read_histories;
 pub(crate) use sink::Sink;
 #[cfg(feature = "postgres")]
 pub(crate) use web3signer::{DbArgs, doubts, validators};
 
-use super::Exit;
+use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
 
 /// `consigner history`.
@@ -43,7 +44,7 @@ enum HistoryCommand {
 }
 
 /// Runs the command.
-pub async fn main(args: HistoryArgs) -> Exit {
+pub async fn main(args: HistoryArgs) -> CommandResult {
     match args.command {
         HistoryCommand::Export(args) => export::main(&args).await,
         HistoryCommand::Import(args) => import::main(*args).await,

@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 /// Where an export goes.
 pub(crate) struct Sink {
     out: Box<dyn Write>,
-    file: Option<Place>,
+    file: Option<PartialFile>,
     validators: u64,
 }
 
 /// A file under construction.
-struct Place {
+struct PartialFile {
     path: PathBuf,
     temporary: PathBuf,
     handle: File,
     done: bool,
 }
 
-impl Drop for Place {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.done {
             let _gone_or_never_there = std::fs::remove_file(&self.temporary);
@@ -32,9 +32,6 @@ impl Drop for Place {
 
 impl Sink {
     /// Begins a file, or writes to stdout.
-    ///
-    /// # Errors
-    /// What the system said.
     pub(crate) fn new(path: Option<&Path>, metadata: &Value) -> io::Result<Self> {
         let (mut out, file): (Box<dyn Write>, _) = match path {
             None => (Box::new(BufWriter::new(io::stdout())), None),
@@ -44,7 +41,7 @@ impl Sink {
                 let temporary = path.with_file_name(name);
                 let handle = File::create(&temporary)?;
                 let out = Box::new(BufWriter::new(handle.try_clone()?));
-                (out, Some(Place { path: path.to_owned(), temporary, handle, done: false }))
+                (out, Some(PartialFile { path: path.to_owned(), temporary, handle, done: false }))
             }
         };
         write!(out, "{{\n  \"metadata\": {metadata},\n  \"data\": [")?;
@@ -52,9 +49,6 @@ impl Sink {
     }
 
     /// Adds a validator.
-    ///
-    /// # Errors
-    /// What the system said.
     pub(crate) fn add(&mut self, validator: &Validator) -> io::Result<()> {
         self.out.write_all(if self.validators == 0 { b"\n    " } else { b",\n    " })?;
         self.validators += 1;
@@ -68,18 +62,17 @@ impl Sink {
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n  ]\n}\n")?;
         self.out.flush()?;
-        let Some(place) = &mut self.file else { return Ok(()) };
-        place.handle.sync_all()?;
-        std::fs::rename(&place.temporary, &place.path)?;
-        place.done = true;
-        let parent = place.path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let Some(partial) = &mut self.file else { return Ok(()) };
+        partial.handle.sync_all()?;
+        std::fs::rename(&partial.temporary, &partial.path)?;
+        partial.done = true;
+        let parent = partial.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_api::wire;
 

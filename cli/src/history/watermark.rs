@@ -3,11 +3,11 @@
 use super::chosen::KeysArgs;
 use crate::access::AccessArgs;
 use crate::confirm::confirmed;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::{Args, Subcommand};
-use consigner_api::client::records::{self, Which};
-use consigner_api::client::{CallError, ClusterClient};
-use consigner_api::wire::{HighChanged, HighMark, Marks, Raised, Watermarks};
+use consigner_api::client::records;
+use consigner_api::wire::{HighChanged, HighMark, MarkLine, Marks, Raised, RaisedLine, Watermarks};
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir ./consigner-dev
@@ -33,7 +33,7 @@ enum WatermarkCommand {
     /// Show the watermarks of all validators, or of some
     #[command(after_help = EXAMPLES)]
     Show(ShowArgs),
-    /// Raise low watermarks; what lies above already stays
+    /// Raise low watermarks; those that are higher already stay
     #[command(after_help = EXAMPLES)]
     Raise(RaiseArgs),
     /// Set the high watermark; it must lie above everything that was signed
@@ -55,10 +55,10 @@ struct ShowArgs {
 /// What guards a change.
 #[derive(Debug, Args)]
 struct Guard {
-    /// Only say what would happen
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Do it without asking
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -110,9 +110,8 @@ struct ClearHighArgs {
     guard: Guard,
 }
 
-/// Runs the command.
-pub(super) async fn main(args: WatermarkArgs) -> Exit {
-    let done = match &args.command {
+pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
+    match &args.command {
         WatermarkCommand::Show(args) => show(args).await,
         WatermarkCommand::Raise(args) => raise(args).await,
         WatermarkCommand::SetHigh(args) => {
@@ -120,28 +119,12 @@ pub(super) async fn main(args: WatermarkArgs) -> Exit {
             change_high(&args.access, &args.guard, Some(&to)).await
         }
         WatermarkCommand::ClearHigh(args) => change_high(&args.access, &args.guard, None).await,
-    };
-    done.unwrap_or_else(|exit| exit)
+    }
 }
 
-fn reached(access: &AccessArgs) -> Result<ClusterClient, Exit> {
-    access.admin().map_err(|error| error.report())
-}
-
-fn chosen(keys: &KeysArgs) -> Result<Which, Exit> {
-    keys.which().map_err(|complaint| {
-        output::complain(&complaint);
-        Exit::Usage
-    })
-}
-
-fn failed(error: CallError) -> Exit {
-    fail(&error)
-}
-
-async fn show(args: &ShowArgs) -> Result<Exit, Exit> {
-    let which = chosen(&args.keys)?;
-    let found = records::watermarks(&reached(&args.access)?, &which).await.map_err(failed)?;
+async fn show(args: &ShowArgs) -> CommandResult {
+    let which = args.keys.which().map_err(usage)?;
+    let found = records::watermarks(&args.access.admin()?, &which).await?;
     if !args.access.printed_json(&found) {
         print_marks(&found);
     }
@@ -149,35 +132,31 @@ async fn show(args: &ShowArgs) -> Result<Exit, Exit> {
 }
 
 fn print_marks(found: &Watermarks) {
-    let rows: Vec<Vec<String>> = found
-        .data
-        .iter()
-        .map(|line| {
-            let [slot, source, target] = cells(&line.marks);
-            vec![line.pubkey.clone(), slot, source, target, if line.held { "yes" } else { "no" }.to_owned()]
-        })
-        .collect();
-    output::line(&output::table(&["VALIDATOR", "SLOT", "SOURCE", "TARGET", "KEY HELD"], &rows));
+    let row = |line: &MarkLine| {
+        let [slot, source, target] = cells(&line.marks);
+        vec![line.pubkey.clone(), slot, source, target, if line.held { "yes" } else { "no" }.to_owned()]
+    };
+    output::print_table(&["VALIDATOR", "SLOT", "SOURCE", "TARGET", "KEY HELD"], found.data.iter().map(row));
     output::line(&format!("high watermark: {}", high_text(found.high_watermark.as_ref())));
 }
 
 fn cells(marks: &Marks) -> [String; 3] {
-    [&marks.slot, &marks.source_epoch, &marks.target_epoch].map(|mark| mark.clone().unwrap_or_else(|| "-".to_owned()))
+    [&marks.slot, &marks.source_epoch, &marks.target_epoch].map(|mark| output::cell(mark.as_ref()))
 }
 
 fn high_text(high: Option<&HighMark>) -> String {
     high.map_or_else(|| "none".to_owned(), |high| format!("epoch {}, slot {}", high.epoch, high.slot))
 }
 
-async fn raise(args: &RaiseArgs) -> Result<Exit, Exit> {
+async fn raise(args: &RaiseArgs) -> CommandResult {
     if args.all == args.keys.given() {
-        output::complain("say which validators: --keys, --keys-file, or --all");
-        return Err(Exit::Usage);
+        return Err(usage("say which validators: --keys, --keys-file, or --all"));
     }
-    let (which, client) = (chosen(&args.keys)?, reached(&args.access)?);
+    let which = args.keys.which().map_err(usage)?;
+    let client = args.access.admin()?;
     let text = |number: Option<u64>| number.map(|number| number.to_string());
     let to = Marks { slot: text(args.slot), source_epoch: text(args.source), target_epoch: text(args.target) };
-    let plan = records::raise(&client, &to, &which, (true, args.allow_future)).await.map_err(failed)?;
+    let plan = records::raise(&client, &to, &which, true, args.allow_future).await?;
     let rising = plan.data.iter().filter(|line| line.status == "raised").count();
     let done = if args.guard.dry_run {
         plan
@@ -196,49 +175,38 @@ async fn raise(args: &RaiseArgs) -> Result<Exit, Exit> {
             );
             confirmed(args.guard.yes, &question)?;
         }
-        records::raise(&client, &to, &which, (false, args.allow_future)).await.map_err(failed)?
+        records::raise(&client, &to, &which, false, args.allow_future).await?
     };
     if !args.access.printed_json(&done) {
         print_raised(&done);
     }
-    Ok(judge(&done))
+    Ok(exit_code(&done))
 }
 
 fn print_raised(done: &Raised) {
-    let rows: Vec<Vec<String>> = done
-        .data
-        .iter()
-        .map(|line| {
-            let change =
-                |before: String, after: String| if before == after { after } else { format!("{before}->{after}") };
-            let (before, after) = (cells(&line.before), cells(&line.after));
-            let changes = before.into_iter().zip(after).map(|(before, after)| change(before, after));
-            [line.pubkey.clone(), line.status.clone()]
-                .into_iter()
-                .chain(changes)
-                .chain([line.message.clone()])
-                .collect()
-        })
-        .collect();
-    output::line(&output::table(&["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"], &rows));
+    let row = |line: &RaisedLine| {
+        let mut row = vec![line.pubkey.clone(), line.status.clone()];
+        for (before, after) in cells(&line.before).into_iter().zip(cells(&line.after)) {
+            row.push(if before == after { after } else { format!("{before}->{after}") });
+        }
+        row.push(line.message.clone());
+        row
+    };
+    output::print_table(&["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"], done.data.iter().map(row));
     if done.dry_run {
         output::line("nothing was changed: --dry-run");
     }
 }
 
-fn judge(done: &Raised) -> Exit {
+fn exit_code(done: &Raised) -> Exit {
     let failed = done.data.iter().filter(|line| line.status == "error").count();
-    match failed {
-        0 => Exit::Done,
-        _ if failed == done.data.len() => Exit::Failed,
-        _ => Exit::Partly,
-    }
+    Exit::from_failures(failed, done.data.len())
 }
 
-async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) -> Result<Exit, Exit> {
-    let client = reached(access)?;
+async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) -> CommandResult {
+    let client = access.admin()?;
     // First as a dry run: what the rules refuse needs no question.
-    let mut done: HighChanged = records::set_high(&client, to, true).await.map_err(failed)?;
+    let mut done: HighChanged = records::set_high(&client, to, true).await?;
     if !guard.dry_run {
         let before = high_text(done.before.as_ref());
         let question = match to {
@@ -248,7 +216,7 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
             None => format!("Every validator would sign again beyond the high watermark (now: {before})."),
         };
         confirmed(guard.yes, &question)?;
-        done = records::set_high(&client, to, false).await.map_err(failed)?;
+        done = records::set_high(&client, to, false).await?;
     }
     if !access.printed_json(&done) {
         let (before, after) = (high_text(done.before.as_ref()), high_text(done.after.as_ref()));
@@ -261,7 +229,6 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire::RaisedLine;
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
@@ -272,7 +239,8 @@ mod tests {
             after: Marks::default(),
             message: String::new(),
         };
-        let judged = |statuses: &[&str]| judge(&Raised { dry_run: false, data: statuses.iter().map(line).collect() });
+        let judged =
+            |statuses: &[&str]| exit_code(&Raised { dry_run: false, data: statuses.iter().map(line).collect() });
         assert_eq!(judged(&["raised", "unchanged"]), Exit::Done);
         assert_eq!(judged(&["raised", "error"]), Exit::Partly);
         assert_eq!(judged(&["error"]), Exit::Failed);

@@ -4,15 +4,17 @@
 //! holds: a limit that stood there is not lost by moving. Where the cluster holds keys already it is taken over only if
 //! asked for, since it was often set to stop Web3Signer and nobody else.
 
-use super::import::{judge, print};
+use super::import_report::{exit_code, print};
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
+use consigner_api::client::ClusterClient;
 use consigner_api::client::admin;
 use consigner_api::client::records::{self, Which};
-use consigner_api::client::{CallError, ClusterClient};
 use consigner_api::wire::{Data, HighMark, ImportLine};
-use consigner_base::text;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::{bail, text, time};
 use consigner_node::archive::first_few;
 use consigner_node::files;
 use consigner_rules::command::HighWatermark;
@@ -21,7 +23,7 @@ use consigner_rules::{Network, PublicKey};
 use consigner_storage::web3signer::{self, ServerProof, SignerRecords, Web3SignerDb};
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// Epochs between the newest record and the clock after which a database may be a copy: five hours of mainnet.
@@ -63,18 +65,15 @@ impl DbArgs {
     }
 
     /// The database that was named, or a complaint.
-    pub(crate) fn database(&self) -> Result<Web3SignerDb, Exit> {
-        let database = self.understood().map_err(|complaint| {
-            output::complain(&complaint);
-            Exit::Usage
-        })?;
+    pub(crate) fn database(&self) -> CommandResult<Web3SignerDb> {
+        let database = self.parse().map_err(usage)?;
         if database.server == ServerProof::None {
             output::complain("WARNING: the database is reached without TLS, as asked for");
         }
         Ok(database)
     }
 
-    fn understood(&self) -> Result<Web3SignerDb, String> {
+    fn parse(&self) -> Result<Web3SignerDb> {
         let url = self.web3signer_db.clone().unwrap_or_default();
         let server = match (&self.db_ca, self.db_insecure) {
             (Some(ca), _) => {
@@ -83,52 +82,45 @@ impl DbArgs {
             }
             (None, true) => ServerProof::None,
             (None, false) => {
-                return Err("the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)".to_owned());
+                bail!("the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)")
             }
         };
         let password = self.db_password_file.as_deref().map(password).transpose()?;
         if let Some(key) = &self.db_key {
-            files::open_private(key).map_err(|error| consigner_base::error::one_line(&error))?;
+            files::open_private(key)?;
         }
         Ok(Web3SignerDb { url, password, server, deadline: Duration::from_secs(self.db_timeout) })
     }
 }
 
-fn password(file: &Path) -> Result<Zeroizing<String>, String> {
-    let opened = files::open_private(file).map_err(|error| consigner_base::error::one_line(&error))?;
+fn password(file: &Path) -> Result<Zeroizing<String>> {
+    let opened = files::open_private(file)?;
     let text = text::read_open(&opened, PASSWORD_BYTES_MAX);
-    let text = text.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    let text = text.with_context(|| format!("{} cannot be read", file.display()))?;
     Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }
 
-/// Runs the command.
-pub(super) async fn main(access: &AccessArgs, args: &DbArgs, high_watermark: bool, client: &ClusterClient) -> Exit {
-    let database = match args.database() {
-        Ok(database) => database,
-        Err(exit) => return exit,
-    };
-    let found = match web3signer::read(&database).await {
-        Ok(found) => found,
-        Err(error) => return fail(&error),
-    };
-    drop(database);
+pub(super) async fn main(
+    access: &AccessArgs,
+    args: &DbArgs,
+    high_watermark: bool,
+    client: &ClusterClient,
+) -> CommandResult {
+    let found = web3signer::read(&args.database()?).await?;
     let warnings = warnings(&found);
     for warning in &warnings {
         output::complain(&format!("WARNING: {warning}"));
     }
-    let report = match import(client, &found).await {
-        Ok(report) => report,
-        Err(error) => return fail(&error),
-    };
+    let report = import(client, &found).await?;
     let high = match found.high_watermark {
-        Some(theirs) => Some(limit(client, theirs, high_watermark).await),
+        Some(theirs) => Some(adopt_high_watermark(client, theirs, high_watermark).await),
         None => None,
     };
-    tell(access, &report, high.as_ref(), &warnings);
-    match (judge(&report), &high) {
+    print_all(access, &report, high.as_ref(), &warnings);
+    Ok(match (exit_code(&report), &high) {
         (Exit::Done, Some(Err(_))) => Exit::Partly,
         (exit, _) => exit,
-    }
+    })
 }
 
 fn warnings(found: &SignerRecords) -> Vec<String> {
@@ -160,8 +152,7 @@ pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
     if found.unowned_attestations {
         doubts.push("the database has attestations of no validator; nobody can say whose they are".to_owned());
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    if let Some(epochs) = epochs_behind(found, now).filter(|epochs| *epochs > epochs_max) {
+    if let Some(epochs) = epochs_behind(found, time::now_secs()).filter(|epochs| *epochs > epochs_max) {
         doubts.push(format!(
             "the newest attestation in the database is {epochs} epochs old: if this is a copy or a restored backup, \
              what was signed since is not in it"
@@ -190,7 +181,7 @@ pub(crate) fn validators(keys: &[PublicKey]) -> String {
 }
 
 /// The same call as for a file, so that rights, audit and the check of the chain are the same.
-async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportLine>, CallError> {
+async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportLine>> {
     let mut report = match &found.genesis_validators_root {
         Some(root) => {
             let histories = found.validators.iter().filter_map(|validator| validator.history.clone());
@@ -220,13 +211,9 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
     Ok(report)
 }
 
-/// What became of the limit: the one that holds now, or why it does not.
-type Limited = Result<HighMark, String>;
-
 /// Takes Web3Signer's limit over, each half only where it is lower than the cluster's own.
-async fn limit(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Limited {
-    let told = |error: &CallError| consigner_base::error::one_line(error);
-    let now = records::watermarks(client, &Which::All).await.map_err(|error| told(&error))?;
+async fn adopt_high_watermark(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Result<HighMark> {
+    let now = records::watermarks(client, &Which::All).await?;
     let ours = now.high_watermark;
     let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
     let lower = |ours: Option<&String>, theirs: u64| ours.map_or(theirs, |ours| number(ours).min(theirs)).to_string();
@@ -236,20 +223,21 @@ async fn limit(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -
         return Ok(wanted);
     }
     if !asked_for && now.data.iter().any(|line| line.held) {
-        return Err(format!(
+        bail!(
             "the cluster holds keys, and would stop signing with them at epoch {} and slot {}; if that is wanted, \
              repeat the command with --high-watermark",
-            wanted.epoch, wanted.slot
-        ));
+            wanted.epoch,
+            wanted.slot
+        );
     }
-    records::set_high(client, Some(&wanted), false).await.map_err(|error| told(&error))?;
+    records::set_high(client, Some(&wanted), false).await?;
     Ok(wanted)
 }
 
-fn tell(access: &AccessArgs, report: &Data<ImportLine>, high: Option<&Limited>, warnings: &[String]) {
+fn print_all(access: &AccessArgs, report: &Data<ImportLine>, high: Option<&Result<HighMark>>, warnings: &[String]) {
     let of_high = match high {
         Some(Ok(limit)) => json!({"status": "set", "epoch": limit.epoch, "slot": limit.slot}),
-        Some(Err(why)) => json!({"status": "error", "message": why}),
+        Some(Err(why)) => json!({"status": "error", "message": why.to_string()}),
         None => serde_json::Value::Null,
     };
     let all = json!({"data": report.data, "high_watermark": of_high, "warnings": warnings});
@@ -271,7 +259,6 @@ fn tell(access: &AccessArgs, report: &Data<ImportLine>, high: Option<&Limited>, 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::command::ImportedAttestation;
     use consigner_rules::{HistoryImport, Root};
@@ -292,10 +279,10 @@ mod tests {
 
     #[test]
     fn a_database_proves_who_it_is_unless_the_operator_insists() {
-        assert!(args(None, false).understood().err().unwrap().contains("--db-insecure"));
-        assert_eq!(args(None, true).understood().ok().unwrap().server, ServerProof::None);
+        assert!(args(None, false).parse().err().unwrap().to_string().contains("--db-insecure"));
+        assert_eq!(args(None, true).parse().ok().unwrap().server, ServerProof::None);
         let strict = ServerProof::Tls { ca: "ca.pem".into(), identity: None };
-        assert_eq!(args(Some("ca.pem"), false).understood().ok().unwrap().server, strict);
+        assert_eq!(args(Some("ca.pem"), false).parse().ok().unwrap().server, strict);
     }
 
     #[test]
@@ -328,7 +315,7 @@ mod tests {
         std::fs::write(&file, "hunter2\n").unwrap();
         let mode = |mode| std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
         mode(0o644);
-        assert!(password(&file).unwrap_err().contains("chmod 600"));
+        assert!(password(&file).unwrap_err().to_string().contains("chmod 600"));
         mode(0o600);
         assert_eq!(*password(&file).unwrap(), "hunter2");
     }

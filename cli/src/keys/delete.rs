@@ -2,13 +2,15 @@
 
 use super::named::NamedKeys;
 use crate::access::AccessArgs;
-use crate::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
 use consigner_api::client::keys;
-use consigner_api::wire::Deletion;
+use consigner_api::wire::{Deletion, KeyStatus};
+use consigner_base::error::Context as _;
 use consigner_node::files;
 use consigner_rules::PublicKey;
-use serde::Serialize;
+use serde_json::json;
 use std::path::PathBuf;
 
 /// `consigner keys delete`.
@@ -34,88 +36,54 @@ const EXAMPLES: &str = "Examples:
 When the command returns, no node signs with the keys any more. It may be repeated: the cluster keeps the history.
 Exit codes: 0 every key is gone, 1 nothing was done, 2 usage, 3 some keys failed or are not known.";
 
-/// One key, for scripts.
-#[derive(Debug, Serialize)]
-struct Line<'d> {
-    pubkey: &'d PublicKey,
-    status: &'d str,
-    message: Option<&'d str>,
-}
-
-/// Runs the command.
-pub(super) async fn main(args: &DeleteArgs) -> Exit {
-    let public_keys = match args.keys.all() {
-        Ok(public_keys) => public_keys,
-        Err(complaint) => {
-            output::complain(&complaint);
-            return Exit::Usage;
-        }
-    };
+pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
+    let public_keys = args.keys.all().map_err(usage)?;
     if let Some(file) = args.slashing_protection_out.as_deref().filter(|file| file.exists()) {
-        output::complain(&format!("{} exists; a history is never overwritten", file.display()));
-        return Exit::Usage;
+        return Err(usage(format!("{} exists; a history is never overwritten", file.display())));
     }
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let deletion = match keys::delete(&client, &public_keys).await {
-        Ok(deletion) => deletion,
-        Err(error) => return fail(&error),
-    };
+    let client = args.access.admin()?;
+    let deletion = keys::delete(&client, &public_keys).await?;
     // Durable before anything is said: what is printed as deleted has its history on disk.
-    if let Some(file) = &args.slashing_protection_out
-        && let Err(error) = files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC)
-    {
-        let file = file.display();
-        output::complain(&format!("the keys are deleted, but {file} cannot be written: {error}; repeat the command"));
-        return Exit::Failed;
+    if let Some(file) = &args.slashing_protection_out {
+        files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC).with_context(|| {
+            format!("the keys are deleted, but {} cannot be written; repeat the command", file.display())
+        })?;
     }
     print(args, &public_keys, &deletion);
-    judge(&deletion)
+    Ok(exit_code(&deletion))
 }
 
 fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
-    let lines: Vec<Line<'_>> = public_keys
-        .iter()
-        .zip(&deletion.data)
-        .map(|(pubkey, done)| Line { pubkey, status: &done.status, message: done.message.as_deref() })
-        .collect();
-    let report = serde_json::json!({ "data": lines, "slashing_protection": args.slashing_protection_out });
-    if args.access.printed_json(&report) {
+    let keys = public_keys.iter().zip(&deletion.data);
+    let entry = |(key, done): (_, &KeyStatus)| json!({"pubkey": key, "status": done.status, "message": done.message});
+    let data: Vec<_> = keys.clone().map(entry).collect();
+    if args.access.printed_json(&json!({"data": data, "slashing_protection": args.slashing_protection_out})) {
         return;
     }
-    let row = |line: &Line<'_>| {
-        vec![line.pubkey.to_string(), line.status.to_owned(), line.message.unwrap_or_default().to_owned()]
-    };
-    let rows: Vec<Vec<String>> = lines.iter().map(row).collect();
-    output::line(&output::table(&["VALIDATOR", "STATUS", "MESSAGE"], &rows));
+    let rows =
+        keys.map(|(key, done)| vec![key.to_string(), done.status.clone(), done.message.clone().unwrap_or_default()]);
+    output::print_table(&["VALIDATOR", "STATUS", "MESSAGE"], rows);
     if let Some(file) = &args.slashing_protection_out {
         output::line(&format!("{}: what they have signed", file.display()));
     }
 }
 
-/// A key without a signer is the goal, whoever took it away; a key that nobody knows is probably a slip of the pen.
-fn judge(deletion: &Deletion) -> Exit {
-    let gone = deletion.data.iter().filter(|done| matches!(done.status.as_str(), "deleted" | "not_active")).count();
-    match gone {
-        all if all == deletion.data.len() => Exit::Done,
-        0 => Exit::Failed,
-        _ => Exit::Partly,
-    }
+/// A key that was deleted earlier counts as success; an unknown key is probably a typo.
+fn exit_code(deletion: &Deletion) -> Exit {
+    let failed = deletion.data.iter().filter(|done| !matches!(done.status.as_str(), "deleted" | "not_active"));
+    Exit::from_failures(failed.count(), deletion.data.len())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire::KeyStatus;
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
         let status = |status: &&str| KeyStatus { pubkey: None, status: (*status).into(), message: None };
         let judged = |statuses: &[&str]| {
             let data = statuses.iter().map(status).collect();
-            judge(&Deletion { data, slashing_protection: String::new() })
+            exit_code(&Deletion { data, slashing_protection: String::new() })
         };
         assert_eq!(judged(&["deleted", "not_active"]), Exit::Done);
         assert_eq!(judged(&["deleted", "not_found"]), Exit::Partly);

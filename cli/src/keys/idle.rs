@@ -1,22 +1,23 @@
 //! `consigner keys list --idle`: validators that have not attested lately.
 
 use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use crate::records::time_or_age;
-use crate::{Exit, fail, output};
 use consigner_api::client::ClusterClient;
 use consigner_api::client::keys::{self, IdleFor};
 use consigner_api::wire::{IdleReason, IdleReport, IdleValidator};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use consigner_base::time::now_ms;
 
 /// Reads the value of `--idle`.
 pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
-    let now = SystemTime::now();
-    let ago = |ms| now.duration_since(UNIX_EPOCH + Duration::from_millis(ms)).ok();
+    let now = now_ms();
     let idle_for = match text.strip_suffix("epochs").or_else(|| text.strip_suffix("epoch")) {
         Some(count) => count.trim().parse().ok().filter(|count| *count > 0).map(IdleFor::Epochs),
         None => {
             // Rounded: `time_or_age` reads the clock a little later.
-            let seconds = time_or_age(text).ok().and_then(ago).map(|ago| (ago + Duration::from_millis(500)).as_secs());
+            let seconds =
+                time_or_age(text).ok().and_then(|then| now.checked_sub(then)).map(|ago_ms| (ago_ms + 500) / 1000);
             seconds.filter(|seconds| *seconds > 0).map(IdleFor::Seconds)
         }
     };
@@ -25,45 +26,35 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
     })
 }
 
-pub(super) async fn main(access: &AccessArgs, client: &ClusterClient, idle_for: IdleFor) -> Exit {
-    match keys::idle(client, idle_for).await {
-        Ok(report) => {
-            if !access.printed_json(&report) {
-                output::line(&rendered(&report));
-            }
-            Exit::Done
-        }
-        Err(error) => fail(&error),
+pub(super) async fn main(access: &AccessArgs, client: &ClusterClient, idle_for: IdleFor) -> CommandResult {
+    let report = keys::idle(client, idle_for).await?;
+    if !access.printed_json(&report) {
+        print(&report);
     }
+    Ok(Exit::Done)
 }
 
-fn rendered(report: &IdleReport) -> String {
+fn print(report: &IdleReport) {
     let IdleReport { epoch, has_clock, idle_epochs, keys, data, waiting } = report;
-    let mut lines = Vec::new();
     if !data.is_empty() {
-        lines.push(output::table(
-            &["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"],
-            &data.iter().map(row).collect::<Vec<_>>(),
-        ));
+        output::print_table(&["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"], data.iter().map(row));
     }
-    lines.push(format!(
+    output::line(&format!(
         "{} of {keys} validators are idle (no attestation in the last {idle_epochs} epochs); it is epoch {epoch}",
         data.len()
     ));
     if !waiting.is_empty() {
-        lines.push(format!(
+        output::line(&format!(
             "{} more have not attested here since their history was imported or raised, which is too recent to tell; --json \
              names them",
             waiting.len()
         ));
     }
     if !has_clock {
-        lines.push(
-            "the chain's genesis time is not known (set genesis-time): the newest attestation stands in for the clock"
-                .to_owned(),
+        output::line(
+            "the chain's genesis time is not known (set genesis-time): the newest attestation stands in for the clock",
         );
     }
-    lines.join("\n")
 }
 
 fn row(validator: &IdleValidator) -> Vec<String> {
@@ -74,9 +65,7 @@ fn row(validator: &IdleValidator) -> Vec<String> {
         IdleReason::Imported => "imported or raised; none here since",
         IdleReason::Ahead => "in the future; cannot attest until then",
     };
-    let cells =
-        [Some(pubkey.to_string()), last_epoch.map(|epoch| epoch.to_string()), last_time.clone(), Some(note.to_owned())];
-    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
+    vec![pubkey.to_string(), output::cell(*last_epoch), output::cell(last_time.as_ref()), note.to_owned()]
 }
 
 #[cfg(test)]

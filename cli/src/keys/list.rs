@@ -2,7 +2,8 @@
 
 use super::idle;
 use crate::access::AccessArgs;
-use crate::{Exit, output};
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::Args;
 use consigner_api::client::ClusterClient;
 use consigner_api::client::keys::{self, IdleFor};
@@ -35,12 +36,12 @@ With --idle one answer is enough, for all nodes give the same: 0 answered, idle 
 
 #[derive(Debug, Serialize)]
 struct Listing {
-    data: Vec<Listed>,
+    data: Vec<ListedKey>,
     endpoints: Vec<Endpoint>,
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct ListedKey {
     pubkey: PublicKey,
     data_key: String,
     sealer: Option<String>,
@@ -54,12 +55,8 @@ struct Endpoint {
     error: Option<String>,
 }
 
-/// Runs the command.
-pub(super) async fn main(args: &ListArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
+pub(super) async fn main(args: &ListArgs) -> CommandResult {
+    let client = args.access.admin()?;
     if let Some(idle_for) = args.idle {
         return idle::main(&args.access, &client, idle_for).await;
     }
@@ -67,38 +64,24 @@ pub(super) async fn main(args: &ListArgs) -> Exit {
     if !args.access.printed_json(&listing) {
         print(&listing);
     }
-    let answered = listing.endpoints.iter().filter(|endpoint| endpoint.error.is_none()).count();
-    match answered {
-        0 => Exit::Failed,
-        all if all == listing.endpoints.len() => Exit::Done,
-        _ => Exit::Partly,
-    }
+    let failed = listing.endpoints.iter().filter(|endpoint| endpoint.error.is_some()).count();
+    Ok(Exit::from_failures(failed, listing.endpoints.len()))
 }
 
 async fn listing(client: &ClusterClient) -> Listing {
-    let asked = client.endpoints().iter().map(|url| async move { (url, keys::list(&client.only(url)).await) });
     let mut endpoints = Vec::new();
-    let mut merged: BTreeMap<PublicKey, Listed> = BTreeMap::new();
-    for (url, answer) in futures::future::join_all(asked).await {
-        match answer {
-            Ok(found) => {
-                endpoints.push(Endpoint { url: url.clone(), keys: Some(found.len()), error: None });
-                found.into_iter().for_each(|entry| merge(&mut merged, url, entry));
-            }
-            Err(error) => {
-                endpoints.push(Endpoint { url: url.clone(), keys: None, error: Some(one_line(&error)) });
+    let mut merged = BTreeMap::new();
+    for (url, answer) in client.ask_each(keys::list).await {
+        let error = answer.as_ref().err().map(|error| one_line(error));
+        endpoints.push(Endpoint { url: url.clone(), keys: answer.as_ref().ok().map(Vec::len), error });
+        for KeyEntry { pubkey, data_key, sealer, open } in answer.unwrap_or_default() {
+            let listed = merged.entry(pubkey).or_insert(ListedKey { pubkey, data_key, sealer, open_on: Vec::new() });
+            if open {
+                listed.open_on.push(url.clone());
             }
         }
     }
     Listing { data: merged.into_values().collect(), endpoints }
-}
-
-fn merge(merged: &mut BTreeMap<PublicKey, Listed>, url: &str, entry: KeyEntry) {
-    let KeyEntry { pubkey, data_key, sealer, open } = entry;
-    let listed = merged.entry(pubkey).or_insert(Listed { pubkey, data_key, sealer, open_on: Vec::new() });
-    if open {
-        listed.open_on.push(url.to_owned());
-    }
 }
 
 fn print(listing: &Listing) {
@@ -108,17 +91,12 @@ fn print(listing: &Listing) {
         output::complain("no node lists its keys");
         return errors.into_iter().for_each(|error| output::complain(error));
     }
-    let row = |key: &Listed| {
+    let row = |key: &ListedKey| {
         let open_on = if key.open_on.len() == asked { "all".to_owned() } else { key.open_on.join(" ") };
         vec![key.pubkey.to_string(), key.data_key.clone(), key.sealer.clone().unwrap_or_default(), open_on]
     };
-    let rows: Vec<Vec<String>> = listing.data.iter().map(row).collect();
-    if listing.endpoints.iter().any(|endpoint| endpoint.error.is_none()) {
-        output::line(&output::table(&["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"], &rows));
-        output::line(&format!("{} keys", listing.data.len()));
-    } else {
-        output::complain("no endpoint answered, so the keys are not known");
-    }
+    output::print_table(&["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"], listing.data.iter().map(row));
+    output::line(&format!("{} keys", listing.data.len()));
     for Endpoint { url, error, .. } in &listing.endpoints {
         if let Some(error) = error {
             output::line(&format!("{url}: {error}"));

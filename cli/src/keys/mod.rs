@@ -10,9 +10,9 @@ mod moves;
 mod named;
 mod rewrap;
 
-use super::{Exit, output};
+use crate::exit::CommandResult;
+use crate::output;
 use clap::{Args, Subcommand};
-use std::time::{Duration, Instant};
 
 /// `consigner keys`.
 #[derive(Debug, Args)]
@@ -32,11 +32,11 @@ const EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 enum KeysCommand {
-    /// Make new validator keys: keystores and deposit data, and with --import straight into the cluster
+    /// Generate validator keys as keystores with deposit data; --import also imports them
     Generate(generate::GenerateArgs),
     /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
-    /// Show the keys of the cluster and where they are open, or those that have not attested lately
+    /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not attested lately
     List(list::ListArgs),
     /// Delete keys on all nodes and write what they have signed
     Delete(delete::DeleteArgs),
@@ -50,29 +50,8 @@ enum KeysCommand {
     HandBack(Box<moves::HandBackArgs>),
 }
 
-/// How long a cluster may be without a leader, or unreachable, before a command gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Between two tries.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
-
-/// Repeats a call while its error may pass: an election, a failover and the restart of a node take some seconds.
-async fn patiently<T, E, F: Future<Output = Result<T, E>>>(
-    patience: Duration,
-    may_pass: impl Fn(&E) -> bool,
-    call: impl Fn() -> F,
-) -> Result<T, E> {
-    let begun = Instant::now();
-    loop {
-        match call().await {
-            Err(error) if may_pass(&error) && begun.elapsed() < patience => tokio::time::sleep(RETRY_PAUSE).await,
-            ended => return ended,
-        }
-    }
-}
-
-/// Before the first secret or mnemonic is in memory.
-fn harden() {
+/// Call this before the first secret or mnemonic is in memory.
+pub(crate) fn harden() {
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
         output::complain(&format!("warning: {hardening}"));
@@ -80,7 +59,7 @@ fn harden() {
 }
 
 /// Runs the command.
-pub async fn main(args: KeysArgs) -> Exit {
+pub async fn main(args: KeysArgs) -> CommandResult {
     match args.command {
         KeysCommand::Generate(args) => generate::main(args).await,
         KeysCommand::Import(args) => import::main(*args).await,

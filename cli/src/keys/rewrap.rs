@@ -1,18 +1,18 @@
 //! `consigner keys rewrap`: all keys under one data key of the wanted sealer, while the cluster signs.
 //!
-//! In: what every member says about sealers and data keys. Out: keys moved in steps, old data keys removed. Every step
-//! is one command of the cluster, so the command may be stopped and repeated anywhere. Deliberately absent: secrets; the
-//! nodes reseal.
+//! Every step is one command of the cluster, so it may be stopped and repeated at any point. The nodes do the sealing;
+//! no secret comes here.
 
-use super::{PATIENCE, patiently};
 use crate::access::AccessArgs;
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use crate::progress::Progress;
-use crate::{Exit, fail, output};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use consigner_api::client::{CallError, ClusterClient, keys, members};
+use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, members, retry};
 use consigner_api::wire::{DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
-use consigner_base::error::one_line;
+use consigner_base::bail;
+use consigner_base::error::{Result, one_line};
 use consigner_node::config::keys::SEALERS;
 use serde::Serialize;
 use std::time::{Duration, Instant};
@@ -58,28 +58,9 @@ const POLL: Duration = Duration::from_millis(250);
 /// How often the wait is explained.
 const EXPLAIN: Duration = Duration::from_secs(5);
 
-/// Why the keys were not moved.
-#[derive(Debug, thiserror::Error)]
-enum RewrapError {
-    /// A call failed.
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// The nodes are set up differently.
-    #[error("{0}")]
-    Setup(String),
-    /// A member did not get there.
-    #[error("not all members are ready after {seconds} s: {}; nothing is lost, repeat the command", missing.join("; "))]
-    Late {
-        /// Time waited.
-        seconds: u64,
-        /// Who, and why.
-        missing: Vec<String>,
-    },
-}
-
 /// What was done, for scripts.
 #[derive(Debug, Default, Serialize)]
-struct Report {
+struct RewrapReport {
     data_key: String,
     sealer: String,
     /// The master key that wraps the data key, for people.
@@ -90,31 +71,25 @@ struct Report {
     removed: Vec<RemovedDataKey>,
 }
 
-/// Runs the command.
-pub(super) async fn main(args: &RewrapArgs) -> Exit {
-    let client = match args.access.admin() {
-        Ok(client) => client,
-        Err(error) => return error.report(),
-    };
-    let mut report = Report::default();
+pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
+    let client = args.access.admin()?;
+    let mut report = RewrapReport::default();
     let ended = rewrap(args, &client, &mut report).await;
     if !args.access.printed_json(&report) && !report.data_key.is_empty() {
         print(&report);
     }
-    match ended {
-        Ok(()) => Exit::Done,
-        Err(error) => {
-            let failed = fail(&error);
-            if report.moved > 0 { Exit::Partly } else { failed }
-        }
+    if let Err(error) = ended {
+        output::complain(&error.to_string());
+        return Ok(if report.moved > 0 { Exit::Partly } else { Exit::Failed });
     }
+    Ok(Exit::Done)
 }
 
-async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut Report) -> Result<(), RewrapError> {
-    let patience = Duration::from_secs(args.patience);
+async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapReport) -> Result<()> {
+    let timeout = Duration::from_secs(args.patience);
     // A member that is down might not open the new data key, and nobody would notice before its next start.
-    let views = until(client, patience, |views| {
-        report.remaining = Some(left(&views[0].1, ""));
+    let views = wait_for_members(client, timeout, |views| {
+        report.remaining = Some(keys_outside(&views[0].1, ""));
         report.sealer = wanted_sealer(args.to.as_deref(), views)?;
         let failing = failing(&report.sealer, views);
         if failing.is_empty() {
@@ -127,10 +102,11 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut Report) 
     let reusable = (!args.force_new_data_key).then(|| reusable(&report.sealer, &views)).flatten();
     let id = match reusable {
         Some(id) => id,
-        None => until_made(client, &report.sealer, patience).await?,
+        None => create_data_key(client, &report.sealer, timeout).await?,
     };
-    report.remaining = Some(left(&views[0].1, &id));
-    let opened = until(client, patience, |views| agree(&report.sealer, views).map(|()| not_open(&id, views))).await;
+    report.remaining = Some(keys_outside(&views[0].1, &id));
+    let opened =
+        wait_for_members(client, timeout, |views| agree(&report.sealer, views).map(|()| not_open(&id, views))).await;
     if opened.is_err() && !before.contains(&id) {
         // It would stay closed on some member for ever. If this fails, the next rewrap removes it.
         let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
@@ -139,44 +115,42 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut Report) 
     report.data_key = id;
     report.master = sealer_of(&view, &report.sealer).map(|sealer| sealer.master.clone()).unwrap_or_default();
     for _ in 0..ROUNDS_MAX {
-        move_all(client, report, patience).await?;
-        remove_others(client, &view, report, patience).await?;
+        move_all(client, report, timeout).await?;
+        remove_others(client, &view, report, timeout).await?;
         // An import may have used an old data key meanwhile, or made another one.
-        view = patiently(patience, CallError::may_pass, || keys::data_keys(client)).await?;
-        report.remaining = Some(left(&view, &report.data_key));
+        view = retry(timeout, CallError::may_pass, || keys::data_keys(client)).await?;
+        report.remaining = Some(keys_outside(&view, &report.data_key));
         if report.remaining == Some(0) {
             return Ok(());
         }
     }
-    Err(RewrapError::Setup("imports keep using another data key; repeat the command when they are done".to_owned()))
+    bail!("imports keep using another data key; repeat the command when they are done")
 }
 
 type View = (u64, DataKeys);
 
 /// Keys that do not lie under this data key.
-fn left(view: &DataKeys, id: &str) -> u64 {
+fn keys_outside(view: &DataKeys, id: &str) -> u64 {
     view.data.iter().filter(|data_key| data_key.id != id).map(|data_key| data_key.keys).sum()
 }
 
 async fn remove_others(
     client: &ClusterClient,
     view: &DataKeys,
-    report: &mut Report,
-    patience: Duration,
-) -> Result<(), CallError> {
+    report: &mut RewrapReport,
+    timeout: Duration,
+) -> Result<()> {
     let others: Vec<String> =
         view.data.iter().map(|data_key| data_key.id.clone()).filter(|id| *id != report.data_key).collect();
     report.removed.retain(|removed| !others.contains(&removed.id));
     for others in others.chunks(REMOVED_MAX) {
-        report
-            .removed
-            .extend(patiently(patience, CallError::may_pass, || keys::remove_data_keys(client, others)).await?);
+        report.removed.extend(retry(timeout, CallError::may_pass, || keys::remove_data_keys(client, others)).await?);
     }
     Ok(())
 }
 
 /// Has a data key made, and says once why that takes long.
-async fn until_made(client: &ClusterClient, sealer: &str, patience: Duration) -> Result<String, CallError> {
+async fn create_data_key(client: &ClusterClient, sealer: &str, timeout: Duration) -> Result<String> {
     let explained = std::sync::Once::new();
     let may_pass = |error: &CallError| {
         if error.may_pass() {
@@ -184,7 +158,7 @@ async fn until_made(client: &ClusterClient, sealer: &str, patience: Duration) ->
         }
         error.may_pass()
     };
-    patiently(patience, may_pass, || keys::new_data_key(client, sealer)).await
+    retry(timeout, may_pass, || keys::new_data_key(client, sealer)).await.map_err(Into::into)
 }
 
 /// A line for each member that could not open the data key if it started now.
@@ -202,47 +176,48 @@ fn not_open(id: &str, views: &[View]) -> Vec<String> {
 }
 
 /// The views of the members that answer, and a line for each that does not.
-async fn look(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
+async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
     let members = match members::find(client).await {
         Ok(members) => members,
         Err(error) => return (Vec::new(), vec![one_line(&error)]),
     };
-    let asked = members.into_iter().map(|(node, url)| async move {
-        match url {
-            Ok(url) => {
-                keys::data_keys(&client.only(&url)).await.map(|view| (node, view)).map_err(|e| (node, one_line(&e)))
-            }
-            Err(why) => Err((node, why)),
-        }
+    let asked = members.into_iter().map(async |(node, url)| {
+        let view = async { keys::data_keys(&client.only(&url?)).await.map_err(|error| one_line(&error)) };
+        (node, view.await)
     });
-    let (mut views, mut missing) = (Vec::new(), Vec::new());
-    for answer in futures::future::join_all(asked).await {
+    let mut views = Vec::new();
+    let mut missing = Vec::new();
+    for (node, answer) in futures::future::join_all(asked).await {
         match answer {
-            Ok(view) => views.push(view),
-            Err((node, why)) => missing.push(format!("node {node}: {why}")),
+            Ok(view) => views.push((node, view)),
+            Err(why) => missing.push(format!("node {node}: {why}")),
         }
     }
     (views, missing)
 }
 
-/// Looks until every member answers and `judge` misses nothing in their views, of which there is at least one.
-async fn until(
+/// Looks until every member answers and `find_missing` misses nothing in their views, of which there is at least one.
+async fn wait_for_members(
     client: &ClusterClient,
-    patience: Duration,
-    mut judge: impl FnMut(&[View]) -> Result<Vec<String>, RewrapError>,
-) -> Result<Vec<View>, RewrapError> {
+    timeout: Duration,
+    mut find_missing: impl FnMut(&[View]) -> Result<Vec<String>>,
+) -> Result<Vec<View>> {
     let begun = Instant::now();
     let mut explained = begun;
     loop {
-        let (views, mut missing) = look(client).await;
+        let (views, mut missing) = member_views(client).await;
         if !views.is_empty() {
-            missing.extend(judge(&views)?);
+            missing.extend(find_missing(&views)?);
             if missing.is_empty() {
                 return Ok(views);
             }
         }
-        if begun.elapsed() > patience {
-            return Err(RewrapError::Late { seconds: patience.as_secs(), missing });
+        if begun.elapsed() > timeout {
+            let missing = missing.join("; ");
+            bail!(
+                "not all members are ready after {} s: {missing}; nothing is lost, repeat the command",
+                timeout.as_secs()
+            );
         }
         if explained.elapsed() > EXPLAIN {
             explained = Instant::now();
@@ -253,21 +228,19 @@ async fn until(
 }
 
 /// The kind asked for, or the one that all nodes use; set up on every node.
-fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String, RewrapError> {
+fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String> {
     let (first_node, first) = &views[0];
     let wanted = asked.unwrap_or(&first.in_use);
     for (node, view) in views {
         if asked.is_none() && view.in_use != first.in_use {
-            let (one, other) = (&first.in_use, &view.in_use);
-            let what = format!(
-                "keys.sealer.use is {one} on node {first_node} and {other} on node {node}: make them equal, or say --to"
+            bail!(
+                "keys.sealer.use is {} on node {first_node} and {} on node {node}: make them equal, or say --to",
+                first.in_use,
+                view.in_use
             );
-            return Err(RewrapError::Setup(what));
         }
         if sealer_of(view, wanted).is_none() {
-            let what =
-                format!("node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it");
-            return Err(RewrapError::Setup(what));
+            bail!("node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it");
         }
     }
     Ok(wanted.to_owned())
@@ -287,18 +260,18 @@ fn failing(kind: &str, views: &[View]) -> Vec<String> {
 
 /// Refuses if a data key is under the current master key for one member and not for another. The names of master keys
 /// would not tell: one key has several, and earlier versions give no other.
-fn agree(kind: &str, views: &[View]) -> Result<(), RewrapError> {
+fn agree(kind: &str, views: &[View]) -> Result<()> {
     let entries = || views.iter().flat_map(|(_, view)| &view.data).filter(|entry| entry.sealer == kind);
     if !entries().any(|one| entries().any(|other| one.id == other.id && one.current != other.current)) {
         return Ok(());
     }
     let each =
         views.iter().filter_map(|(node, view)| Some(format!("node {node} has {}", sealer_of(view, kind)?.master)));
-    Err(RewrapError::Setup(format!(
+    bail!(
         "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
          keys.sealer.{kind}, restart those that change, and repeat the command",
         each.collect::<Vec<_>>().join(", ")
-    )))
+    )
 }
 
 /// The data key under the current master key, on every node's word, that most keys lie under already.
@@ -311,35 +284,35 @@ fn reusable(sealer: &str, views: &[View]) -> Option<String> {
 }
 
 /// Moves what can be moved: each member in turn takes the keys whose data key it has open.
-async fn move_all(client: &ClusterClient, report: &mut Report, patience: Duration) -> Result<(), RewrapError> {
+async fn move_all(client: &ClusterClient, report: &mut RewrapReport, timeout: Duration) -> Result<()> {
     let mut progress: Option<Progress> = None;
     let mut reasons = Vec::new();
-    let members = patiently(patience, CallError::may_pass, || members::find(client)).await?;
+    let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
     for (node, url) in members {
         let why = match url {
-            Ok(url) => match move_through(&client.only(&url), report, &mut progress, patience).await {
+            Ok(url) => match move_through(&client.only(&url), report, &mut progress, timeout).await {
                 // What may remain then was imported meanwhile, and is left to the next round.
                 Ok(skipped) if skipped.is_empty() => return Ok(()),
                 Ok(skipped) => skipped.join("; "),
-                Err(error) => one_line(&error),
+                Err(error) => error.to_string(),
             },
             Err(why) => why,
         };
         reasons.push(format!("node {node}: {why}"));
     }
-    Err(RewrapError::Setup(format!("no member can move the remaining keys: {}", reasons.join("; "))))
+    bail!("no member can move the remaining keys: {}", reasons.join("; "))
 }
 
 /// Until one member moves no more; why it skips the rest.
 async fn move_through(
     member: &ClusterClient,
-    report: &mut Report,
+    report: &mut RewrapReport,
     progress: &mut Option<Progress>,
-    patience: Duration,
-) -> Result<Vec<String>, CallError> {
+    timeout: Duration,
+) -> Result<Vec<String>> {
     let id = report.data_key.clone();
     loop {
-        let step = patiently(patience.min(PATIENCE), CallError::may_pass, || keys::rewrap(member, &id, STEP)).await?;
+        let step = retry(timeout.min(RETRY_TIMEOUT), CallError::may_pass, || keys::rewrap(member, &id, STEP)).await?;
         report.moved += step.moved as u64;
         report.remaining = Some(step.remaining as u64);
         let total = report.moved + step.remaining as u64;
@@ -350,8 +323,8 @@ async fn move_through(
     }
 }
 
-fn print(report: &Report) {
-    let Report { data_key, sealer, master, moved, remaining, removed } = report;
+fn print(report: &RewrapReport) {
+    let RewrapReport { data_key, sealer, master, moved, remaining, removed } = report;
     let left = remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
     output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}{left}"));
     output::line(&format!("master key: {master}"));
@@ -362,7 +335,6 @@ fn print(report: &Report) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
 

@@ -78,9 +78,14 @@ fn may_be_keystore(file: &KeystoreFile) -> bool {
         return true;
     }
     match files::read(&file.path, KEYSTORE_BYTES_MAX as u64) {
-        Ok(content) => content.text(&file.path).ok().is_none_or(|text| text.contains("\"crypto\"")),
+        Ok(content) => content.text(&file.path).ok().is_none_or(|text| looks_like_keystore(&text)),
         Err(error) => !matches!(error, SourceError::TooLarge(..)),
     }
+}
+
+/// Whether a JSON file is a keystore, possibly a damaged one.
+pub fn looks_like_keystore(text: &str) -> bool {
+    text.contains("\"crypto\"")
 }
 
 fn wallets(path: &Path) -> Vec<KeystoreFile> {

@@ -41,7 +41,7 @@ pub use directory::DirectorySource;
 pub use error::SourceError;
 pub use fetcher::fetcher;
 pub use files::{LooseFiles, Reader, Warning};
-pub use layout::KEYSTORES_MAX;
+pub use layout::{KEYSTORES_MAX, looks_like_keystore};
 pub use loading::{Loading, Progress};
 pub use passwords::Passwords;
 pub use remote::{

@@ -1,26 +1,25 @@
 //! What the old cluster signed, from its archive in Postgres.
 //!
-//! In: a configuration file that says where the database is. Out: one history per validator, over all lineages of the
-//! database (a cluster that was restored before knows what its predecessor signed). Rows raise watermarks and can never
-//! lower one, so an altered archive cannot make anything be signed twice; what is missing in it, the floor stands for.
-//! Deliberately absent: proof of the chain, which is `consigner archive verify`.
+//! Its rows only raise watermarks, so an altered archive cannot cause a double signature. The floor covers what it
+//! lacks.
 
-use super::super::super::run::load;
-use super::error::RestoreError;
+use crate::run::load;
+use consigner_base::bail;
+use consigner_base::error::Result;
 use consigner_raft::restore::Records;
 use consigner_rules::command::ClusterIdentity;
 use std::path::Path;
 
 /// Reads the archive that the configuration names. `old` is the cluster of the other sources, whose records it must hold;
 /// without any, it says itself which cluster came last.
-pub(super) async fn read(
-    file: &Path,
-    old: Option<&ClusterIdentity>,
-    new: &ClusterIdentity,
-) -> Result<Records, RestoreError> {
-    let shown = file.display().to_string();
-    let Ok(loaded) = load(file, &[]) else { return Err(RestoreError::ArchiveConfig(shown)) };
-    let Some(config) = loaded.config.archive.postgres else { return Err(RestoreError::NoArchive(shown)) };
+pub(super) async fn read(file: &Path, old: Option<&ClusterIdentity>, new: &ClusterIdentity) -> Result<Records> {
+    let shown = file.display();
+    let Ok(loaded) = load(file, &[]) else {
+        bail!("{shown} cannot be used to find the archive; the reason is given above")
+    };
+    let Some(config) = loaded.config.archive.postgres else {
+        bail!("{shown} names no database (archive.postgres.url); segments of old nodes come with --survivor")
+    };
     records(config, old, new).await
 }
 
@@ -29,8 +28,8 @@ async fn records(
     _: consigner_node::config::PostgresConfig,
     _: Option<&ClusterIdentity>,
     _: &ClusterIdentity,
-) -> Result<Records, RestoreError> {
-    Err(RestoreError::NoPostgres)
+) -> Result<Records> {
+    bail!("this program was built without Postgres (feature `postgres`)")
 }
 
 /// For each question: every signed row is read, which takes longer than what a node asks.
@@ -42,11 +41,16 @@ async fn records(
     config: consigner_node::config::PostgresConfig,
     old: Option<&ClusterIdentity>,
     new: &ClusterIdentity,
-) -> Result<Records, RestoreError> {
+) -> Result<Records> {
+    use consigner_base::error::Error;
     use consigner_raft::restore::{RecordsKind, Removal};
     use consigner_storage::archive::{ArchiveError, Lineage};
     let name = config.place();
-    let failed = |source: ArchiveError| RestoreError::Archive { name: name.clone(), source };
+    let failed = |source: ArchiveError| {
+        let hint =
+            "with another source the restore goes on without --archive, and the floor stands for what the archive knew";
+        Error::new(format!("{name}: {hint}: {}", Error::from(source)))
+    };
     let config = consigner_node::config::PostgresConfig { deadline: DEADLINE, ..config };
     let mut archive = config.database("consigner cluster restore").connect().await.map_err(failed)?;
     archive.check_schema().await.map_err(failed)?;
@@ -59,17 +63,15 @@ async fn records(
     if let Some(same) = lineages.iter().find(|lineage| lineage.cluster_id == new.cluster_id)
         && archive.head(same).await.map_err(failed)?.is_some()
     {
-        return Err(RestoreError::SameCluster(new.cluster_id));
+        bail!("{}", same_cluster(new));
     }
     let is_old = |lineage: &&Lineage| match old {
         Some(old) => lineage.cluster_id == old.cluster_id,
         None => lineage.cluster_id != new.cluster_id,
     };
     let Some(lineage) = lineages.iter().rfind(is_old) else {
-        return Err(match old {
-            Some(old) => RestoreError::NotInArchive { name, cluster: old.cluster_id },
-            None => RestoreError::EmptyArchive(name),
-        });
+        let whose = old.map_or_else(|| "any cluster".to_owned(), |old| format!("cluster {}", old.cluster_id));
+        bail!("the archive {name} holds nothing of {whose}");
     };
     let identity = Some(ClusterIdentity {
         cluster_id: lineage.cluster_id,
@@ -82,4 +84,13 @@ async fn records(
     let held = archive.held_keys(lineage).await.map_err(failed)?;
     let removed = removed.into_iter().map(|(public_key, _, index)| Removal { public_key, index }).collect();
     Ok(Records { name, kind: RecordsKind::Archive, histories, identity, newest_ms, removed, held })
+}
+
+/// Why a restore under the lost cluster's id is refused.
+pub(super) fn same_cluster(new: &ClusterIdentity) -> String {
+    format!(
+        "cluster.id of the configuration is {}, that of the lost cluster: a restored cluster needs a new one, so that no \
+         old node can ever talk to it (16 random bytes, e.g. `openssl rand -hex 16`)",
+        new.cluster_id
+    )
 }

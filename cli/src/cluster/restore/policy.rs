@@ -1,7 +1,9 @@
 //! Who will administrate the new cluster. Tokens are left behind, and a policy may have let in only them.
 
-use super::RestoreError;
 use crate::policy::read;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::time::now_ms;
 use consigner_rules::policy::{AdminVerb, Operation};
 use consigner_rules::{Command, CommandBatch, Outcome, State};
 use serde::Serialize;
@@ -32,14 +34,14 @@ impl Administrators {
 
 /// Puts the policy of the file in place of the one that came with the sources. `None`: there is none, and the configuration
 /// of each node says who administrates.
-pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Administrators>, RestoreError> {
+pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Administrators>> {
     if let Some(file) = file {
-        let (_, policy) = read(file).map_err(RestoreError::Policy)?;
+        let (_, policy) = read(file).map_err(Error::new).context("--policy")?;
         let command = Command::SetPolicy { policy: Box::new(policy), replaces: state.cluster().policy_version };
-        let batch = CommandBatch { proposed_at_ms: super::now_ms(), checkpoint: None, commands: vec![command] };
+        let batch = CommandBatch { proposed_at_ms: now_ms(), checkpoint: None, commands: vec![command] };
         let applied = state.apply(&batch);
         if !matches!(applied.outcomes.first(), Some(Outcome::PolicyRenewed(_))) {
-            return Err(RestoreError::Policy(format!("{} was not taken: {:?}", file.display(), applied.outcomes)));
+            bail!("--policy: {} was not taken: {:?}", file.display(), applied.outcomes);
         }
     }
     let Some(policy) = state.policy() else { return Ok(None) };
@@ -49,7 +51,10 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
         let able = policy.clients.iter().filter(|client| policy.grants(&client.roles, Operation::Admin(verb)));
         let able: Vec<String> = able.map(|client| client.name.clone()).collect();
         if able.is_empty() {
-            return Err(RestoreError::NobodyAdministrates);
+            bail!(
+                "the policy does not give admin.cluster and admin.policy-write to any client, and the old cluster's tokens are \
+                 left behind: nobody could resume the new cluster. Name a policy that lets somebody in with --policy FILE"
+            );
         }
         clients.extend(able);
     }

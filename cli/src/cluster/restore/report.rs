@@ -2,7 +2,7 @@
 
 use super::super::backup::describe;
 use super::policy::Administrators;
-use crate::output;
+use crate::output::{self, cell};
 use consigner_raft::Maxima;
 use consigner_raft::restore::{Ahead, SourceReport, Wait};
 use consigner_rules::primitives::ClusterId;
@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 /// What was restored.
 #[derive(Debug, Serialize)]
-pub(super) struct Report {
+pub(super) struct RestoreReport {
     /// `None`: no source names it.
     pub(super) old_cluster: Option<ClusterId>,
     pub(super) new_cluster: ClusterId,
@@ -43,18 +43,14 @@ pub(super) struct Report {
     pub(super) digest: Root,
 }
 
-impl Report {
-    pub(super) fn tell(&self, json: bool) {
+impl RestoreReport {
+    pub(super) fn print(&self, json: bool) {
         if json {
-            match serde_json::to_string_pretty(self) {
-                Ok(text) => output::line(&text),
-                Err(error) => output::complain(&error.to_string()),
-            }
-            return;
+            return output::json(self);
         }
         let Self { new_cluster, node, data_dir, keys, sealer, maxima, .. } = self;
         let old = self.old();
-        output::line(&self.table());
+        self.print_sources();
         output::line(&format!("all sources together: {}", describe(maxima)));
         output::line(&if self.sources.iter().any(|source| source.base) {
             format!("{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were left behind")
@@ -88,28 +84,23 @@ impl Report {
         self.old_cluster.map_or_else(|| "the old cluster".to_owned(), |old| old.to_string())
     }
 
-    fn table(&self) -> String {
-        let mark = |mark: Option<u64>| mark.map_or_else(|| "-".to_owned(), |mark| mark.to_string());
-        let rows: Vec<Vec<String>> = self
-            .sources
-            .iter()
-            .map(|source| {
-                vec![
-                    source.name.clone(),
-                    kind(source),
-                    mark(source.position.map(|position| position.index)),
-                    source.uncommitted.to_string(),
-                    source.maxima.validators.to_string(),
-                    mark(source.maxima.slot),
-                    mark(source.maxima.source),
-                    mark(source.maxima.target),
-                    source.raised.to_string(),
-                ]
-            })
-            .collect();
+    fn print_sources(&self) {
+        let row = |source: &SourceReport| {
+            vec![
+                source.name.clone(),
+                kind(source),
+                cell(source.position.map(|position| position.index)),
+                source.uncommitted.to_string(),
+                source.maxima.validators.to_string(),
+                cell(source.maxima.slot),
+                cell(source.maxima.source),
+                cell(source.maxima.target),
+                source.raised.to_string(),
+            ]
+        };
         let head =
             ["SOURCE", "KIND", "INDEX", "UNAGREED", "HISTORIES", "SLOT", "SOURCE-EPOCH", "TARGET-EPOCH", "RAISED"];
-        output::table(&head, &rows)
+        output::print_table(&head, self.sources.iter().map(row));
     }
 
     fn next_steps(&self) -> Vec<String> {

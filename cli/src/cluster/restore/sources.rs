@@ -1,11 +1,12 @@
 //! Everything that is left of the old cluster, read and compared with the configuration of the new one.
 
 use super::super::backup;
-use super::RestoreArgs;
 use super::archive;
-use super::error::RestoreError;
+use super::flags::RestoreArgs;
 use crate::history::read_histories;
-use consigner_base::error::Context as _;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::time::now_ms;
 use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
@@ -19,7 +20,7 @@ pub(super) async fn read(
     chain: &Network,
     spec: &NetworkSpec,
     new: &ClusterIdentity,
-) -> Result<Combined, RestoreError> {
+) -> Result<Combined> {
     let mut sources = backups(args)?;
     for dir in &args.survivors {
         let is_accepted = args.accept_digest_of.contains(dir);
@@ -27,29 +28,29 @@ pub(super) async fn read(
         sources.push(read.with_context(|| dir.display().to_string())?);
     }
     for source in &sources {
-        check(source, spec, new)?;
+        check(&source.name, &source.identity, spec, new)?;
     }
     for dir in &args.survivors {
         if let Ok(Some(noted)) = consigner_storage::network::read(dir) {
-            let other = |source| RestoreError::OtherChain { name: dir.display().to_string(), source };
-            spec.check(&noted, super::now_ms()).map_err(other)?;
+            spec.check(&noted, now_ms()).with_context(|| other_chain(dir.display()))?;
         }
     }
     let mut records: Vec<Records> =
-        args.interchanges.iter().map(|file| interchange(file, new)).collect::<Result<_, _>>()?;
+        args.interchanges.iter().map(|file| interchange(file, new)).collect::<Result<_>>()?;
     if !args.allow_future {
         check_future(&records, &sources, chain)?;
     }
     if let Some(file) = &args.archive {
         let archived = archive::read(file, sources.first().map(|source| &source.identity), new).await?;
-        let other = |source| RestoreError::OtherChain { name: archived.name.clone(), source };
-        archived.identity.iter().try_for_each(|identity| spec.check_identity(identity)).map_err(other)?;
+        if let Some(identity) = &archived.identity {
+            check(&archived.name, identity, spec, new)?;
+        }
         records.push(archived);
     }
     Ok(combine(sources, records)?)
 }
 
-fn backups(args: &RestoreArgs) -> Result<Vec<Source>, RestoreError> {
+fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for (number, file) in args.backups.iter().enumerate() {
         let passphrase_file = args.passphrase_files.get(number).or(args.passphrase_files.first());
@@ -63,17 +64,20 @@ fn backups(args: &RestoreArgs) -> Result<Vec<Source>, RestoreError> {
     Ok(sources)
 }
 
-fn check(source: &Source, spec: &NetworkSpec, new: &ClusterIdentity) -> Result<(), RestoreError> {
-    let name = source.name.clone();
-    spec.check_identity(&source.identity).map_err(|source| RestoreError::OtherChain { name, source })?;
-    if source.identity.cluster_id == new.cluster_id {
-        return Err(RestoreError::SameCluster(new.cluster_id));
+fn check(name: &str, old: &ClusterIdentity, spec: &NetworkSpec, new: &ClusterIdentity) -> Result<()> {
+    spec.check_identity(old).with_context(|| other_chain(name))?;
+    if old.cluster_id == new.cluster_id {
+        bail!("{}", archive::same_cluster(new));
     }
     Ok(())
 }
 
+fn other_chain(name: impl std::fmt::Display) -> String {
+    format!("{name} signs for the chain of another network than the configuration names")
+}
+
 /// Refuses a file that brings a record far ahead of the clock. One that a backup or a survivor has, too, changes nothing.
-fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<(), RestoreError> {
+fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<()> {
     let mut known = BTreeMap::new();
     for history in sources.iter().flat_map(|source| source.state.histories()) {
         let newest = known.entry(history.public_key).or_default();
@@ -82,18 +86,17 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
     for Records { name, histories, .. } in files {
         let news =
             histories.iter().filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
-        check_ahead(chain, chain.genesis_time().unwrap_or_default(), super::now_ms(), news)
-            .map_err(|source| RestoreError::FarAhead { name: name.clone(), source })?;
+        check_ahead(chain, chain.genesis_time().unwrap_or_default(), now_ms(), news).with_context(|| {
+            format!("{name} is taken only with --allow-future, if the clock of this machine is right")
+        })?;
     }
     Ok(())
 }
 
-fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records, RestoreError> {
+fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
     let name = file.display().to_string();
-    let read = read_histories(&[file.to_owned()])?;
-    if let Err(source) = read.check_genesis(&new.genesis_validators_root) {
-        return Err(RestoreError::Interchange { name, source });
-    }
+    let read = read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;
+    read.check_genesis(&new.genesis_validators_root).context(&name)?;
     let histories = read.reduce();
     let kind = RecordsKind::Interchange;
     Ok(Records { name, kind, histories, identity: None, newest_ms: 0, removed: Vec::new(), held: Vec::new() })

@@ -4,7 +4,8 @@ use super::passphrase::{Passphrase, ReadAs};
 use crate::access::AccessArgs;
 use crate::output;
 use clap::{Args, ValueEnum};
-use consigner_base::error::one_line;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
 use consigner_keys::generate::{Address, DepositTerms, WithdrawalCredentials};
 use consigner_keys::keystore::{Kdf, Password};
 use consigner_keys::secret_file::SecretFile;
@@ -37,7 +38,7 @@ pub(in crate::keys) struct GenerateArgs {
     /// Number of validators
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=COUNT_MAX))]
     pub(super) count: u32,
-    /// First index below the mnemonic
+    /// Index of the first validator derived from the mnemonic
     #[arg(long, value_name = "I", default_value_t = 0)]
     start_index: u32,
     /// File with an existing mnemonic [default: a new one is made and shown once on the terminal]
@@ -119,13 +120,10 @@ pub(super) struct Plan {
 
 impl GenerateArgs {
     /// Checks everything before anything is made.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn plan(&self) -> Result<Plan, String> {
+    pub(super) fn plan(&self) -> Result<Plan> {
         let end = self.start_index.checked_add(self.count);
-        let indexes = self.start_index..end.ok_or("--start-index and --count: there are 2^31 validators at most")?;
-        let network = network::read(&self.network).map_err(|error| format!("--network: {}", one_line(&error)))?;
+        let indexes = self.start_index..end.context("--start-index and --count: there are 2^31 validators at most")?;
+        let network = network::read(&self.network).context("--network")?;
         let mut terms = DepositTerms::new(self.credentials()?, &network);
         if let Some(amount) = self.amount_gwei {
             terms.amount_gwei = amount;
@@ -151,15 +149,14 @@ impl GenerateArgs {
         asked.min(NonZeroUsize::new(bound).unwrap_or(NonZeroUsize::MIN))
     }
 
-    fn credentials(&self) -> Result<WithdrawalCredentials, String> {
+    fn credentials(&self) -> Result<WithdrawalCredentials> {
         let Some(text) = &self.withdrawal_address else {
             let what =
                 "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
             output::complain(what);
             return Ok(WithdrawalCredentials::Bls);
         };
-        let address: Address =
-            text.parse().map_err(|error| format!("--withdrawal-address {text}: {}", one_line(&error)))?;
+        let address = text.parse::<Address>().with_context(|| format!("--withdrawal-address {text}"))?;
         if !Address::is_checksummed(text) {
             output::complain(&format!("warning: {text} has no checksum in its letters; look at it twice"));
         }
@@ -170,12 +167,12 @@ impl GenerateArgs {
         })
     }
 
-    fn password(&self) -> Result<Password, String> {
+    fn password(&self) -> Result<Password> {
         let content = read_secret(&self.password_file)?;
         let file = self.password_file.display();
-        let text = content.typed().map_err(|why| format!("{file}: {why}"))?;
+        let text = content.typed().with_context(|| file.to_string())?;
         if text.chars().count() < PASSWORD_CHARS_MIN {
-            return Err(format!("{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters"));
+            bail!("{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters");
         }
         if text.trim() != text {
             output::complain(&format!("warning: {file}: the spaces at the start or end belong to the password"));
@@ -185,23 +182,18 @@ impl GenerateArgs {
 }
 
 /// The content of a file; says so when others can read it.
-///
-/// # Errors
-/// A sentence that names the file.
-pub(super) fn read_secret(path: &Path) -> Result<SecretFile, String> {
-    let failed = |error: std::io::Error| format!("{} cannot be read: {error}", path.display());
-    let file = File::open(path).map_err(failed)?;
-    let mode = file.metadata().map_err(failed)?.permissions().mode() & 0o777;
+pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
+    let failed = || format!("{} cannot be read", path.display());
+    let file = File::open(path).with_context(failed)?;
+    let mode = file.metadata().with_context(failed)?.permissions().mode() & 0o777;
     if mode & FOREIGN_MODE_BITS != 0 {
         output::complain(&format!("warning: {} has mode {mode:03o}; others can read it: chmod 600 it", path.display()));
     }
-    consigner_base::file::read_open(&file, SECRET_BYTES_MAX).map(SecretFile::new).map_err(failed)
+    consigner_base::file::read_open(&file, SECRET_BYTES_MAX).map(SecretFile::new).with_context(failed)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use clap::Parser;
 

@@ -4,7 +4,8 @@ use crate::access::AccessArgs;
 use crate::output;
 use clap::ValueEnum;
 use consigner_api::client::keys;
-use consigner_base::error::one_line;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, Result};
 use consigner_keys::generate::{Mnemonic, Seed};
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_keys::secret_file::SecretFile;
@@ -47,21 +48,19 @@ pub(super) struct Earlier<'a> {
 }
 
 impl Passphrase {
-    /// # Errors
-    /// A sentence, if the file cannot be read in the chosen way.
-    pub(super) fn new(path: &Path, content: &SecretFile, chosen: Option<ReadAs>) -> Result<Self, String> {
+    pub(super) fn new(path: &Path, content: &SecretFile, chosen: Option<ReadAs>) -> Result<Self> {
         let file = path.display();
         let saved = std::str::from_utf8(content.bytes()).ok().map(|text| text.trim_end_matches(['\r', '\n']));
         let text = match (chosen, content.typed(), saved) {
             (Some(ReadAs::Saved), _, Some(text)) | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
-                return Err(format!("{file} is not UTF-8, so it can only be read as typed"));
+                bail!("{file} is not UTF-8, so it can only be read as typed");
             }
-            (_, Err(why), None) => return Err(format!("{file}: {why}")),
+            (_, Err(why), None) => bail!("{file}: {why}"),
             (_, Err(why), Some(_)) => {
-                return Err(format!(
+                bail!(
                     "{file}: {why}; keys that were made of the whole file come again with --mnemonic-passphrase-as saved"
-                ));
+                );
             }
         };
         if text.is_empty() {
@@ -81,15 +80,7 @@ impl Passphrase {
     }
 
     /// The seed. Where the file has two readings, says both and which one is used.
-    ///
-    /// # Errors
-    /// A sentence, if earlier keys could tell the reading and do not.
-    pub(super) async fn seed(
-        &self,
-        words: &Mnemonic,
-        start: u32,
-        earlier: Option<Earlier<'_>>,
-    ) -> Result<Seed, String> {
+    pub(super) async fn seed(&self, words: &Mnemonic, start: u32, earlier: Option<Earlier<'_>>) -> Result<Seed> {
         let typed = words.seed(&self.text);
         let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
             self.check_lost_mark(words, &typed, start, earlier).await?;
@@ -103,11 +94,11 @@ impl Passphrase {
             short_name(&saved, start)?,
         );
         let known = match earlier {
-            Some(earlier) => earlier.keys().await.map_err(|why| format!("{both}; {why}; {CHOOSE}"))?,
+            Some(earlier) => earlier.keys().await.map_err(|why| Error::new(format!("{both}; {why}; {CHOOSE}")))?,
             None => BTreeSet::new(),
         };
         let (seed, used) = match (has_made(&typed, start, &known), has_made(&saved, start, &known)) {
-            (true, true) => return Err(format!("{both}; keys of both exist: {CHOOSE}")),
+            (true, true) => bail!("{both}; keys of both exist: {CHOOSE}"),
             (false, true) => (saved, "saved, like the keys that exist"),
             (true, false) => (typed, "typed, like the keys that exist"),
             (false, false) => (typed, "typed"),
@@ -123,18 +114,18 @@ impl Passphrase {
         typed: &Seed,
         start: u32,
         earlier: Option<Earlier<'_>>,
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else { return Ok(()) };
         // A plain file must make keys while the cluster is away, too.
         let known = earlier.keys().await.unwrap_or_else(|_| earlier.keys_in_out());
         if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
             return Ok(());
         }
-        Err(format!(
+        bail!(
             "the keys that exist were made with a byte-order mark before the passphrase, which {} does not have: go on \
              with --mnemonic-passphrase-as marked, or make other keys with typed",
             self.path.display()
-        ))
+        )
     }
 }
 
@@ -146,12 +137,11 @@ impl Earlier<'_> {
         paths.filter(|path| path.is_file()).filter_map(named).collect()
     }
 
-    async fn keys(&self) -> Result<BTreeSet<PublicKey>, String> {
+    async fn keys(&self) -> Result<BTreeSet<PublicKey>> {
         let mut known = self.keys_in_out();
         if let Some(access) = self.cluster {
-            let client = access.admin().map_err(|error| error.to_string())?;
-            let held = keys::list(&client).await;
-            let held = held.map_err(|error| format!("the cluster does not say what it holds: {}", one_line(&error)))?;
+            let client = access.admin().map_err(|error| Error::new(error.to_string()))?;
+            let held = keys::list(&client).await.context("the cluster does not say what it holds")?;
             known.extend(held.into_iter().map(|entry| entry.pubkey));
         }
         Ok(known)
@@ -165,7 +155,7 @@ fn has_made(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
 }
 
 /// Enough to recognise a key; scripts that pick public keys from the output must find only those that were made.
-fn short_name(seed: &Seed, index: u32) -> Result<String, String> {
-    let public_key = seed.validator(index).map_err(|error| one_line(&error))?.public_key().to_string();
+fn short_name(seed: &Seed, index: u32) -> Result<String> {
+    let public_key = seed.validator(index)?.public_key().to_string();
     Ok(format!("{public_key:.18}.."))
 }

@@ -1,10 +1,9 @@
 //! The mnemonic: read from a file, or made and shown once.
 //!
-//! In: flags. Out: a mnemonic that its owner has seen or can find. Deliberately absent: a mnemonic on the command line,
-//! where every user of the machine could read it.
+//! It is never taken from the command line, where every user of the machine could read it.
 
 use super::flags::{GenerateArgs, read_secret};
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, Error, Result};
 use consigner_keys::generate::{Mnemonic, write_private};
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -24,30 +23,29 @@ pub(super) struct Obtained {
 }
 
 /// Reads or makes it.
-///
-/// # Errors
-/// A sentence: a file that cannot be used, or nobody to show a new mnemonic to.
-pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained, String> {
+pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
     if let Some(file) = &args.mnemonic_file {
         let content = read_secret(file)?;
-        let text = content.text().map_err(|why| format!("{}: {why}", file.display()))?;
-        let words = Mnemonic::parse(text).map_err(|error| format!("{}: {}", file.display(), one_line(&error)))?;
+        let text = content.text().with_context(|| file.display().to_string())?;
+        let words = Mnemonic::parse(text).with_context(|| file.display().to_string())?;
         return Ok(Obtained { words, file: None, shown: None });
     }
-    let words = Mnemonic::generate().map_err(|error| one_line(&error))?;
+    let words = Mnemonic::generate()?;
     let mut obtained = Obtained { words, file: None, shown: None };
     let text = obtained.words.words();
     // Before the first keystore: keys without their mnemonic would be keys that cannot be recovered.
     if let Some(file) = &args.mnemonic_out {
         let line = Zeroizing::new(format!("{}\n", text.as_str()));
-        write_private(file, line.as_bytes()).map_err(|error| one_line(&error))?;
+        write_private(file, line.as_bytes())?;
         obtained.file = Some(file.clone());
     } else if args.show_mnemonic {
-        print(&text, args.access.json).map_err(|error| format!("the new mnemonic cannot be printed: {error}"))?;
+        print(&text, args.access.json).context("the new mnemonic cannot be printed")?;
         obtained.shown = Some(text);
     } else {
         show(&text).map_err(|error| {
-            format!("there is no terminal to show the new mnemonic on ({error}); say --mnemonic-out or --show-mnemonic")
+            Error::new(format!(
+                "there is no terminal to show the new mnemonic on ({error}); say --mnemonic-out or --show-mnemonic"
+            ))
         })?;
     }
     Ok(obtained)

@@ -23,7 +23,7 @@ pub(in crate::keys) struct ImportArgs {
     /// What the keys have signed elsewhere: files (EIP-3076) or a directory of them; merged before a key is enabled
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     pub(super) slashing_protection: Option<Vec<PathBuf>>,
-    /// Keys that come in although they were deleted here, or two signers had them, with commas: no other signer has them
+    /// Import these keys (comma-separated) although they were deleted here or ran on two signers; no other signer may have them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
     #[command(flatten)]
@@ -76,10 +76,10 @@ struct AwsArgs {
     /// Profile of the AWS configuration files. Without it, --profile means this beside --aws-secrets
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
     aws_profile: Option<String>,
-    /// Another endpoint than the region's
+    /// Endpoint to use instead of the region's
     #[arg(long, value_name = "URL", requires = "aws_secrets", value_parser = service_url)]
     aws_endpoint: Option<String>,
-    /// Only secrets whose names begin so; may be repeated
+    /// Only secrets whose names have this prefix; may be repeated
     #[arg(long, value_name = "PREFIX", requires = "aws_secrets")]
     prefix: Vec<String>,
     /// Only secrets with this tag; may be repeated
@@ -109,7 +109,7 @@ struct AzureArgs {
     /// Only secrets with this tag; may be repeated
     #[arg(long, value_name = "NAME=VALUE", requires = "azure_vault", value_parser = |text: &str| azure_tag(text).ok_or("NAME=VALUE"))]
     azure_tag: Vec<(String, String)>,
-    /// Another address than the vault's usual one
+    /// Address to use instead of the vault's usual one
     #[arg(long, value_name = "URL", requires = "azure_vault", value_parser = service_url)]
     azure_endpoint: Option<String>,
 }
@@ -124,7 +124,7 @@ struct GcpArgs {
     /// Only secrets that match this filter, in Google's syntax
     #[arg(long, value_name = "FILTER", requires = "gcp_secrets")]
     gcp_filter: Option<String>,
-    /// Another address than Google's
+    /// Address to use instead of Google's
     #[arg(long, value_name = "URL", requires = "gcp_secrets", value_parser = service_url)]
     gcp_endpoint: Option<String>,
 }

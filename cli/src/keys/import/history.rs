@@ -1,8 +1,10 @@
 //! What imported keys have signed elsewhere, cut into the parts that belong to each batch.
 
+use crate::exit::CommandResult;
 use crate::history::read_histories;
-use consigner_api::client::{CallError, ClusterClient, admin};
-use consigner_base::error::one_line;
+use consigner_api::client::{ClusterClient, admin};
+use consigner_base::bail;
+use consigner_base::error::Result;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,11 +23,8 @@ pub(crate) struct History {
 
 impl History {
     /// Reads files, and directories of them.
-    ///
-    /// # Errors
-    /// A sentence that names file and reason.
-    pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, String> {
-        let interchange = read_histories(paths).map_err(|error| one_line(&error))?;
+    pub(crate) fn read(paths: &[PathBuf]) -> CommandResult<Self> {
+        let interchange = read_histories(paths)?;
         let by_key: BTreeMap<_, _> =
             interchange.reduce().into_iter().map(|history| (history.public_key, history)).collect();
         let unrecorded = interchange.validators().len() - by_key.len();
@@ -62,20 +61,16 @@ impl History {
     }
 
     /// Merges what the file says of keys that are not sent: the cluster holds them already, or they did not open.
-    ///
-    /// # Errors
-    /// The cluster refuses the file, or does not answer.
-    pub(super) async fn merge_for(&self, keys: &BTreeSet<PublicKey>, client: &ClusterClient) -> Result<(), CallError> {
+    pub(super) async fn merge_for(&self, keys: &BTreeSet<PublicKey>, client: &ClusterClient) -> Result<()> {
         let keys: Vec<&PublicKey> = keys.iter().filter(|key| self.knows(key)).collect();
         if keys.is_empty() {
             return Ok(());
         }
         let report = admin::import(client, self.of(keys).into(), false).await?;
-        let failed = report.data.iter().find(|line| line.status == "error");
-        failed.map_or(Ok(()), |line| {
-            let reason = format!("the history of {} was not merged: {}", line.pubkey, line.message);
-            Err(CallError::Answer { url: client.endpoints().first().cloned().unwrap_or_default(), reason })
-        })
+        if let Some(line) = report.data.iter().find(|line| line.status == "error") {
+            bail!("the history of {} was not merged: {}", line.pubkey, line.message);
+        }
+        Ok(())
     }
 }
 
@@ -107,8 +102,8 @@ mod tests {
         let nothing = format!(r#"{{"pubkey":"{}","signed_blocks":[],"signed_attestations":[]}}"#, key(3));
         std::fs::write(&file, format!(r#"{head}"{root}"}},"data":[{},{nothing}]}}"#, entry(1, 10))).unwrap();
         assert!(History::read(&files).unwrap().doubt().unwrap().contains("holds no record of 1 validators"));
-        assert!(History::read(&[dir.path().join("gone")]).unwrap_err().contains("gone cannot be read"));
+        assert!(History::read(&[dir.path().join("gone")]).unwrap_err().to_string().contains("gone cannot be read"));
         std::fs::write(&file, "{").unwrap();
-        assert!(History::read(&files).unwrap_err().contains("history.json is no history"));
+        assert!(History::read(&files).unwrap_err().to_string().contains("history.json is no history"));
     }
 }

@@ -1,15 +1,19 @@
 //! `consigner keys hand-back`: validators leave the cluster and sign in Web3Signer again.
 
+use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, move_all};
+use super::sides::{Sides, SidesArgs, signed_here};
 use super::signers::Signers;
-use super::{BATCH, ERROR, LEFT, Line, MOVED, MOVES, PATIENCE, Sides, SidesArgs, move_all, patiently, signed_here};
 use crate::confirm::confirmed;
+use crate::exit::{CommandResult, usage};
 use crate::history::validators;
+use crate::keys::import::BATCH;
 use crate::keys::named::NamedKeys;
-use crate::{Exit, output};
+use crate::output;
 use clap::Args;
-use consigner_api::client::{CallError, ClusterClient, keys};
+use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, retry};
 use consigner_api::wire::Deletion;
-use consigner_base::error::one_line;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result, one_line};
 use consigner_rules::PublicKey;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
@@ -38,71 +42,56 @@ pub(in crate::keys) struct HandBackArgs {
     keys: NamedKeys,
 }
 
-/// Runs the command.
-pub(in crate::keys) async fn main(args: HandBackArgs) -> Exit {
-    run(&args).await.unwrap_or_else(|exit| exit)
-}
-
-async fn run(args: &HandBackArgs) -> Result<Exit, Exit> {
-    let named = args.keys.all().map_err(|complaint| {
-        output::complain(&complaint);
-        Exit::Usage
-    })?;
-    let SidesArgs { access, dry_run, yes, .. } = &args.sides;
+pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
+    let named = args.keys.all().map_err(usage)?;
+    let SidesArgs { dry_run, yes, .. } = &args.sides;
     let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Back).await?;
     let mut report = args.sides.report();
     let mut leaving = Vec::new();
     for key in named {
-        match Line::of_verdict(key, signers.to_web3signer(&key)) {
-            Some(line) => report.add(access, line),
+        match MoveOutcome::of_verdict(key, signers.to_web3signer(&key)) {
+            Some(line) => report.add(line),
             None => leaving.push(key),
         }
     }
     if leaving.is_empty() {
-        return Ok(report.end(access));
+        return Ok(report.end());
     }
     report.warn_of_doubled(&signers, &leaving);
-    check(&client, &leaving, &found).await.map_err(|why| {
-        output::complain(&format!("nothing was changed: {why}"));
-        Exit::Failed
-    })?;
+    check(&client, &leaving, &found).await.context("nothing was changed")?;
     if *dry_run {
-        leaving.into_iter().for_each(|key| report.add(access, Line::new(key, MOVES, None)));
+        leaving.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
     } else {
         let question = format!(
             "{} leave the cluster, are without a signer for about a second, and sign in Web3Signer then.",
             validators(&leaving)
         );
         confirmed(*yes, &question)?;
-        move_all(
-            (&mut report, access),
-            &leaving,
-            |key| *key,
-            async |batch: &[PublicKey]| {
-                let moved = move_batch(&database, (&client, &cluster), &signers, batch).await;
-                moved.unwrap_or_else(|(status, why)| {
-                    batch.iter().map(|key| Line::new(*key, status, Some(why.clone()))).collect()
-                })
-            },
-        )
-        .await;
+        let move_or_report = async |batch: &[PublicKey]| match move_batch(&database, &client, &cluster, &signers, batch)
+            .await
+        {
+            Ok(lines) => lines,
+            Err((status, why)) => batch.iter().map(|key| MoveOutcome::new(*key, status, Some(why.clone()))).collect(),
+        };
+        move_all(&mut report, &leaving, |key| *key, move_or_report).await;
         if report.count(MOVED) > 0 {
             output::complain("Web3Signer signs with these keys once every instance has their keystores: POST /reload");
         }
     }
-    Ok(report.end(access))
+    Ok(report.end())
 }
 
 /// Whether Web3Signer would sign with these keys, before the cluster stops to.
-async fn check(client: &ClusterClient, keys: &[PublicKey], found: &SignerRecords) -> Result<(), String> {
+async fn check(client: &ClusterClient, keys: &[PublicKey], found: &SignerRecords) -> Result<()> {
     for batch in keys.chunks(BATCH) {
         let signed = signed_here(client, batch, found.genesis_validators_root).await?;
         if let Some(limit) = found.high_watermark.filter(|limit| is_stopped(&signed, *limit)) {
-            return Err(format!(
+            bail!(
                 "Web3Signer's database has a high watermark (epoch {}, slot {}) at or below what these validators have \
                  signed, and would sign nothing: remove it there (`watermark-repair --remove-high-watermark=true`)",
-                limit.epoch, limit.slot
-            ));
+                limit.epoch,
+                limit.slot
+            );
         }
     }
     Ok(())
@@ -118,30 +107,31 @@ fn is_stopped(signed: &Interchange, limit: HighWatermark) -> bool {
 /// Moves some keys; a line for each, or what is to be said of all.
 async fn move_batch(
     database: &Web3SignerDb,
-    (client, cluster): (&ClusterClient, &str),
+    client: &ClusterClient,
+    cluster: &str,
     signers: &Signers,
     keys: &[PublicKey],
-) -> Result<Vec<Line>, (&'static str, String)> {
+) -> std::result::Result<Vec<MoveOutcome>, (&'static str, String)> {
     let held: Vec<PublicKey> = keys.iter().filter(|key| signers.is_held(key)).copied().collect();
     let refused = |why| (LEFT, format!("it stays as it is, because it could not be handed over: {why}"));
     // Those that have left before are noted already.
     if !held.is_empty() {
-        let signed = signed_here(client, &held, None).await.map_err(refused)?;
+        let signed = signed_here(client, &held, None).await.map_err(|error| refused(error.to_string()))?;
         moves::leave(database, cluster, &held, &signed).await.map_err(|error| refused(one_line(&error)))?;
     }
     output::complain(&format!("{} validators: the cluster stops signing", keys.len()));
     let unclear = |why| (ERROR, format!("it may be without a signer, repeat the command: {why}"));
-    let deleted = patiently(PATIENCE, CallError::may_pass, || keys::delete(client, keys)).await;
+    let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || keys::delete(client, keys)).await;
     let Deletion { data, slashing_protection } = deleted.map_err(|error| unclear(one_line(&error)))?;
     let signed = Interchange::parse(slashing_protection).map_err(|error| unclear(one_line(&error)))?;
     let (failed, gone): (Vec<_>, Vec<_>) = keys.iter().zip(data).partition(|(_, done)| done.status == "error");
     let gone: Vec<PublicKey> = gone.into_iter().map(|(key, _)| *key).collect();
     output::complain(&format!("{} validators: switching them on in Web3Signer's database", gone.len()));
     let switch_on = || moves::switch_on(database, &gone, &signed);
-    let gaps = patiently(PATIENCE, Web3SignerError::may_pass, switch_on).await;
+    let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_on).await;
     let gaps = gaps.map_err(|error| unclear(one_line(&error)))?;
     let gap = |key: &PublicKey| gaps.get(key).filter(|_| !signers.is_doubled(key)).copied();
-    let mut lines: Vec<Line> = gone.iter().map(|key| Line::moved(*key, gap(key), None)).collect();
-    lines.extend(failed.into_iter().map(|(key, done)| Line::new(*key, ERROR, done.message)));
+    let mut lines: Vec<MoveOutcome> = gone.iter().map(|key| MoveOutcome::moved(*key, gap(key), None)).collect();
+    lines.extend(failed.into_iter().map(|(key, done)| MoveOutcome::new(*key, ERROR, done.message)));
     Ok(lines)
 }

@@ -1,18 +1,20 @@
 //! `consigner keys take-over`: validators leave Web3Signer and sign in the cluster.
 
+use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, move_all};
+use super::sides::{Sides, SidesArgs, signed_here};
 use super::signers::{Signers, Verdict};
 use super::transfer::{REFUSED, Transfer};
-use super::{BATCH, ERROR, LEFT, Line, MOVES, Report, Sides, SidesArgs, move_all, signed_here};
 use crate::confirm::confirmed;
+use crate::exit::{CommandResult, usage};
 use crate::history::{doubts, validators};
 use crate::keys::harden;
-use crate::keys::import::{Ready, SourceArgs, open_next};
+use crate::keys::import::{BATCH, OpenedKey, SourceArgs, open_next};
+use crate::output;
 use crate::progress::Progress;
-use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::{ClusterClient, keys};
 use consigner_api::wire::KeyStatus;
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, Result, one_line};
 use consigner_keys::DecryptPool;
 use consigner_keys::source::{Loading, fetcher};
 use consigner_node::config::SourceConfig;
@@ -48,26 +50,18 @@ signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with
 pub(in crate::keys) struct TakeOverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// Keys that the cluster takes although they were deleted there and it does not know what they signed since, with commas
+    /// Move these keys (comma-separated) although they were deleted in the cluster, which does not know what they signed since
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
     #[command(flatten)]
     source: SourceArgs,
 }
 
-/// Runs the command.
-pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> Exit {
+pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     harden();
     args.source.take_aws_profile(&mut args.sides.access);
-    run(&args).await.unwrap_or_else(|exit| exit)
-}
-
-async fn run(args: &TakeOverArgs) -> Result<Exit, Exit> {
-    let config = args.source.config().map_err(|complaint| {
-        output::complain(&complaint);
-        Exit::Usage
-    })?;
-    let SidesArgs { access, dry_run, yes, .. } = &args.sides;
+    let config = args.source.config().map_err(usage)?;
+    let SidesArgs { dry_run, yes, .. } = &args.sides;
     let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Over).await?;
     let signers = Arc::new(signers);
     let mut report = args.sides.report();
@@ -78,28 +72,21 @@ async fn run(args: &TakeOverArgs) -> Result<Exit, Exit> {
     }
     // Before anything is switched off: a key that does not open could not be brought over.
     let (mut ready, lines) = open(&config, args.source.pool(), &signers).await;
-    lines.into_iter().for_each(|line| report.add(access, line));
+    lines.into_iter().for_each(|line| report.add(line));
     // Those of a move that was broken off come first: they may be without a signer.
     ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
     let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
     report.warn_of_doubled(&signers, &keys);
-    let (root, refused) = refused(&client, &found, &keys, &args.accept).await.map_err(|why| {
-        output::complain(&format!("nothing was changed: {why}"));
-        Exit::Failed
-    })?;
+    let (root, refused) = refused(&client, &found, &keys, &args.accept).await.context("nothing was changed")?;
     ready.retain(|ready| !refused.contains_key(&ready.public_key));
     let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
     for (key, why) in refused {
-        report.add(
-            access,
-            if signers.is_held(&key) || signers.is_there(&key) {
-                let why = format!("it stays as it is, because the cluster refuses it: {why}");
-                Line::new(key, LEFT, Some(why))
-            } else {
-                // Of a move that was broken off.
-                Line::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
-            },
-        );
+        report.add(if signers.is_held(&key) || signers.is_there(&key) {
+            MoveOutcome::new(key, LEFT, Some(format!("it stays as it is, because the cluster refuses it: {why}")))
+        } else {
+            // Left over from an interrupted move.
+            MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
+        });
     }
     report.warn_of_rest(&found, &keys);
     if let Some(limit) = found.high_watermark {
@@ -110,7 +97,7 @@ async fn run(args: &TakeOverArgs) -> Result<Exit, Exit> {
         ));
     }
     if *dry_run {
-        keys.into_iter().for_each(|key| report.add(access, Line::new(key, MOVES, None)));
+        keys.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
     } else if !keys.is_empty() {
         let question = format!(
             "{} leave Web3Signer, are without a signer for about a second, and sign in the cluster then. Every \
@@ -119,13 +106,13 @@ async fn run(args: &TakeOverArgs) -> Result<Exit, Exit> {
         );
         confirmed(*yes, &question)?;
         let transfer = Transfer { database: &database, client: &client, cluster: &cluster, root, accept: &args.accept };
-        let name = |ready: &Ready| ready.public_key;
-        move_all((&mut report, access), &ready, name, async |batch: &[Ready]| transfer.batch(batch).await).await;
+        let name = |ready: &OpenedKey| ready.public_key;
+        move_all(&mut report, &ready, name, async |batch: &[OpenedKey]| transfer.batch(batch).await).await;
     }
     if report.data.is_empty() {
         output::complain(&format!("no key found in {}", args.source.places().join(", ")));
     }
-    Ok(report.end(access))
+    Ok(report.end())
 }
 
 /// The chain of both sides, and what speaks against keys: it has to be known before they are switched off.
@@ -134,7 +121,7 @@ async fn refused(
     found: &SignerRecords,
     keys: &[PublicKey],
     accept: &[PublicKey],
-) -> Result<(Root, BTreeMap<PublicKey, String>), String> {
+) -> Result<(Root, BTreeMap<PublicKey, String>)> {
     let mut root = found.genesis_validators_root;
     let mut refused = BTreeMap::new();
     for batch in keys.chunks(BATCH) {
@@ -142,15 +129,15 @@ async fn refused(
         let theirs = found.validators.iter().filter(|validator| batch.contains(&validator.public_key));
         let history = Interchange::minimal(*root.get_or_insert(ours), theirs.filter_map(|one| one.history.clone()));
         let objections = keys::objections(client, batch, Some(&history.to_json()), accept).await;
-        for KeyStatus { pubkey, message, .. } in objections.map_err(|error| one_line(&error))? {
-            let key = pubkey.and_then(|key| key.parse().ok()).ok_or("the cluster refuses a key without naming it")?;
+        for KeyStatus { pubkey, message, .. } in objections? {
+            let key = pubkey.and_then(|key| key.parse().ok()).context("the cluster refuses a key without naming it")?;
             refused.insert(key, message.unwrap_or_default());
         }
     }
     Ok((root.unwrap_or(Root([0; 32])), refused))
 }
 
-impl Report {
+impl MoveReport {
     /// Whoever points a validator client here now should know of those that are not here.
     fn warn_of_rest(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
         let named = |key: &PublicKey| moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key));
@@ -163,15 +150,15 @@ impl Report {
 }
 
 /// Opens the keys that move; the lines of all others.
-async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<Ready>, Vec<Line>) {
+async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
     let Gathered { candidates, failures, .. } = source::gather(config).await;
     let failed = |pubkey, origin: &str, why: &str| {
         let message = Some(format!("{origin}: {why}"));
-        Line { pubkey, status: LEFT, message, seconds_without_signer: None }
+        MoveOutcome { pubkey, status: LEFT, message, seconds_without_signer: None }
     };
-    let mut lines: Vec<Line> =
+    let mut lines: Vec<MoveOutcome> =
         failures.iter().map(|failure| failed(None, &failure.source, &one_line(&failure.error))).collect();
-    let mut ready: Vec<Ready> = Vec::new();
+    let mut ready: Vec<OpenedKey> = Vec::new();
     let known = Arc::clone(signers);
     let stays = move |key: &PublicKey| known.to_cluster(key) != Verdict::Moves;
     let mut loading = Loading::new(candidates, pool, Some(fetcher()), stays);
@@ -179,7 +166,7 @@ async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) 
     while let Some(opened) = open_next(&mut loading, &mut progress).await {
         match opened {
             // A wallet or a vault tells only now whose key it is.
-            Ok(key) => match Line::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
+            Ok(key) => match MoveOutcome::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
                 Some(line) => lines.push(line),
                 None => ready.push(key),
             },
@@ -188,7 +175,7 @@ async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) 
             }
             // Not opened because it does not move, or a second copy of one that does.
             Err(line) => {
-                let stays = line.pubkey.and_then(|key| Line::of_verdict(key, signers.to_cluster(&key)));
+                let stays = line.pubkey.and_then(|key| MoveOutcome::of_verdict(key, signers.to_cluster(&key)));
                 lines.extend(stays);
             }
         }

@@ -1,9 +1,9 @@
 //! Some keys on their way from Web3Signer's database into the cluster.
 
-use super::{ERROR, LEFT, Line, PATIENCE, RETRY_PAUSE, patiently};
-use crate::keys::import::{Ready, send_secrets};
+use super::report::{ERROR, LEFT, MoveOutcome};
+use crate::keys::import::{OpenedKey, send_secrets};
 use crate::output;
-use consigner_api::client::{ClusterClient, keys};
+use consigner_api::client::{ClusterClient, RETRY_PAUSE, RETRY_TIMEOUT, keys, retry};
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
 use consigner_rules::interchange::Interchange;
@@ -42,32 +42,32 @@ pub(super) struct Transfer<'a> {
 
 impl Transfer<'_> {
     /// Moves some keys; a line for each.
-    pub(super) async fn batch(&self, batch: &[Ready]) -> Vec<Line> {
+    pub(super) async fn batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
         let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
         if let Err(why) = self.cluster_is_ready().await {
             let why = format!("it stays as it is, because the cluster would not take it: {why}");
-            return keys.iter().map(|key| Line::new(*key, LEFT, Some(why.clone()))).collect();
+            return keys.iter().map(|key| MoveOutcome::new(*key, LEFT, Some(why.clone()))).collect();
         }
         let count = keys.len();
         output::complain(&format!("{count} validators: switching them off in Web3Signer's database"));
         let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
-        let off = match patiently(PATIENCE, Web3SignerError::may_pass, switch_off).await {
+        let off = match retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_off).await {
             Ok(off) => off,
             Err(error) => {
                 let why = one_line(&error);
                 let why =
                     format!("it is not known to be switched off in Web3Signer's database, repeat the command: {why}");
-                return keys.iter().map(|key| Line::new(*key, ERROR, Some(why.clone()))).collect();
+                return keys.iter().map(|key| MoveOutcome::new(*key, ERROR, Some(why.clone()))).collect();
             }
         };
         output::complain(&format!("{count} validators: switched off there, and brought to the cluster"));
         let SwitchedOff { validators, histories, import_arrives } = off;
         let history = Interchange::minimal(self.root, histories).to_json();
-        let (moving, others): (Vec<&Ready>, Vec<&Ready>) =
+        let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) =
             batch.iter().partition(|ready| validators.contains(&ready.public_key));
         let mut lines = self.bring(moving, &history, import_arrives).await;
         let why = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
-        lines.extend(others.iter().map(|ready| Line::new(ready.public_key, LEFT, Some(why.to_owned()))));
+        lines.extend(others.iter().map(|ready| MoveOutcome::new(ready.public_key, LEFT, Some(why.to_owned()))));
         lines
     }
 
@@ -75,20 +75,21 @@ impl Transfer<'_> {
     /// operator import, and signs for the same chain.
     async fn cluster_is_ready(&self) -> Result<(), String> {
         let history = Interchange::new(self.root).to_json();
-        match tokio::time::timeout(PATIENCE, send_secrets(self.client, &[], Some(&history), &[])).await {
+        match tokio::time::timeout(RETRY_TIMEOUT, send_secrets(self.client, &[], Some(&history), &[])).await {
             Ok(answer) => answer.map(drop).map_err(|error| one_line(&error)),
-            Err(_) => Err(format!("an endpoint gave no answer within {} s; leave it out", PATIENCE.as_secs())),
+            Err(_) => Err(format!("an endpoint gave no answer within {} s; leave it out", RETRY_TIMEOUT.as_secs())),
         }
     }
 
-    /// Asks the cluster until it has all of them, or patience ends.
-    async fn bring(&self, mut moving: Vec<&Ready>, history: &str, mut import_arrives: bool) -> Vec<Line> {
+    /// Asks the cluster until it has all of them, or the time is up.
+    async fn bring(&self, mut moving: Vec<&OpenedKey>, history: &str, mut import_arrives: bool) -> Vec<MoveOutcome> {
         let begun = Instant::now();
         let mut done = Vec::new();
         loop {
             let answers = self.attempt(&moving, history, import_arrives).await.unwrap_or_else(|why| {
                 import_arrives = true;
-                let line = |ready: &&Ready| Line::new(ready.public_key, ERROR, Some(format!("{UNKNOWN}: {why}")));
+                let line =
+                    |ready: &&OpenedKey| MoveOutcome::new(ready.public_key, ERROR, Some(format!("{UNKNOWN}: {why}")));
                 moving.iter().map(|ready| Answer::Again(line(ready))).collect()
             });
             let mut failed = Vec::new();
@@ -98,7 +99,7 @@ impl Transfer<'_> {
                     Answer::Again(line) => failed.push(line),
                 }
             }
-            if failed.is_empty() || begun.elapsed() > PATIENCE {
+            if failed.is_empty() || begun.elapsed() > RETRY_TIMEOUT {
                 done.extend(failed);
                 return done;
             }
@@ -109,10 +110,11 @@ impl Transfer<'_> {
     }
 
     /// One call to the cluster; an answer for each key. Fails where nobody knows what became of it.
-    async fn attempt(&self, moving: &[&Ready], history: &str, import_arrives: bool) -> Result<Vec<Answer>, String> {
+    async fn attempt(&self, moving: &[&OpenedKey], history: &str, import_arrives: bool) -> Result<Vec<Answer>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
         let standing = moves::ask(self.database, self.cluster, &keys).await.map_err(|error| one_line(&error))?;
-        let asked: Vec<&Ready> = moving.iter().copied().filter(|ready| standing.contains(&ready.public_key)).collect();
+        let asked: Vec<&OpenedKey> =
+            moving.iter().copied().filter(|ready| standing.contains(&ready.public_key)).collect();
         let secrets: Vec<&SecretKey> = asked.iter().map(|ready| &ready.secret).collect();
         let call =
             tokio::time::timeout(CALL_MAX, keys::import(self.client, &secrets, Some(history), self.accept)).await;
@@ -125,22 +127,22 @@ impl Transfer<'_> {
         let of_asked = asked.iter().zip(answers).map(|(ready, answer)| {
             let key = ready.public_key;
             if finished.doubled.contains(&key) {
-                return Answer::Final(Line::new(key, ERROR, Some(DOUBLED.to_owned())));
+                return Answer::Final(MoveOutcome::new(key, ERROR, Some(DOUBLED.to_owned())));
             }
             if !is_held(&answer.status) {
                 let why = answer.message.unwrap_or(answer.status);
-                return Answer::Again(Line::new(key, ERROR, Some(format!("{REFUSED}: {why}"))));
+                return Answer::Again(MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}"))));
             }
             // One that was there already came by a call whose answer is lost; nobody knows since when it signs.
             let gap = finished.without_signer.get(&key).filter(|_| answer.status == "imported");
-            Answer::Final(Line::moved(key, gap.copied(), answer.message))
+            Answer::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
         });
         let called_off = keys.iter().filter(|key| !standing.contains(key)).map(|key| {
             let line = if import_arrives {
-                Line::new(*key, ERROR, Some(DOUBLED.to_owned()))
+                MoveOutcome::new(*key, ERROR, Some(DOUBLED.to_owned()))
             } else {
                 let why = "it was switched on again in Web3Signer meanwhile, and is left there";
-                Line::new(*key, LEFT, Some(why.to_owned()))
+                MoveOutcome::new(*key, LEFT, Some(why.to_owned()))
             };
             Answer::Final(line)
         });
@@ -150,7 +152,7 @@ impl Transfer<'_> {
 
 /// What one call brought for a key.
 enum Answer {
-    Final(Line),
+    Final(MoveOutcome),
     /// Another call may bring more.
-    Again(Line),
+    Again(MoveOutcome),
 }

@@ -1,0 +1,55 @@
+//! The result of a history import: its table and its exit code.
+
+use crate::exit::Exit;
+use crate::output::{self, cell};
+use consigner_api::wire::{Data, ImportLine};
+
+pub(super) fn print(report: &Data<ImportLine>) {
+    let row = |line: &ImportLine| {
+        vec![
+            line.pubkey.clone(),
+            line.status.clone(),
+            cell(line.slot.as_ref()),
+            cell(line.source_epoch.as_ref()),
+            cell(line.target_epoch.as_ref()),
+            line.message.clone(),
+        ]
+    };
+    output::print_table(&["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"], report.data.iter().map(row));
+    let failed = report.data.iter().filter(|line| line.status == "error").count();
+    output::line(&format!("{} validators, {failed} failed", report.data.len()));
+}
+
+/// Counts the validators that came without any record.
+pub(super) fn unrecorded(report: &Data<ImportLine>) -> usize {
+    let is_bare = |line: &&ImportLine| {
+        line.status == "unchanged" && line.slot.is_none() && line.source_epoch.is_none() && line.target_epoch.is_none()
+    };
+    report.data.iter().filter(is_bare).count()
+}
+
+/// An import without any record, or with proof of two signers, does not count as a full success.
+pub(super) fn exit_code(report: &Data<ImportLine>) -> Exit {
+    let failed = report.data.iter().filter(|line| line.status == "error").count();
+    match failed {
+        0 if unrecorded(report) == report.data.len() => Exit::Partly,
+        0 if report.data.iter().any(|line| line.two_signers) => Exit::Partly,
+        _ => Exit::from_failures(failed, report.data.len()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_codes_tell_all_some_and_none() {
+        let line = |status: &&str| ImportLine { status: (*status).to_owned(), ..ImportLine::default() };
+        let report = |statuses: &[&str]| Data { data: statuses.iter().map(line).collect() };
+        assert_eq!(exit_code(&report(&[])), Exit::Partly, "no validator");
+        assert_eq!(exit_code(&report(&["merged", "unchanged"])), Exit::Done);
+        assert_eq!(exit_code(&report(&["unchanged", "unchanged"])), Exit::Partly, "no record of anybody");
+        assert_eq!(exit_code(&report(&["merged", "error"])), Exit::Partly);
+        assert_eq!(exit_code(&report(&["error", "error"])), Exit::Failed);
+    }
+}

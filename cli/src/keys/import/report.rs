@@ -1,0 +1,90 @@
+//! The result of `consigner keys import`: a line for each key, totals, and the exit code.
+
+use crate::exit::Exit;
+use crate::output;
+use consigner_rules::PublicKey;
+use serde::Serialize;
+
+/// What happened to one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(in crate::keys) struct KeyOutcome {
+    /// File or name of the secret.
+    pub(in crate::keys) origin: String,
+    /// The validator, where it is known.
+    pub(in crate::keys) pubkey: Option<PublicKey>,
+    /// `imported`, `duplicate` or `error`.
+    pub(in crate::keys) status: &'static str,
+    /// Why.
+    pub(in crate::keys) message: Option<String>,
+}
+
+/// What happened to all keys.
+#[derive(Debug, Default, Serialize)]
+pub(in crate::keys) struct ImportReport {
+    data: Vec<KeyOutcome>,
+    imported: usize,
+    duplicate: usize,
+    error: usize,
+    /// Why the import was broken off, if it was.
+    pub(super) stopped: Option<String>,
+    /// Errors that are about a whole source, not about a key.
+    #[serde(skip)]
+    pub(super) sources_failed: usize,
+}
+
+impl KeyOutcome {
+    pub(in crate::keys) const fn failed(origin: String, pubkey: Option<PublicKey>, why: String) -> Self {
+        Self { origin, pubkey, status: "error", message: Some(why) }
+    }
+
+    pub(super) const fn duplicate(origin: String, pubkey: Option<PublicKey>, why: String) -> Self {
+        Self { origin, pubkey, status: "duplicate", message: Some(why) }
+    }
+
+    /// Adds a remark to the message.
+    pub(super) fn append(&mut self, remark: &str) {
+        self.message = Some(format!("{}; {remark}", self.message.as_deref().unwrap_or_default()));
+    }
+
+    fn print(&self) {
+        let key = output::cell(self.pubkey);
+        let why = self.message.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
+        output::line(&format!("{:<9}  {key}  {}{why}", self.status, self.origin));
+    }
+}
+
+impl ImportReport {
+    pub(super) fn add(&mut self, line: KeyOutcome, quiet: bool) {
+        match line.status {
+            "imported" => self.imported += 1,
+            "duplicate" => self.duplicate += 1,
+            _ => self.error += 1,
+        }
+        if !quiet {
+            line.print();
+        }
+        self.data.push(line);
+    }
+
+    /// Whether there was nothing: no key, and no file that should have held one.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.data.is_empty() && self.stopped.is_none()
+    }
+
+    pub(in crate::keys) fn print_totals(&self) {
+        output::line(&format!("{} imported, {} duplicate, {} error", self.imported, self.duplicate, self.error));
+        if let Some(why) = &self.stopped {
+            output::complain(&format!("broken off: {why}; repeat the command to continue"));
+        }
+    }
+
+    /// A key that failed was reported and the others went on: done in part, also if it was the only one.
+    pub(in crate::keys) fn exit_code(&self) -> Exit {
+        match (&self.stopped, self.imported + self.duplicate, self.error) {
+            (None, _, 0) => Exit::Done,
+            (Some(_), 0, _) => Exit::Failed,
+            (None, 0, errors) if errors == self.sources_failed => Exit::Failed,
+            _ => Exit::Partly,
+        }
+    }
+}

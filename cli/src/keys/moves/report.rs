@@ -1,0 +1,179 @@
+//! Moves keys batch by batch, and reports what happened to each.
+
+use super::signers::{Signers, Verdict};
+use crate::exit::Exit;
+use crate::history::validators;
+use crate::keys::import::BATCH;
+use crate::output;
+use consigner_rules::PublicKey;
+use serde::Serialize;
+use std::time::Duration;
+
+/// It signs where it should now.
+pub(super) const MOVED: &str = "moved";
+/// It did already.
+pub(super) const UNCHANGED: &str = "unchanged";
+/// It would move: a dry run.
+pub(super) const MOVES: &str = "moves";
+/// Nothing was done with it.
+pub(super) const LEFT: &str = "left";
+/// It may be without a signer.
+pub(super) const ERROR: &str = "error";
+
+/// What happened to one key.
+#[derive(Debug, Serialize)]
+pub(super) struct MoveOutcome {
+    /// The validator; a file that does not open may not tell it.
+    pub(super) pubkey: Option<PublicKey>,
+    pub(super) status: &'static str,
+    pub(super) message: Option<String>,
+    /// Where it is known.
+    pub(super) seconds_without_signer: Option<f64>,
+}
+
+/// What happened to all keys.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct MoveReport {
+    pub(super) data: Vec<MoveOutcome>,
+    pub(super) dry_run: bool,
+    pub(super) warnings: Vec<String>,
+    /// Print one JSON report at the end instead of a line for each key.
+    #[serde(skip)]
+    pub(super) json: bool,
+}
+
+impl MoveOutcome {
+    pub(super) const fn new(pubkey: PublicKey, status: &'static str, message: Option<String>) -> Self {
+        Self { pubkey: Some(pubkey), status, message, seconds_without_signer: None }
+    }
+
+    /// The line of a key that does not move; `None`: it does.
+    pub(super) fn of_verdict(pubkey: PublicKey, verdict: Verdict) -> Option<Self> {
+        match verdict {
+            Verdict::Moves => None,
+            Verdict::Unchanged => Some(Self::new(pubkey, UNCHANGED, None)),
+            Verdict::Left(why) => Some(Self::new(pubkey, LEFT, Some(why))),
+        }
+    }
+
+    pub(super) fn moved(pubkey: PublicKey, without_signer: Option<Duration>, message: Option<String>) -> Self {
+        let seconds = without_signer.map(|gap| (gap.as_secs_f64() * 1000.0).round() / 1000.0);
+        Self { seconds_without_signer: seconds, ..Self::new(pubkey, MOVED, message) }
+    }
+
+    pub(super) fn print(&self) {
+        let key = output::cell(self.pubkey);
+        let gap =
+            self.seconds_without_signer.map(|seconds| format!("  {seconds} s without a signer")).unwrap_or_default();
+        let why = self.message.as_deref().map(|why| format!("  {why}")).unwrap_or_default();
+        output::line(&format!("{:<9}  {key}{gap}{why}", self.status));
+    }
+}
+
+impl MoveReport {
+    pub(super) fn warn(&mut self, warning: String) {
+        output::complain(&format!("WARNING: {warning}"));
+        self.warnings.push(warning);
+    }
+
+    /// Warns of keys that both sides may sign with.
+    pub(super) fn warn_of_doubled(&mut self, signers: &Signers, keys: &[PublicKey]) {
+        let doubled: Vec<PublicKey> = keys.iter().filter(|key| signers.is_doubled(key)).copied().collect();
+        if !doubled.is_empty() {
+            self.warn(format!(
+                "{} CAN SIGN IN BOTH PLACES NOW, which costs money for ever: the cluster holds them, and Web3Signer has \
+                 them switched on. Going on ends that",
+                validators(&doubled)
+            ));
+        }
+    }
+
+    /// Records an outcome, and prints it at once unless JSON follows.
+    pub(super) fn add(&mut self, line: MoveOutcome) {
+        if !self.json {
+            line.print();
+        }
+        self.data.push(line);
+    }
+
+    /// Prints the totals and the longest time without a signer, or everything as JSON.
+    pub(super) fn end(&self) -> Exit {
+        if self.json {
+            output::json(self);
+        } else {
+            let longest = self.data.iter().filter_map(|line| line.seconds_without_signer).reduce(f64::max);
+            let longest =
+                longest.map(|seconds| format!("; the longest {seconds} s without a signer")).unwrap_or_default();
+            let counts = [MOVES, MOVED, UNCHANGED, LEFT, ERROR].map(|status| (self.count(status), status));
+            let counts =
+                counts.iter().filter(|(count, _)| *count > 0).map(|(count, status)| format!("{count} {status}"));
+            output::line(&format!("{}{longest}", counts.collect::<Vec<_>>().join(", ")));
+        }
+        self.exit()
+    }
+
+    pub(super) fn exit(&self) -> Exit {
+        match self.count(MOVES) + self.count(MOVED) + self.count(UNCHANGED) {
+            0 => Exit::Failed,
+            all if all == self.data.len() => Exit::Done,
+            _ => Exit::Partly,
+        }
+    }
+
+    pub(super) fn count(&self, status: &str) -> usize {
+        self.data.iter().filter(|line| line.status == status).count()
+    }
+}
+
+/// The first item alone, which shows that the way is open; then many at a time.
+fn batches<T>(all: &[T]) -> impl Iterator<Item = &[T]> {
+    let (first, others) = all.split_at(all.len().min(1));
+    first.chunks(BATCH).chain(others.chunks(BATCH))
+}
+
+/// Moves keys, a batch after the other, until some do not arrive: the others sign on where they are.
+pub(super) async fn move_all<T>(
+    report: &mut MoveReport,
+    all: &[T],
+    name: impl Fn(&T) -> PublicKey,
+    move_batch: impl AsyncFn(&[T]) -> Vec<MoveOutcome>,
+) {
+    let mut is_broken_off = false;
+    for batch in batches(all) {
+        let lines = if is_broken_off {
+            let why = "it stays as it is, because others did not arrive; repeat the command when that is settled";
+            batch.iter().map(|item| MoveOutcome::new(name(item), LEFT, Some(why.to_owned()))).collect()
+        } else {
+            move_batch(batch).await
+        };
+        is_broken_off |= lines.iter().any(|line| line.status != MOVED);
+        lines.into_iter().for_each(|line| report.add(line));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_goes_alone() {
+        let all: Vec<usize> = (0..=2 * BATCH).collect();
+        let sizes = |count: usize| batches(&all[..count]).map(<[usize]>::len).collect::<Vec<_>>();
+        assert_eq!(sizes(0), [0; 0]);
+        assert_eq!(sizes(1), [1]);
+        assert_eq!(sizes(BATCH + 2), [1, BATCH, 1]);
+        assert_eq!(batches(&all).flatten().copied().collect::<Vec<_>>(), all, "each once");
+    }
+
+    #[test]
+    fn exit_codes_tell_all_some_and_none() {
+        let exit = |statuses: &[&'static str]| {
+            let data = statuses.iter().map(|status| MoveOutcome::new(PublicKey([1; 48]), status, None)).collect();
+            MoveReport { data, ..MoveReport::default() }.exit()
+        };
+        assert_eq!(exit(&[MOVED, UNCHANGED]), Exit::Done);
+        assert_eq!(exit(&[MOVED, LEFT]), Exit::Partly);
+        assert_eq!(exit(&[ERROR, LEFT]), Exit::Failed);
+        assert_eq!(exit(&[]), Exit::Failed);
+    }
+}

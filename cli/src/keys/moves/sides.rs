@@ -1,0 +1,74 @@
+//! The two sides of a move: Web3Signer's database and the cluster.
+
+use super::report::MoveReport;
+use super::signers::Signers;
+use crate::access::AccessArgs;
+use crate::exit::CommandResult;
+use crate::history::DbArgs;
+use clap::Args;
+use consigner_api::client::records::{self, Which};
+use consigner_api::client::{ClusterClient, keys};
+use consigner_base::bail;
+use consigner_base::error::Result;
+use consigner_rules::interchange::Interchange;
+use consigner_rules::{PublicKey, Root};
+use consigner_storage::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
+
+/// Between which signers keys move, and whether they do.
+#[derive(Debug, Args)]
+pub(super) struct SidesArgs {
+    #[command(flatten)]
+    pub(super) access: AccessArgs,
+    #[command(flatten)]
+    pub(super) db: DbArgs,
+    /// Only show what would happen
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub(super) yes: bool,
+}
+
+/// Both signers, as they are before anything moves.
+pub(super) struct Sides {
+    pub(super) database: Web3SignerDb,
+    pub(super) found: SignerRecords,
+    pub(super) client: ClusterClient,
+    /// The cluster's instance id.
+    pub(super) cluster: String,
+    pub(super) signers: Signers,
+}
+
+impl SidesArgs {
+    pub(super) async fn read(&self, way: Way) -> CommandResult<Sides> {
+        let database = self.db.database()?;
+        let client = self.access.admin()?;
+        let found = web3signer::read(&database).await?;
+        let moves = moves::known(&database, way).await?;
+        let held = keys::list(&client).await?;
+        let cluster = client.instance().unwrap_or_default().to_owned();
+        let signers = Signers::new(&found, moves, held.iter().map(|entry| entry.pubkey).collect(), cluster.clone());
+        Ok(Sides { database, found, client, cluster, signers })
+    }
+
+    pub(super) fn report(&self) -> MoveReport {
+        MoveReport { dry_run: self.dry_run, json: self.access.json, ..MoveReport::default() }
+    }
+}
+
+/// What the cluster knows of these keys; why they cannot move, if that shows: it belongs to another chain, waits for its
+/// floor, or does not let this operator reach them.
+pub(super) async fn signed_here(
+    client: &ClusterClient,
+    keys: &[PublicKey],
+    chain: Option<Root>,
+) -> Result<Interchange> {
+    let file = records::minimal(client, &Which::These(keys.to_vec())).await?;
+    let text = serde_json::to_vec(&file)?;
+    let signed = Interchange::parse(text)?;
+    let ours = signed.genesis_validators_root();
+    if let Some(theirs) = chain.filter(|theirs| theirs != ours) {
+        bail!("the cluster signs for the chain {ours}, Web3Signer's database is of the chain {theirs}");
+    }
+    Ok(signed)
+}
