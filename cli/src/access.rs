@@ -50,7 +50,7 @@ impl AccessArgs {
         Ok(ClusterClient::new(endpoints, &tls, 1)?)
     }
 
-    /// Whether a cluster is named in any way, for commands that can do without one. What is named wrongly counts, so that
+    /// Whether a cluster is named in any way, for commands that can do without one. An invalid name counts, so that
     /// [`Self::admin`] reports it.
     #[must_use]
     pub fn names_cluster(&self) -> bool {
@@ -74,7 +74,7 @@ impl AccessArgs {
         }
     }
 
-    /// Endpoints and certificates; `use_default`: also from the profile that nobody named.
+    /// Endpoints and certificates. With `use_default`, the default profile counts too.
     pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
         match self.completed(use_default).map_err(usage)? {
             Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key) } if !endpoints.is_empty() => {

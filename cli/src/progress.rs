@@ -31,8 +31,8 @@ impl Progress {
 
     /// Shows the count, the rate and the time left, if an update is due.
     pub fn reached(&mut self, done: u64) {
-        let (verb, noun, total, elapsed) = (self.verb, self.noun, self.total, self.begun.elapsed());
-        self.show(|| text(verb, noun, done, total, elapsed));
+        let Self { verb, noun, total, begun, .. } = *self;
+        self.show(|| text(verb, noun, done, total, begun.elapsed()));
     }
 
     /// Shows the caller's text, if an update is due.

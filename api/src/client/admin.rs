@@ -1,4 +1,4 @@
-//! The operator's calls below `/admin/v1`.
+//! Calls about the cluster as a whole, and about whole histories.
 
 use super::{CallError, ClusterClient, LOOK, OPERATE};
 use crate::admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER};
@@ -9,7 +9,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// An endpoint that needs longer to say whose it is counts as silent.
+/// An endpoint that takes longer to name its cluster is left out.
 const IDENTIFY: Duration = Duration::from_secs(2);
 
 /// Which cluster answers at an endpoint.
@@ -19,12 +19,12 @@ pub struct Endpoint {
     pub url: String,
     /// `cluster.id`; nodes of the first release do not say it.
     pub cluster: Option<String>,
-    /// This life of it; young clusters, and those under older rules, have none.
+    /// The cluster's instance id; new clusters, and those under older rules, have none.
     pub instance: Option<String>,
 }
 
 impl Endpoint {
-    /// In words, if it says any.
+    /// Its ids as text, if it names any.
     #[must_use]
     pub fn ids(&self) -> Option<String> {
         let cluster = self.cluster.as_ref()?;
@@ -34,7 +34,7 @@ impl Endpoint {
     }
 }
 
-/// Whether all may be nodes of one cluster. Who does not say an id yet may be one of any.
+/// Whether all can be nodes of one cluster. A node that names no id fits any cluster.
 #[must_use]
 pub fn are_one(endpoints: &[Endpoint]) -> bool {
     let one = |ids: BTreeSet<&String>| ids.len() < 2;
@@ -47,7 +47,7 @@ pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> 
     client.get_json(path::CLUSTER_STATUS, LOOK).await?.json()
 }
 
-/// Asks every endpoint whose it is, all at once; those that do not answer are left out.
+/// Asks every endpoint for its cluster, all at once; those that do not answer are left out.
 pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
     let asked = client.endpoints().iter().map(async |url| {
         let answer = client.only(url).call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY).await.ok()?;
@@ -57,7 +57,7 @@ pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
     futures::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Makes the members a cluster; through a node that is one of them.
+/// Forms a cluster of these members. The endpoint must be one of them.
 ///
 /// # Errors
 /// [`CallError::Status`] 409 when there is a cluster already.

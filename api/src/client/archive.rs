@@ -30,9 +30,6 @@ pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
 }
 
 /// The furthest mark that any node knows; `None`: nothing was archived yet.
-///
-/// # Errors
-/// No node answers.
 pub async fn mark(client: &ClusterClient) -> Result<Option<MarkView>, CallError> {
     let (mut furthest, mut answered, mut failure): (Option<MarkView>, bool, _) = (None, false, CallError::NoEndpoint);
     for look in looks(client).await {

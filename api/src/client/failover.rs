@@ -29,7 +29,7 @@ impl Contact {
         }
     }
 
-    /// Whether no other endpoint is asked after this answer. What may have changed something is not repeated.
+    /// Whether this answer ends the search. A request that may have changed something is never sent to a second node.
     pub(super) fn is_final(self, status: StatusCode, is_read: bool) -> bool {
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::MISDIRECTED_REQUEST => false,
@@ -47,7 +47,7 @@ impl Contact {
 }
 
 impl CallError {
-    /// The more telling of the errors of two endpoints; the earlier one if they are alike.
+    /// The more informative of two endpoints' errors; the earlier one if they rank the same.
     #[must_use]
     pub fn or(self, later: Self) -> Self {
         match (self, later) {
@@ -69,11 +69,8 @@ impl CallError {
 }
 
 impl ClusterClient {
-    /// The first endpoint in contact that answers this look, alone, and what it said; else the most current one. For calls
+    /// A client for the first current endpoint that answers (or else the least stale one), with its answer. For calls
     /// that must all go to one node.
-    ///
-    /// # Errors
-    /// The most telling error of all endpoints.
     pub async fn first_to_answer<T>(
         &self,
         look: impl AsyncFn(&Self) -> Result<T, CallError>,

@@ -1,7 +1,4 @@
 //! The operator's calls about keys, below `/admin/v1/keys`.
-//!
-//! In: secrets, names, ids. Out: what the cluster did with each. A body with secrets is erased when it was sent.
-//! Deliberately absent: waiting and repeating; the commands decide that.
 
 use super::{Answer, CallError, ClusterClient, LOOK, OPERATE};
 use crate::wire::{
@@ -68,7 +65,7 @@ pub async fn objections(
     Ok(client.post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request).await?.data)
 }
 
-/// Whether there is a line for each of the keys: a missing one would shift what is said of the others.
+/// Checks that each key has an answer: a missing one would shift the answers of the others.
 fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), CallError> {
     if lines.len() == keys {
         return Ok(());
@@ -134,8 +131,6 @@ pub async fn remove_data_keys(client: &ClusterClient, ids: &[String]) -> Result<
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use consigner_keys::development::interop_secret;
     use consigner_net::Response;
@@ -156,7 +151,7 @@ mod tests {
             assert_eq!(sent.public_key(), secret.public_key());
         }
         let bare: serde_json::Value = serde_json::from_slice(&import_body(&secrets, None, &[])).unwrap();
-        assert_eq!(bare.as_object().unwrap().len(), 1, "nodes of before know no other field");
+        assert_eq!(bare.as_object().unwrap().len(), 1, "older nodes know no other field");
         let named = import_body(&secrets, None, &[secrets[1].public_key()]);
         let named: serde_json::Value = serde_json::from_slice(&named).unwrap();
         assert_eq!(named["accept"], serde_json::json!([secrets[1].public_key()]));

@@ -7,10 +7,7 @@ use std::collections::BTreeMap;
 /// URL per member, or why there is none.
 pub type Members = BTreeMap<u64, Result<String, String>>;
 
-/// Asks the cluster who its members are and finds the way to each.
-///
-/// # Errors
-/// No endpoint tells the members.
+/// Asks the cluster for its members and finds the API URL of each.
 pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
     let mut endpoints = BTreeMap::new();
     let mut answered = Vec::new();

@@ -22,7 +22,7 @@ use serde_json::json;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Deadline of a call that only looks.
+/// Deadline of a call that only reads.
 pub const LOOK: Duration = Duration::from_secs(10);
 
 /// Deadline of a call that moves a whole history.
@@ -34,10 +34,10 @@ pub const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two tries.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// Deadline of the other endpoints once a node out of contact has answered: during an outage they may never do.
+/// Deadline for the remaining endpoints once a stale node has answered: during an outage they may never answer.
 const SECOND_OPINION: Duration = Duration::from_secs(4);
 
-/// How much of an answer that is not understood is shown.
+/// How much of an unexpected answer an error quotes.
 const SHOWN_BYTES_MAX: usize = 400;
 
 /// Endpoints of one cluster, with an identity. Cheap to clone.
@@ -45,9 +45,9 @@ const SHOWN_BYTES_MAX: usize = 400;
 pub struct ClusterClient {
     http: HttpsClient,
     endpoints: Vec<String>,
-    /// What the first answer named: the endpoints may belong to several clusters by mistake.
+    /// The instance id in the first answer: by mistake, the endpoints may belong to several clusters.
     instance: Arc<OnceLock<HeaderValue>>,
-    /// Of the node that answered last.
+    /// How current the node was that answered last.
     contact: Arc<Mutex<Contact>>,
 }
 
@@ -84,7 +84,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether the same call may succeed a moment later: nobody answered, or the cluster could not (an election).
+    /// Whether the same call may succeed a moment later: no node answered, or there was no leader.
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Unreachable(_) => true,
@@ -119,7 +119,7 @@ impl ClusterClient {
         self
     }
 
-    /// Where it goes.
+    /// The URLs of the nodes.
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
@@ -129,7 +129,7 @@ impl ClusterClient {
         self.instance.get()?.to_str().ok()
     }
 
-    /// Sends one request to one URL path of the first endpoint that answers. Passed over are a node that answers 503, one of
+    /// Sends one request to one URL path of the first endpoint that answers. It skips a node that answers 503, one of
     /// another cluster than the first that answered, and one that is not in the cluster or out of contact. If all are, the
     /// most telling answer is returned.
     pub async fn call(

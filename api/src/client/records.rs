@@ -1,4 +1,4 @@
-//! Histories as the operator's calls give them: the interchange, pages of what was recorded, watermarks.
+//! Calls about histories: the interchange, pages of records, and watermarks.
 
 use super::{CallError, ClusterClient, OPERATE, retry};
 use crate::wire::{
@@ -8,7 +8,7 @@ use crate::wire::{
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// Public keys that are named in a URL, which has room for some 600; of more, all are asked for and chosen from here.
+/// The most keys named in a URL, which has room for about 600. For more, the client fetches all and filters them.
 const NAMED_MAX: usize = 200;
 
 /// How long a page is asked for again while the node is busy with another history, or an election goes on.
@@ -25,7 +25,7 @@ pub enum Which {
 }
 
 impl Which {
-    /// For a query; nothing where they are chosen here.
+    /// The query parameter; empty if the client filters.
     fn query(&self) -> String {
         match self {
             Self::These(keys) if keys.len() <= NAMED_MAX => {

@@ -157,6 +157,10 @@ fn print(file: &Path, summary: &BackupSummary, json: bool) {
 pub(super) fn describe(maxima: &Maxima) -> String {
     let mark = |mark: Option<u64>| mark.map_or_else(|| "none".to_owned(), |mark| mark.to_string());
     let Maxima { validators, slot, source, target } = maxima;
-    let (slot, source, target) = (mark(*slot), mark(*source), mark(*target));
-    format!("{validators} histories; greatest slot {slot}, source epoch {source}, target epoch {target}")
+    format!(
+        "{validators} histories; greatest slot {}, source epoch {}, target epoch {}",
+        mark(*slot),
+        mark(*source),
+        mark(*target)
+    )
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 pub(super) struct StatusArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Look again every second until ctrl-c; with --json one line each time
+    /// Refresh every second until ctrl-c; with --json one line each time
     #[arg(long)]
     watch: bool,
 }
@@ -36,7 +36,7 @@ LEASE is raft.lease. Why a node is not ready, and warnings about links and disks
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, or
 the endpoints belong to different clusters.";
 
-/// Between two looks.
+/// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// Home, and everything from there to the end of the screen erased.
@@ -70,7 +70,7 @@ async fn fetch(client: &ClusterClient) -> Result<Overview, CallError> {
     Ok(Overview { endpoints: admin::endpoints(client).await, cluster: admin::status(client).await? })
 }
 
-/// Until ctrl-c. A look that fails is shown, and the next one is taken.
+/// Runs until ctrl-c. A failed request is shown and does not end it.
 async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     let terminal = std::io::stdout().is_terminal();
     let looks = async {
@@ -163,7 +163,7 @@ fn not_ready(status: &NodeStatus) -> Option<&String> {
     status.not_ready.as_ref().or(status.description.not_ready.as_ref())
 }
 
-/// What is too long for a cell.
+/// The reasons that are too long for a table cell.
 fn reasons(node: &NodeStatus) -> Vec<String> {
     let not_ready = not_ready(node).map(|why| format!("node {} is not ready: {why}", node.id));
     let sealers = node.description.sealers.iter();

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use consigner_raft::{CertificateEnd, DiskUse, Member, Role, SealerHealth};
 

@@ -44,9 +44,6 @@ impl KeysArgs {
 }
 
 /// The public keys that a file lists.
-///
-/// # Errors
-/// What is wrong with the file, in words.
 pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
     let text =
         text::read(file, LIST_BYTES_MAX).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
@@ -67,7 +64,6 @@ pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

@@ -33,7 +33,7 @@ pub(super) struct Exported {
 }
 
 impl Exported {
-    /// What is missing, in words.
+    /// Describes the records that are missing, if any are.
     pub(super) fn gap(&self) -> Option<String> {
         let from = self.complete_from.as_deref().filter(|from| *from != "1")?;
         Some(format!(
@@ -121,7 +121,7 @@ impl Gathered {
         Ok(())
     }
 
-    /// Adds of the minimal export what nothing in the file covers: of a gap, and of the last moments.
+    /// Adds those records of the minimal export that the file does not cover yet: from a gap, or signed just now.
     fn cover(&mut self, minimal: File) -> Result<()> {
         let mut missing = Vec::new();
         for mut validator in minimal.data {

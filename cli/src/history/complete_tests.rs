@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use consigner_api::wire::{Attestation, Block};
 use consigner_rules::interchange::Interchange;

@@ -52,7 +52,7 @@ struct ShowArgs {
     keys: KeysArgs,
 }
 
-/// What guards a change.
+/// The flags of every subcommand that changes something.
 #[derive(Debug, Args)]
 struct Guard {
     /// Only show what would happen
@@ -205,7 +205,7 @@ fn exit_code(done: &Raised) -> Exit {
 
 async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) -> CommandResult {
     let client = access.admin()?;
-    // First as a dry run: what the rules refuse needs no question.
+    // A dry run first, so that nobody is asked to confirm what would be refused.
     let mut done: HighChanged = records::set_high(&client, to, true).await?;
     if !guard.dry_run {
         let before = high_text(done.before.as_ref());
@@ -219,7 +219,8 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
         done = records::set_high(&client, to, false).await?;
     }
     if !access.printed_json(&done) {
-        let (before, after) = (high_text(done.before.as_ref()), high_text(done.after.as_ref()));
+        let before = high_text(done.before.as_ref());
+        let after = high_text(done.after.as_ref());
         let note = if done.dry_run { " (nothing was changed: --dry-run)" } else { "" };
         output::line(&format!("high watermark: {before} -> {after}{note}"));
     }

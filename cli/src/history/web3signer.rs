@@ -50,10 +50,10 @@ pub(crate) struct DbArgs {
     /// File with the database's password; only its owner may read it
     #[arg(long, value_name = "FILE", requires = "web3signer_db")]
     db_password_file: Option<PathBuf>,
-    /// Connect without TLS: whoever is in between can take signatures out of the history
+    /// Connect without TLS: anyone on the network path can then remove records from the history
     #[arg(long, requires = "web3signer_db", conflicts_with = "db_ca")]
     db_insecure: bool,
-    /// Seconds for the whole database
+    /// Time limit for reading the whole database
     #[arg(long, value_name = "SECONDS", default_value_t = 600, requires = "web3signer_db")]
     db_timeout: u64,
 }
@@ -64,7 +64,7 @@ impl DbArgs {
         self.web3signer_db.is_some()
     }
 
-    /// The database that was named, or a complaint.
+    /// The database that the flags name.
     pub(crate) fn database(&self) -> CommandResult<Web3SignerDb> {
         let database = self.parse().map_err(usage)?;
         if database.server == ServerProof::None {
@@ -146,7 +146,7 @@ fn warnings(found: &SignerRecords) -> Vec<String> {
     warnings
 }
 
-/// What is doubtful about the database itself, whatever it is read for.
+/// Warnings about the database itself, for every command that reads it.
 pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
     let mut doubts = Vec::new();
     if found.unowned_attestations {
@@ -175,7 +175,7 @@ fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
     Some(current.saturating_sub(newest))
 }
 
-/// How many, and the names of the first.
+/// The number of validators, with the first few keys.
 pub(crate) fn validators(keys: &[PublicKey]) -> String {
     format!("{} validators ({})", keys.len(), first_few(keys))
 }
@@ -211,7 +211,7 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
     Ok(report)
 }
 
-/// Takes Web3Signer's limit over, each half only where it is lower than the cluster's own.
+/// Adopts Web3Signer's high watermark; epoch and slot each count only if lower than the cluster's own.
 async fn adopt_high_watermark(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Result<HighMark> {
     let now = records::watermarks(client, &Which::All).await?;
     let ours = now.high_watermark;

@@ -19,9 +19,6 @@ pub(super) struct NamedKeys {
 
 impl NamedKeys {
     /// Each key once, in the order given.
-    ///
-    /// # Errors
-    /// What is wrong with the file, in words.
     pub(super) fn all(&self) -> Result<Vec<PublicKey>, String> {
         let mut found = self.public_keys.clone();
         if let Some(file) = &self.from_file {
@@ -35,7 +32,6 @@ impl NamedKeys {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

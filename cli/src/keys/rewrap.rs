@@ -52,7 +52,7 @@ const REMOVED_MAX: usize = 16;
 /// How often keys that were imported under an old data key meanwhile are moved after the others.
 const ROUNDS_MAX: u32 = 10;
 
-/// Between two looks at members that are not ready yet.
+/// How often members that are not ready are asked again.
 const POLL: Duration = Duration::from_millis(250);
 
 /// How often the wait is explained.
@@ -66,7 +66,7 @@ struct RewrapReport {
     /// The master key that wraps the data key, for people.
     master: String,
     moved: u64,
-    /// Keys under other data keys; `None`: no member told.
+    /// Keys under other data keys; `None` if no member answered.
     remaining: Option<u64>,
     removed: Vec<RemovedDataKey>,
 }
@@ -129,7 +129,7 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapRe
 
 type View = (u64, DataKeys);
 
-/// Keys that do not lie under this data key.
+/// Counts the keys under other data keys.
 fn keys_outside(view: &DataKeys, id: &str) -> u64 {
     view.data.iter().filter(|data_key| data_key.id != id).map(|data_key| data_key.keys).sum()
 }
@@ -149,7 +149,7 @@ async fn remove_others(
     Ok(())
 }
 
-/// Has a data key made, and says once why that takes long.
+/// Creates a data key. If it has to wait, it prints the reason once.
 async fn create_data_key(client: &ClusterClient, sealer: &str, timeout: Duration) -> Result<String> {
     let explained = std::sync::Once::new();
     let may_pass = |error: &CallError| {
@@ -196,7 +196,7 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
     (views, missing)
 }
 
-/// Looks until every member answers and `find_missing` misses nothing in their views, of which there is at least one.
+/// Polls until every member answers and `find_missing` returns nothing. It is called with at least one view.
 async fn wait_for_members(
     client: &ClusterClient,
     timeout: Duration,
@@ -274,7 +274,7 @@ fn agree(kind: &str, views: &[View]) -> Result<()> {
     )
 }
 
-/// The data key under the current master key, on every node's word, that most keys lie under already.
+/// Of the data keys that every node finds under the current master key, the one that most keys use already.
 fn reusable(sealer: &str, views: &[View]) -> Option<String> {
     let current = |id: &str, view: &DataKeys| view.data.iter().any(|entry| entry.id == id && entry.current);
     let (_, first) = &views[0];
@@ -303,7 +303,7 @@ async fn move_all(client: &ClusterClient, report: &mut RewrapReport, timeout: Du
     bail!("no member can move the remaining keys: {}", reasons.join("; "))
 }
 
-/// Until one member moves no more; why it skips the rest.
+/// Moves keys through one member until it moves no more. Returns why it skipped the rest.
 async fn move_through(
     member: &ClusterClient,
     report: &mut RewrapReport,

@@ -32,8 +32,8 @@ pub(super) struct CheckArgs {
     /// Print JSON for scripts
     #[arg(long)]
     json: bool,
-    /// What the caller would show: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate, token:ID, or
-    /// jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); several for a caller that shows several
+    /// The caller's credential: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate, token:ID, or
+    /// jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
     #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = proof)]
     proofs: Vec<String>,
     /// A validator's public key (0x..). And, with --endpoint, the operator's private key (PEM file): both may be given
@@ -61,7 +61,7 @@ fn operation(text: &str) -> Result<Operation, String> {
     })
 }
 
-/// A proof of a kind that the nodes know; what stands in it they judge themselves.
+/// Checks only the kind of credential; the nodes check its value.
 fn proof(text: &str) -> Result<String, String> {
     const KINDS: [&str; 6] = ["cn", "dns", "uri", "fingerprint", "token", "jwt"];
     match text.split_once(':') {
@@ -84,7 +84,7 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
 }
 
 impl CheckArgs {
-    /// What reaches the cluster, and the validator that is asked about: a public key looks like no file.
+    /// Splits `--key` into the operator's key file and the validator's public key.
     fn keys(&self) -> Result<(AccessArgs, Option<PublicKey>), &'static str> {
         let public_key = |text: &String| text.parse::<PublicKey>().ok();
         let (validators, files): (Vec<_>, Vec<_>) = self.key.iter().partition(|text| public_key(text).is_some());

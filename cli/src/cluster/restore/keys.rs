@@ -6,7 +6,7 @@ use consigner_raft::restore::{Combined, delete_keys};
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// A disk that was written so lately has every deletion that its cluster agreed on, if most of the members' disks are there.
+/// A disk written this recently has every agreed deletion, provided that a majority of the members' disks is present.
 const FRESH_MS: u64 = 3_600_000;
 
 /// Keys that the question names.
@@ -23,7 +23,7 @@ pub(super) fn leave_out(combined: &mut Combined, deleted: &[PublicKey]) {
     combined.missing.retain(|key| !deleted.contains(key));
 }
 
-/// What must be asked before keys come back; `None`: no deletion can be missing, or there is no key.
+/// The question to confirm before keys are restored; `None`: no deletion can be missing, or there is no key.
 pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     let keys: Vec<PublicKey> = combined.state.keys().map(|sealed| sealed.public_key).collect();
     let base = combined.reports.iter().find(|report| report.base)?;

@@ -1,8 +1,8 @@
 //! `consigner cluster restore`: a new cluster of one node out of backups, survivors' disks, the archive and interchange
 //! files.
 //!
-//! Everything is read and checked before the first byte is written. The network is used for the
-//! archive's database, and to ask the old members whether they still run before anything may be signed.
+//! Everything is read and checked before the first byte is written. The network is only used to read the archive's
+//! database, and to ask whether old members still run.
 
 mod archive;
 mod flags;
@@ -135,7 +135,7 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
     Ok(reseal_for(old, new, &data_keys, keys).await.context("the keys cannot be sealed for the new cluster")?)
 }
 
-/// As the command of a running cluster does it, by the same rule.
+/// Applies the same command as `cluster resume`, so the same rule holds.
 fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
     let commands = vec![Command::Resume(floor)];
     let applied = state.apply(&CommandBatch { proposed_at_ms: now_ms(), checkpoint: None, commands });

@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
-/// Gives what root has restored to the owner of the data directory, or of the directory around it. Answers what is left
+/// Gives the files that root restored to the owner of the data directory, or of its parent. Returns what is left
 /// for the operator to do.
 pub(super) fn hand_over(dir: &Path) -> Option<String> {
     if !rustix::process::geteuid().is_root() {

@@ -34,7 +34,7 @@ pub(super) struct RestoreReport {
     pub(super) wait: Option<Wait>,
     /// Validators whose records lie in the future.
     pub(super) ahead: Vec<Ahead>,
-    /// The earliest that a resume would take now; `None` without a clock that can be believed.
+    /// The earliest epoch that a resume would accept now; `None` without a trustworthy clock.
     pub(super) earliest_epoch: Option<Epoch>,
     /// `None`: the restored cluster has no policy.
     pub(super) administrators: Option<Administrators>,

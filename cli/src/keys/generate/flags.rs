@@ -1,4 +1,4 @@
-//! The flags of `consigner keys generate`, and what they amount to.
+//! The flags of `consigner keys generate`, and their checks.
 
 use super::passphrase::{Passphrase, ReadAs};
 use crate::access::AccessArgs;
@@ -108,7 +108,7 @@ const EXAMPLES: &str = "Examples:
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 all files are written but some keys are not imported.";
 
-/// What the flags amount to.
+/// The checked flags.
 pub(super) struct Plan {
     pub(super) indexes: Range<u32>,
     pub(super) passphrase: Passphrase,

@@ -93,7 +93,7 @@ async fn import(client: &ClusterClient, keys: &[Arc<ValidatorKeys>], lines: &mut
     exit
 }
 
-/// The mnemonic is part of no type that could be printed by mistake.
+/// The mnemonic is kept out of the report's type, so that it cannot be printed by mistake.
 fn print_json(report: &GenerateReport, shown: Option<&Zeroizing<String>>) {
     let mut value = serde_json::to_value(report).unwrap_or_default();
     if let (Some(object), Some(words)) = (value.as_object_mut(), shown) {

@@ -61,7 +61,7 @@ async fn send(
     send_secrets(client, &secrets, text.as_deref(), &accept).await
 }
 
-/// Sends one batch, through elections and restarts of nodes; an answer per secret, in order.
+/// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in order.
 pub(in crate::keys) async fn send_secrets(
     client: &ClusterClient,
     secrets: &[&SecretKey],

@@ -23,7 +23,7 @@ pub(in crate::keys) struct ImportArgs {
     /// What the keys have signed elsewhere: files (EIP-3076) or a directory of them; merged before a key is enabled
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     pub(super) slashing_protection: Option<Vec<PathBuf>>,
-    /// Import these keys (comma-separated) although they were deleted here or ran on two signers; no other signer may have them
+    /// Import these keys (comma-separated) although they were deleted here or ran on two signers; nobody else has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
     #[command(flatten)]
@@ -279,8 +279,8 @@ impl VaultArgs {
             ca: self.vault_ca.clone(),
             auth: VaultAuth::Token { file: self.vault_token_file.clone() },
         };
-        let (mount, path) = (self.vault_mount.clone(), self.vault_path.trim_matches('/').to_owned());
-        Ok(Some(VaultKvConfig { access, mount, path }))
+        let path = self.vault_path.trim_matches('/').to_owned();
+        Ok(Some(VaultKvConfig { access, mount: self.vault_mount.clone(), path }))
     }
 }
 

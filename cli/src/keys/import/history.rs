@@ -37,12 +37,12 @@ impl History {
         })
     }
 
-    /// The keys that two signers had, but for those that are accepted.
+    /// The keys that ran on two signers, except the accepted ones.
     pub(super) fn doubted(&self, accepted: &[PublicKey]) -> BTreeSet<PublicKey> {
         self.two_signers.iter().filter(|key| !accepted.contains(key)).copied().collect()
     }
 
-    /// What is to be said of a file that looks like a history and is none for some.
+    /// A warning if the file names validators without any record.
     pub(super) fn doubt(&self) -> Option<String> {
         let count = self.unrecorded;
         let what = "validators that it names: their keys count as keys without a history";
@@ -76,8 +76,6 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     #[test]

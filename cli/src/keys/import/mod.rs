@@ -65,7 +65,7 @@ async fn import(
     let known: BTreeSet<PublicKey> =
         keys::list(client).await?.into_iter().map(|KeyEntry { pubkey, .. }| pubkey).collect();
     let Gathered { candidates, failures, .. } = source::gather(config).await;
-    // Before minutes of decryption. Earlier versions do not know the question, and every key gets its own answer later.
+    // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this check.
     if let Some(new) = candidates.iter().filter_map(|candidate| candidate.public_key).find(|key| !known.contains(key))
         && let Err(refusal @ CallError::Status { status: StatusCode::CONFLICT, .. }) =
             keys::objections(client, &[new], None, &[]).await

@@ -78,7 +78,7 @@ impl ImportReport {
         }
     }
 
-    /// A key that failed was reported and the others went on: done in part, also if it was the only one.
+    /// A key that failed on its own means "done in part", even if it was the only key.
     pub(in crate::keys) fn exit_code(&self) -> Exit {
         match (&self.stopped, self.imported + self.duplicate, self.error) {
             (None, _, 0) => Exit::Done,

@@ -81,7 +81,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     Ok(report.end())
 }
 
-/// Whether Web3Signer would sign with these keys, before the cluster stops to.
+/// Checks that Web3Signer would sign with these keys, before the cluster stops signing.
 async fn check(client: &ClusterClient, keys: &[PublicKey], found: &SignerRecords) -> Result<()> {
     for batch in keys.chunks(BATCH) {
         let signed = signed_here(client, batch, found.genesis_validators_root).await?;
@@ -104,7 +104,7 @@ fn is_stopped(signed: &Interchange, limit: HighWatermark) -> bool {
     })
 }
 
-/// Moves some keys; a line for each, or what is to be said of all.
+/// Moves one batch. The error is the status and message that apply to all its keys.
 async fn move_batch(
     database: &Web3SignerDb,
     client: &ClusterClient,

@@ -9,15 +9,15 @@ use consigner_rules::PublicKey;
 use serde::Serialize;
 use std::time::Duration;
 
-/// It signs where it should now.
+/// The key now signs on the target side.
 pub(super) const MOVED: &str = "moved";
-/// It did already.
+/// The key signed there already.
 pub(super) const UNCHANGED: &str = "unchanged";
-/// It would move: a dry run.
+/// The key would move, but this is a dry run.
 pub(super) const MOVES: &str = "moves";
-/// Nothing was done with it.
+/// The key was not touched.
 pub(super) const LEFT: &str = "left";
-/// It may be without a signer.
+/// The key may be without a signer.
 pub(super) const ERROR: &str = "error";
 
 /// What happened to one key.
@@ -47,7 +47,7 @@ impl MoveOutcome {
         Self { pubkey: Some(pubkey), status, message, seconds_without_signer: None }
     }
 
-    /// The line of a key that does not move; `None`: it does.
+    /// The outcome of a key that does not move; `None` if it moves.
     pub(super) fn of_verdict(pubkey: PublicKey, verdict: Verdict) -> Option<Self> {
         match verdict {
             Verdict::Moves => None,
@@ -125,13 +125,13 @@ impl MoveReport {
     }
 }
 
-/// The first item alone, which shows that the way is open; then many at a time.
+/// The first item goes alone, as a trial; the rest in full batches.
 fn batches<T>(all: &[T]) -> impl Iterator<Item = &[T]> {
     let (first, others) = all.split_at(all.len().min(1));
     first.chunks(BATCH).chain(others.chunks(BATCH))
 }
 
-/// Moves keys, a batch after the other, until some do not arrive: the others sign on where they are.
+/// Moves keys batch by batch. After a failure, the remaining keys keep signing where they are.
 pub(super) async fn move_all<T>(
     report: &mut MoveReport,
     all: &[T],

@@ -14,7 +14,7 @@ use consigner_rules::interchange::Interchange;
 use consigner_rules::{PublicKey, Root};
 use consigner_storage::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
 
-/// Between which signers keys move, and whether they do.
+/// The flags that `take-over` and `hand-back` share.
 #[derive(Debug, Args)]
 pub(super) struct SidesArgs {
     #[command(flatten)]

@@ -18,7 +18,7 @@ pub(super) struct Signers {
     here: BTreeSet<PublicKey>,
     /// The instance of the cluster.
     cluster: String,
-    /// Rows of validators that are not understood, in words.
+    /// Describes each validator row that could not be parsed.
     unreadable: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ impl Signers {
         Self { there, moves, here, cluster, unreadable: found.unreadable.clone() }
     }
 
-    /// Of a key that shall sign in the cluster.
+    /// Decides about a key that is to sign in the cluster.
     pub(super) fn to_cluster(&self, key: &PublicKey) -> Verdict {
         if let Some(why) = self.moves_elsewhere(key) {
             return Verdict::Left(why);
@@ -71,7 +71,7 @@ impl Signers {
         }
     }
 
-    /// Of a key that shall sign in Web3Signer.
+    /// Decides about a key that is to sign in Web3Signer.
     pub(super) fn to_web3signer(&self, key: &PublicKey) -> Verdict {
         if let Some(why) = self.moves_elsewhere(key) {
             return Verdict::Left(why);

@@ -50,7 +50,7 @@ signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with
 pub(in crate::keys) struct TakeOverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// Move these keys (comma-separated) although they were deleted in the cluster, which does not know what they signed since
+    /// Move these keys (comma-separated) although the cluster deleted them and does not know what they signed since
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
     #[command(flatten)]
@@ -115,7 +115,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     Ok(report.end())
 }
 
-/// The chain of both sides, and what speaks against keys: it has to be known before they are switched off.
+/// Returns the chain of both sides and the keys that the cluster would refuse, before any key is switched off.
 async fn refused(
     client: &ClusterClient,
     found: &SignerRecords,
@@ -138,7 +138,7 @@ async fn refused(
 }
 
 impl MoveReport {
-    /// Whoever points a validator client here now should know of those that are not here.
+    /// Warns of validators that stay behind, before somebody points their validator client at the cluster.
     fn warn_of_rest(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
         let named = |key: &PublicKey| moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key));
         let enabled = found.validators.iter().filter(|validator| validator.enabled).map(|one| one.public_key);
@@ -149,7 +149,7 @@ impl MoveReport {
     }
 }
 
-/// Opens the keys that move; the lines of all others.
+/// Decrypts the keys that move, and returns the outcomes of all others.
 async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
     let Gathered { candidates, failures, .. } = source::gather(config).await;
     let failed = |pubkey, origin: &str, why: &str| {

@@ -16,19 +16,19 @@ use std::time::{Duration, Instant};
 /// was told.
 const CALL_MAX: Duration = Duration::from_secs(400);
 
-/// Of a key that left Web3Signer, and that the cluster did not take.
+/// The message for a key that left Web3Signer and that the cluster refused.
 pub(super) const REFUSED: &str =
     "it is without a signer: repeat the command, or give it back with `consigner keys hand-back`";
 
-/// Of a key of which nobody knows whether the cluster took it.
+/// The message for a key whose import got no answer.
 const UNKNOWN: &str = "it is off in Web3Signer, and the cluster may have it: switch it on nowhere by hand, and repeat the \
                        command, or give it back with `consigner keys hand-back`";
 
-/// Of a key that both have.
+/// The message for a key that is enabled on both sides.
 const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the cluster took it; \
                        repeat the command now";
 
-/// From where, and to where.
+/// What a take-over needs to move a batch.
 pub(super) struct Transfer<'a> {
     pub(super) database: &'a Web3SignerDb,
     pub(super) client: &'a ClusterClient,
@@ -36,7 +36,7 @@ pub(super) struct Transfer<'a> {
     pub(super) cluster: &'a str,
     /// The chain of both.
     pub(super) root: Root,
-    /// Keys that the cluster takes whatever speaks against them.
+    /// Keys named with `--accept`.
     pub(super) accept: &'a [PublicKey],
 }
 
@@ -71,7 +71,7 @@ impl Transfer<'_> {
         lines
     }
 
-    /// Shows by the very call that is about to matter, without a key in it, that the cluster answers in time, lets this
+    /// Sends an import without keys, to prove that the cluster answers in time, lets this
     /// operator import, and signs for the same chain.
     async fn cluster_is_ready(&self) -> Result<(), String> {
         let history = Interchange::new(self.root).to_json();
@@ -109,7 +109,7 @@ impl Transfer<'_> {
         }
     }
 
-    /// One call to the cluster; an answer for each key. Fails where nobody knows what became of it.
+    /// One import call, with an answer for each key. Fails if its outcome is unknown.
     async fn attempt(&self, moving: &[&OpenedKey], history: &str, import_arrives: bool) -> Result<Vec<Answer>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
         let standing = moves::ask(self.database, self.cluster, &keys).await.map_err(|error| one_line(&error))?;
