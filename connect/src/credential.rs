@@ -38,7 +38,7 @@ impl CredentialFiles {
         let ca = self.ca.clone();
         let tls = match self.identity.clone() {
             Some((cert, key)) => client_config(&ClientTls { cert, key, ca }, ALPN_API).context(UNUSABLE)?,
-            None => anonymous_client(Some(&ca)).context(UNUSABLE)?.context(UNUSABLE)?,
+            None => anonymous_client(Some(&ca)).context(UNUSABLE)?,
         };
         let bearer = self.token.as_deref().map(|path| bearer(&(self.read_token)(path)?)).transpose();
         Ok(Credential { tls, bearer: bearer.context("--keymanager-token-file")? })

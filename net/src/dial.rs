@@ -11,7 +11,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::tls::newest::{ServerProof, noting_the_server};
+use crate::tls::capture;
+use crate::tls::outgoing::{SERVER_PROOF, ServerProof};
 
 /// Tries every address that `host_port` resolves to, in turn.
 pub(crate) async fn tcp(host_port: &str) -> io::Result<TcpStream> {
@@ -27,7 +28,7 @@ pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
     server_name: ServerName<'static>,
     config: Arc<ClientConfig>,
 ) -> io::Result<(TlsStream<I>, Option<ServerProof>)> {
-    let (connected, proof) = noting_the_server(TlsConnector::from(config).connect(server_name, stream)).await;
+    let (connected, proof) = capture::during(&SERVER_PROOF, TlsConnector::from(config).connect(server_name, stream)).await;
     Ok((connected?, proof))
 }
 

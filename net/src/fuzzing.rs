@@ -10,7 +10,7 @@ use consigner_base::pem;
 use rustls::crypto::aws_lc_rs;
 use rustls_pki_types::UnixTime;
 
-use crate::oauth::{Expected, Keys};
+use crate::oauth::{KeySet, Keys, OAuth, REFRESH_MAX};
 use crate::peer::{PeerCertificate, describe};
 use crate::tls::StaleCrl;
 use crate::tls::known_clients::KnownClients;
@@ -61,14 +61,14 @@ pub fn proxy(bytes: &[u8]) -> bool {
 /// A fixed key set and what is expected of tokens.
 pub struct Jwt {
     keys: Keys,
-    expected: Expected,
+    expected: OAuth,
 }
 
 impl Jwt {
     /// The issuer `https://idp`, the audience `consigner`. `None`: not a key set.
     pub fn new(key_set: &[u8]) -> Option<Self> {
         let expected =
-            Expected { issuer: "https://idp".to_owned(), audiences: vec!["consigner".to_owned()], leeway: 60 };
+            OAuth { issuer: "https://idp".to_owned(), audiences: vec!["consigner".to_owned()], keys: KeySet::File("fuzz.json".into()), leeway: Duration::from_secs(60), refresh: REFRESH_MAX };
         Some(Self { keys: Keys::parse(key_set).ok()?, expected })
     }
 

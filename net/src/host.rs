@@ -6,15 +6,11 @@
 
 use std::net::IpAddr;
 
-/// Which hosts a request may name.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HostAllowlist(Allowed);
+use crate::error::Invalid;
 
+/// Which hosts a request may name; `None` is any.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Allowed {
-    Any,
-    Hosts(Vec<Host>),
-}
+pub struct HostAllowlist(Option<Vec<Host>>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Host {
@@ -22,21 +18,10 @@ enum Host {
     Name(String),
 }
 
-/// Why an allowlist makes no sense.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum HostAllowlistError {
-    /// `*`, `all` and `none` stand alone.
-    #[error("\"{0}\" in a host allowlist must be its only entry")]
-    NotAlone(String),
-    /// An entry that could match no Host header.
-    #[error("\"{0}\" in a host allowlist is not a host name or address (no port, no scheme)")]
-    NotAHost(String),
-}
-
 /// Allows nothing.
 impl Default for HostAllowlist {
     fn default() -> Self {
-        Self(Allowed::Hosts(Vec::new()))
+        Self(Some(Vec::new()))
     }
 }
 
@@ -45,18 +30,20 @@ impl HostAllowlist {
     ///
     /// # Errors
     /// A wildcard beside other entries, or an entry that could never match.
-    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, HostAllowlistError> {
+    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let mut hosts = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
+            let invalid = |why| Invalid(format!("\"{entry}\" in a host allowlist {why}"));
+            let not_a_host = || invalid("is not a host name or address (no port, no scheme)");
             let word = entry.to_ascii_lowercase();
             match word.as_str() {
-                "*" | "all" | "none" if entries.len() > 1 => return Err(HostAllowlistError::NotAlone(entry.into())),
-                "*" | "all" => return Ok(Self(Allowed::Any)),
+                "*" | "all" | "none" if entries.len() > 1 => return Err(invalid("must be its only entry")),
+                "*" | "all" => return Ok(Self(None)),
                 "none" => {}
-                _ => hosts.push(Host::parse(entry).ok_or_else(|| HostAllowlistError::NotAHost(entry.into()))?),
+                _ => hosts.push(Host::parse(entry).ok_or_else(not_a_host)?),
             }
         }
-        Ok(Self(Allowed::Hosts(hosts)))
+        Ok(Self(Some(hosts)))
     }
 
     /// Whether a request with this `Host` header or `:authority` may pass. An empty host never does, not even under
@@ -64,8 +51,8 @@ impl HostAllowlist {
     pub fn allows(&self, host_header_or_authority: &str) -> bool {
         let Some(host) = without_port(host_header_or_authority.trim()) else { return false };
         match &self.0 {
-            Allowed::Any => !host.is_empty(),
-            Allowed::Hosts(hosts) => Host::parse(host).is_some_and(|host| hosts.contains(&host)),
+            None => !host.is_empty(),
+            Some(hosts) => Host::parse(host).is_some_and(|host| hosts.contains(&host)),
         }
     }
 }

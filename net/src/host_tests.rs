@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::{HostAllowlist, HostAllowlistError};
+use super::{HostAllowlist, Invalid};
 
 fn list(entries: &[&str]) -> HostAllowlist {
     HostAllowlist::parse(entries).unwrap()
@@ -70,12 +70,12 @@ fn wildcards_stand_alone() {
         assert!(!list(&[wildcard]).allows(":9000"));
         assert_eq!(
             HostAllowlist::parse(&["localhost", wildcard]),
-            Err(HostAllowlistError::NotAlone(wildcard.to_owned()))
+            Err(invalid(wildcard, "must be its only entry"))
         );
     }
     assert!(!list(&["none"]).allows("localhost"));
     assert!(!list(&[]).allows("localhost"));
-    assert_eq!(HostAllowlist::parse(&["none", "a"]), Err(HostAllowlistError::NotAlone("none".to_owned())));
+    assert_eq!(HostAllowlist::parse(&["none", "a"]), Err(invalid("none", "must be its only entry")));
 }
 
 #[test]
@@ -83,8 +83,12 @@ fn an_entry_that_could_never_match_is_refused() {
     for entry in ["localhost:9000", "https://localhost", "", "a b", "*.example.org", "[::1]:9000"] {
         assert_eq!(
             HostAllowlist::parse(&[entry]),
-            Err(HostAllowlistError::NotAHost(entry.to_owned())),
+            Err(invalid(entry, "is not a host name or address (no port, no scheme)")),
             "{entry:?} should be refused"
         );
     }
+}
+
+fn invalid(entry: &str, why: &str) -> Invalid {
+    Invalid(format!("\"{entry}\" in a host allowlist {why}"))
 }

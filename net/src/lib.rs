@@ -19,6 +19,8 @@
 pub mod channel;
 pub mod client;
 mod dial;
+mod error;
+mod file_watch;
 pub mod door;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -35,9 +37,10 @@ pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use door::{
     AddressRules, Admit, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HttpService,
-    IpAllowlist, IpAllowlistError, OnRefusal, Refusal, RefusalKind,
+    IpAllowlist, OnRefusal, Refusal, RefusalKind,
 };
-pub use host::{HostAllowlist, HostAllowlistError};
+pub use error::Invalid;
+pub use host::HostAllowlist;
 pub use peer::{Peer, PeerCertificate};
 pub use throttle::LogThrottle;
 pub use tls::{ClientTls, ReloadableClientTls, ReloadableTls, ServerTls, TlsError, TlsReload, TlsWatcher};

@@ -14,6 +14,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::AttributeTypeAndValue;
 
+use crate::error::Invalid;
+
 /// The caller of a request. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
@@ -55,20 +57,6 @@ pub struct PeerCertificate {
     pub from_admin_ca: bool,
 }
 
-/// Why a certificate that webpki accepted names nobody.
-#[derive(Debug, thiserror::Error)]
-pub enum PeerCertificateError {
-    /// Not X.509, or an extension is malformed.
-    #[error("malformed certificate: {0}")]
-    Malformed(String),
-    /// Two common names: which one would be the caller?
-    #[error("more than one common name")]
-    SeveralCommonNames,
-    /// A control character in a name could forge log lines and records.
-    #[error("control character in a name")]
-    ControlCharacter,
-}
-
 impl PeerCertificate {
     /// The name for logs, records and memberships: the common name, else the SHA-256 fingerprint.
     pub fn name(&self) -> String {
@@ -80,7 +68,7 @@ impl PeerCertificate {
     ///
     /// # Errors
     /// A certificate whose names are malformed or ambiguous; such a caller is turned away.
-    pub fn parse(leaf: &CertificateDer<'_>) -> Result<Self, PeerCertificateError> {
+    pub fn parse(leaf: &CertificateDer<'_>) -> Result<Self, Invalid> {
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| malformed(&why))?;
         let (dns_names, uris) = alternative_names(&parsed)?;
         let certificate = Self {
@@ -92,8 +80,9 @@ impl PeerCertificate {
             from_admin_ca: false,
         };
         let mut names = certificate.common_name.iter().chain(&certificate.dns_names).chain(&certificate.uris);
+        // A control character could forge log lines and records.
         if names.any(|name| name.contains(char::is_control)) {
-            return Err(PeerCertificateError::ControlCharacter);
+            return Err(Invalid("control character in a name".to_owned()));
         }
         Ok(certificate)
     }
@@ -112,17 +101,17 @@ fn fingerprint(leaf: &CertificateDer<'_>) -> [u8; 32] {
     Sha256::digest(leaf).into()
 }
 
-pub(crate) fn common_name(parsed: &X509Certificate<'_>) -> Result<Option<String>, PeerCertificateError> {
+pub(crate) fn common_name(parsed: &X509Certificate<'_>) -> Result<Option<String>, Invalid> {
     let mut names = parsed.subject().iter_common_name();
     let first = names.next();
     if names.next().is_some() {
-        return Err(PeerCertificateError::SeveralCommonNames);
+        return Err(Invalid("more than one common name".to_owned()));
     }
     first.map(text_of).transpose()
 }
 
 /// Older CAs, and Windows, write names beyond plain letters as Latin-1 or UTF-16.
-fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, PeerCertificateError> {
+fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
     let bytes = name.as_slice();
     match (name.attr_value().tag(), bytes.as_chunks::<2>()) {
         (Tag::TeletexString, _) => Ok(bytes.iter().copied().map(char::from).collect()),
@@ -134,7 +123,7 @@ fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, PeerCertificateEr
     }
 }
 
-fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<String>), PeerCertificateError> {
+fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<String>), Invalid> {
     let (mut dns_names, mut uris) = (Vec::new(), Vec::new());
     let Some(extension) = parsed.subject_alternative_name().map_err(|why| malformed(&why))? else {
         return Ok((dns_names, uris));
@@ -150,6 +139,6 @@ fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<S
     Ok((dns_names, uris))
 }
 
-fn malformed(why: &dyn std::fmt::Display) -> PeerCertificateError {
-    PeerCertificateError::Malformed(why.to_string())
+fn malformed(why: &dyn std::fmt::Display) -> Invalid {
+    Invalid(format!("malformed certificate: {why}"))
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consigner_base::pem::PemError;
-use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientAuth, ClientTrust, DoorTls, client_config};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientAuth, ClientTrust, DoorTls, TlsSettings as _, client_config};
 use consigner_net::{ClientTls, HttpsClient, Peer, PeerChannel, ReloadableTls, TlsError};
 use http::{Method, Request, Response};
 use http_body_util::Full;
@@ -50,7 +50,7 @@ impl Cas {
 }
 
 fn load(tls: DoorTls) -> Arc<ReloadableTls> {
-    ReloadableTls::load_door(tls, ALPN_API).unwrap()
+    ReloadableTls::load(tls, ALPN_API).unwrap()
 }
 
 /// Says whether the caller is an administrator.
@@ -126,8 +126,8 @@ async fn known_clients_and_an_admin_ca_go_together() {
     let crls = vec![cas.admins.crl("crl.pem", &List::of(&[7]))];
     let tls = DoorTls { trust: ClientTrust::KnownClients(known_clients), crls, ..cas.tls() };
     assert!(matches!(
-        ReloadableTls::load_door(DoorTls { admin_ca: None, ..tls.clone() }, ALPN_API),
-        Err(TlsError::CrlWithoutCa)
+        ReloadableTls::load(DoorTls { admin_ca: None, ..tls.clone() }, ALPN_API),
+        Err(TlsError::Unusable(why)) if why.contains("but no client CA")
     ));
     let door = open_with(config("pins-and-admins", Some(load(tls))), who).await;
     let enter = async |identity: &Identity| {
@@ -224,6 +224,6 @@ fn the_bundle_is_checked_watched_and_its_ends_are_known() {
     let error = loaded.reload().unwrap_err();
     assert!(matches!(&error, TlsError::Pem(PemError::Missing { path, .. }) if *path == cas.admins.ca_file), "{error}");
     let leaf = cas.clients.issue("leaf").cert;
-    let error = ReloadableTls::load_door(DoorTls { admin_ca: Some(leaf), ..tls }, ALPN_API).unwrap_err();
-    assert!(matches!(error, TlsError::NotACa { .. }), "{error}");
+    let error = ReloadableTls::load(DoorTls { admin_ca: Some(leaf), ..tls }, ALPN_API).unwrap_err();
+    assert!(error.to_string().contains("is not a CA certificate"), "{error}");
 }

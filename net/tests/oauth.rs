@@ -315,7 +315,7 @@ fn a_file_that_cannot_be_used_is_named_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys.json");
     let error = TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err();
-    assert!(matches!(error, OAuthError::Read { .. }) && error.to_string().contains("keys.json"), "{error}");
+    assert!(matches!(error, OAuthError::Read(..)) && error.to_string().contains("keys.json"), "{error}");
     for (text, words) in [("{".to_owned(), "not JSON"), ("x".repeat(300_000), "larger than 256 KiB")] {
         std::fs::write(&file, text).unwrap();
         let error =

@@ -7,7 +7,6 @@ mod support;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use consigner_net::peer::PeerCertificateError;
 use consigner_net::{Peer, PeerCertificate};
 use rcgen::{CertificateParams, DistinguishedName, DnType};
 use rustls_pki_types::CertificateDer;
@@ -50,13 +49,13 @@ fn without_a_common_name_the_fingerprint_is_the_name() {
 #[test]
 fn names_that_could_deceive_are_refused() {
     let forged = leaf(|params| params.distinguished_name.push(DnType::CommonName, "a\nWARN b"));
-    assert!(matches!(PeerCertificate::parse(&forged), Err(PeerCertificateError::ControlCharacter)));
+    assert!(PeerCertificate::parse(&forged).unwrap_err().to_string().starts_with("control character"));
     let two = leaf(|params| {
         params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "node2");
     });
-    assert!(matches!(PeerCertificate::parse(&two), Err(PeerCertificateError::SeveralCommonNames)));
+    assert!(PeerCertificate::parse(&two).unwrap_err().to_string().starts_with("more than one common name"));
     let malformed = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
-    assert!(matches!(PeerCertificate::parse(&malformed), Err(PeerCertificateError::Malformed(_))));
+    assert!(PeerCertificate::parse(&malformed).unwrap_err().to_string().starts_with("malformed certificate"));
 }
 
 #[test]

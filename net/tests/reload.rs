@@ -41,7 +41,7 @@ struct Watching {
 
 fn watch(handles: Vec<(&str, TlsHandle)>) -> Watching {
     metrics();
-    let watcher = TlsWatcher::new(handles.into_iter().map(|(door, handle)| (door.to_owned(), handle)).collect());
+    let watcher = TlsWatcher::new(handles.into_iter().map(|(door, handle)| (door.to_owned(), handle)).collect(), |_| {});
     let stop = CancellationToken::new();
     tokio::spawn(watcher.clone().run(stop.clone()));
     Watching { watcher, _stop: stop.drop_guard() }
@@ -172,7 +172,7 @@ async fn a_revoked_client_is_out_by_itself() {
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[]));
     let settings = DoorTls { crls: vec![crl], ..pki.server_files().into() };
-    let tls = ReloadableTls::load_door(settings, ALPN_PEER).unwrap();
+    let tls = ReloadableTls::load(settings, ALPN_PEER).unwrap();
     let door = open(config("self-revoking", Some(tls.clone()))).await;
     let _watching = watch(vec![("self-revoking", tls.into())]);
     let Identity { cert, key } = pki.issue_numbered("mallory", 7);
@@ -202,11 +202,11 @@ async fn a_mounted_secret_that_swaps_a_link_is_noticed() {
     let data = root.join("data");
     let files = ServerTls { cert: data.join("tls.crt"), key: data.join("tls.key"), client_ca };
     let tls = ReloadableTls::load(files, ALPN_API).unwrap();
-    let before = tls.not_after_unix();
+    let before = tls.certificate().not_after_unix;
     let _watching = watch(vec![("mounted", tls.clone().into())]);
     std::os::unix::fs::symlink("v2", root.join("data.new")).unwrap();
     std::fs::rename(root.join("data.new"), root.join("data")).unwrap();
-    until("the second version", || tls.not_after_unix() < before).await;
+    until("the second version", || tls.certificate().not_after_unix < before).await;
     let expiry = "consigner_tls_certificate_expiry_seconds{door=\"mounted\",what=\"certificate\"} 10413792000";
     until("the new end in the metric", || has_metric(expiry)).await;
 }
@@ -262,7 +262,7 @@ async fn the_ends_of_everything_are_metrics_and_log_lines() {
     let identity = pki.issue_with("short", |params| params.not_after = day);
     let crl = pki.crl("crl.pem", &List::of(&[]).until(2021));
     let files = ServerTls { cert: identity.cert, key: identity.key, client_ca: pki.ca_file.clone() };
-    let tls = ReloadableTls::load_door(DoorTls { crls: vec![crl], ..files.into() }, ALPN_API).unwrap();
+    let tls = ReloadableTls::load(DoorTls { crls: vec![crl], ..files.into() }, ALPN_API).unwrap();
     logs::capture();
     let _watching = watch(vec![("ends", tls.into())]);
     let value = |what: &str, unix: i64| {

@@ -28,7 +28,7 @@ fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> DoorTls {
 }
 
 fn load(tls: DoorTls) -> Result<Arc<ReloadableTls>, TlsError> {
-    ReloadableTls::load_door(tls, ALPN_API)
+    ReloadableTls::load(tls, ALPN_API)
 }
 
 async fn get(client: &HttpsClient, door: &Open) -> Result<StatusCode, consigner_net::ClientError> {
@@ -109,7 +109,7 @@ async fn an_expired_list_still_refuses_whom_it_names_or_everybody_as_chosen() {
     visit(door.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
     visit(door.addr, pki.raw_client(Some(&good), &[&TLS13])).await.expect("tolerated");
     let error = load(DoorTls { stale_crl: StaleCrl::Refuse, ..tls }).unwrap_err();
-    assert!(matches!(error, TlsError::CrlExpired { .. }), "{error}");
+    assert!(error.is_about_time() && error.to_string().contains("the revocation list of"), "{error}");
 }
 
 #[test]
@@ -212,7 +212,7 @@ async fn a_reload_cuts_the_connections_of_a_ca_that_left_also_over_http2() {
 fn outgoing(pki: &Pki, crls: Vec<PathBuf>) -> Arc<ReloadableClientTls> {
     let Identity { cert, key } = pki.issue("client");
     let tls = OutgoingTls { crls, ..ClientTls { cert, key, ca: pki.ca_file.clone() }.into() };
-    ReloadableClientTls::load_outgoing(tls, ALPN_PEER).unwrap()
+    ReloadableClientTls::load(tls, ALPN_PEER).unwrap()
 }
 
 #[tokio::test]

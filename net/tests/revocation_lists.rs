@@ -28,7 +28,7 @@ fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> DoorTls {
 }
 
 async fn open(tls: DoorTls) -> Open {
-    let tls = ReloadableTls::load_door(tls, ALPN_API).unwrap();
+    let tls = ReloadableTls::load(tls, ALPN_API).unwrap();
     open_with(config("lists", Some(tls)), for_admins).await
 }
 
@@ -142,7 +142,7 @@ async fn no_list_is_passed_over_because_of_how_it_was_saved() {
 
     let der = CertificateRevocationListDer::from_pem_slice(newer.as_bytes()).unwrap();
     std::fs::write(&file, [older.as_bytes(), &der].concat()).unwrap();
-    let error = ReloadableTls::load_door(door_tls(&pki, vec![file]), ALPN_API).unwrap_err().to_string();
+    let error = ReloadableTls::load(door_tls(&pki, vec![file]), ALPN_API).unwrap_err().to_string();
     assert!(error.contains("is DER, not PEM"), "{error}");
 }
 
@@ -160,7 +160,7 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
         let admin_door = open(DoorTls { trust, admin_ca: Some(old.ca_file.clone()), ..tls }).await;
         let Identity { cert, key } = old.issue("outgoing");
         let outgoing = OutgoingTls { crls, ..ClientTls { cert, key, ca: old.ca_file.clone() }.into() };
-        let outgoing = ReloadableClientTls::load_outgoing(outgoing, ALPN_PEER).unwrap();
+        let outgoing = ReloadableClientTls::load(outgoing, ALPN_PEER).unwrap();
         for (pki, serial, is_good) in [(&old, 1, false), (&old, 2, true), (&new, 1, true), (&new, 2, false)] {
             let identity = pki.issue_numbered("numbered", serial);
             assert_eq!(enter(&door, &old, &identity).await, is_good.then_some(StatusCode::FORBIDDEN), "{serial}");
@@ -213,7 +213,7 @@ async fn a_list_of_a_key_that_left_the_bundle_does_no_harm_beside_a_sound_one() 
     let text = format!("-----BEGIN X509 CRL-----\n{}\n-----END X509 CRL-----\n", STANDARD.encode(der));
     std::fs::write(&damaged, text).unwrap();
     for crls in [vec![stale], vec![sound, damaged]] {
-        let error = ReloadableTls::load_door(door_tls(&pki, crls), ALPN_API).unwrap_err().to_string();
+        let error = ReloadableTls::load(door_tls(&pki, crls), ALPN_API).unwrap_err().to_string();
         assert!(error.contains("the signature is not that of CN=test ca"), "{error}");
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consigner_base::pem::PemError;
-use consigner_net::tls::{ALPN_API, ClientAuth, server_config};
+use consigner_net::tls::{ALPN_API, ClientAuth};
 use consigner_net::{ClientError, HttpsClient, ReloadableTls, ServerTls, TlsError};
 use http::Method;
 use rustls::version::{TLS12, TLS13};
@@ -56,7 +56,7 @@ async fn a_session_is_never_resumed() {
 
 /// The same files with rustls' defaults, which do resume.
 async fn visit_a_server_that_resumes(pki: &Pki, client: Arc<ClientConfig>) -> Option<HandshakeKind> {
-    let mut server = (*server_config(&pki.server_files(), ALPN_API).unwrap()).clone();
+    let mut server = (*pki.server().unwrap().current()).clone();
     server.session_storage = rustls::server::ServerSessionMemoryCache::new(10);
     server.send_tls13_tickets = 2;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -211,7 +211,7 @@ fn bad_files_are_named_with_the_reason() {
     let with = |change: &dyn Fn(&mut ServerTls)| {
         let mut files = good.clone();
         change(&mut files);
-        consigner_base::error::one_line(&server_config(&files, ALPN_API).expect_err("should be refused"))
+        consigner_net::with_causes(&ReloadableTls::load(files, ALPN_API).expect_err("should be refused"))
     };
     for (error, words) in [
         (with(&|f| f.cert = missing.clone()), "cannot read "),
@@ -244,7 +244,7 @@ fn bad_files_are_named_with_the_reason() {
 #[tokio::test]
 async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_refused() {
     let (pki, foreign) = (Pki::new(), Pki::named("foreign ca"));
-    let tls = ReloadableTls::load_for(pki.server_files(), ClientAuth::Optional, ALPN_API).unwrap();
+    let tls = ReloadableTls::load(consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() }, ALPN_API).unwrap();
     let door = open(config("optional", Some(tls.clone()))).await;
     for reloaded in [false, true] {
         if reloaded {

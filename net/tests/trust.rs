@@ -42,7 +42,7 @@ fn write(pki: &Pki, name: &str, text: &str) -> PathBuf {
 fn load(pki: &Pki, change: impl FnOnce(&mut DoorTls)) -> Result<Arc<ReloadableTls>, TlsError> {
     let mut tls = DoorTls::from(pki.server_files());
     change(&mut tls);
-    ReloadableTls::load_door(tls, ALPN_API)
+    ReloadableTls::load(tls, ALPN_API)
 }
 
 /// As `openssl req -x509` makes them: a CA of its own.
@@ -261,7 +261,7 @@ fn a_bad_line_is_named_with_its_number() {
     let path = write(&pki, "good.txt", &format!("a {digits}\n"));
     let crl = pki.crl("crl.pem", &List::of(&[]));
     let error = load(&pki, |tls| (tls.trust, tls.crls) = (ClientTrust::KnownClients(path), vec![crl])).unwrap_err();
-    assert!(matches!(error, TlsError::CrlWithoutCa), "{error}");
+    assert!(error.to_string().contains("but no client CA"), "{error}");
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ use tokio_util::either::Either;
 use super::ChannelError;
 use crate::dial;
 use crate::peer::PeerCertificate;
-use crate::tls::newest::ServerProof;
+use crate::tls::outgoing::ServerProof;
 
 /// The kernel repeats a lost SYN after 1 s. A fresh attempt before that finds a healed network sooner, and 500 ms is
 /// two round trips between continents.

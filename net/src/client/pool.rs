@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::ClientError;
 use super::url::Target;
 use crate::dial;
-use crate::tls::newest::ServerProof;
+use crate::tls::outgoing::ServerProof;
 
 pub(super) type Sender = http1::SendRequest<Full<Bytes>>;
 

@@ -3,14 +3,16 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::ClientError;
 use crate::tls::TlsError;
+
+/// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a door's whole head may have 64 KiB.
+pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// Why a token is not believed. Neither text holds any of the token, so both may be logged and sent back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     /// Longer than any token should be.
-    #[error("the token is longer than {} bytes", super::TOKEN_BYTES_MAX)]
+    #[error("the token is longer than {} bytes", TOKEN_BYTES_MAX)]
     TooLong,
     /// Not three parts of base64url with two JSON objects, or a name twice.
     #[error("not a JWT: {0}")]
@@ -96,38 +98,12 @@ pub enum OAuthError {
         reason: String,
     },
     /// The file with the key set cannot be read.
-    #[error("cannot read {}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    #[error("cannot read {}", .0.display())]
+    Read(PathBuf, #[source] io::Error),
     /// The CA bundle for the URL, or the system's own.
     #[error("cannot verify the issuer's server")]
-    Tls(#[source] Box<TlsError>),
-    /// The machine has no roots of trust, and no bundle is configured.
-    #[error("the system has no usable CA certificate: name a bundle (oauth.ca)")]
-    NoSystemRoots,
-    /// No answer from the URL.
-    #[error("the key set was not fetched")]
-    Fetch(#[source] Box<ClientError>),
-    /// An answer other than 200. Redirects are not followed.
-    #[error("the issuer's server answered {status} instead of a key set")]
-    Status {
-        /// The status.
-        status: u16,
-    },
+    Tls(#[from] TlsError),
     /// Not a key set.
-    #[error("not a JWK set: {reason}")]
-    KeySet {
-        /// What is wrong with it.
-        reason: String,
-    },
-}
-
-impl From<TlsError> for OAuthError {
-    fn from(error: TlsError) -> Self {
-        Self::Tls(Box::new(error))
-    }
+    #[error("not a JWK set: {0}")]
+    KeySet(String),
 }

@@ -9,9 +9,10 @@ use aws_lc_rs::signature::{
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::Value;
 
-use super::json::{self, Json, Object};
-use super::{JwtError, OAuthError};
+use super::json::{self, Object};
+use super::error::{JwtError, OAuthError};
 
 /// Keys of one set: an issuer has two or three at a time. A token without a key id costs one verification each.
 const KEYS_MAX: usize = 64;
@@ -59,15 +60,15 @@ struct Key {
 impl Keys {
     /// Reads a set. One without a usable key is a set: its issuer signs nothing at present.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, OAuthError> {
-        let refuse = |reason: &str| OAuthError::KeySet { reason: reason.to_owned() };
+        let refuse = |reason: &str| OAuthError::KeySet(reason.to_owned());
         let set = json::object(bytes).map_err(refuse)?;
-        let Some(Json::List(all)) = set.get("keys") else { return Err(refuse("no list of keys")) };
+        let Some(Value::Array(all)) = set.get("keys") else { return Err(refuse("no list of keys")) };
         if all.len() > KEYS_MAX {
             return Err(refuse(&format!("more than {KEYS_MAX} keys")));
         }
         let mut keys = Vec::new();
         for key in all {
-            let Json::Object(key) = key else { return Err(refuse("a key that is not an object")) };
+            let Value::Object(key) = key else { return Err(refuse("a key that is not an object")) };
             if key.contains_key("d") {
                 return Err(refuse("a private key: whoever reads the set can make tokens"));
             }
@@ -90,11 +91,10 @@ impl Keys {
         signature: &[u8],
     ) -> Result<(), JwtError> {
         let is_meant = |key: &&Key| key.algorithm == algorithm && (id.is_none() || key.id.as_deref() == id);
-        let mut meant = self.keys.iter().filter(is_meant).peekable();
-        if meant.peek().is_none() {
+        let candidates: Vec<&Key> = self.keys.iter().filter(is_meant).collect();
+        if candidates.is_empty() {
             return Err(JwtError::UnknownKey);
         }
-        let candidates: Vec<&Key> = meant.collect();
         if id.is_none() && candidates.len() > 1 {
             return Err(JwtError::AmbiguousKey);
         }
@@ -106,12 +106,12 @@ impl Keys {
 impl Key {
     /// `None` for a key that signs no tokens, or not in a way that is verified here.
     fn parse(key: &Object) -> Option<Self> {
-        let text = |name: &str| key.get(name).and_then(Json::text);
+        let text = |name: &str| key.get(name).and_then(Value::as_str);
         // A value of another type is not "absent".
-        let is_absent_or = |name: &str, good: &dyn Fn(&Json) -> bool| key.get(name).is_none_or(good);
-        let verifies = |operation: &Json| operation.text() == Some("verify");
-        let is_verify = |operations: &Json| matches!(operations, Json::List(all) if all.iter().any(verifies));
-        if !is_absent_or("use", &|usage| usage.text() == Some("sig")) || !is_absent_or("key_ops", &is_verify) {
+        let is_absent_or = |name: &str, good: &dyn Fn(&Value) -> bool| key.get(name).is_none_or(good);
+        let verifies = |operation: &Value| operation.as_str() == Some("verify");
+        let is_verify = |operations: &Value| matches!(operations, Value::Array(all) if all.iter().any(verifies));
+        if !is_absent_or("use", &|usage| usage.as_str() == Some("sig")) || !is_absent_or("key_ops", &is_verify) {
             return None;
         }
         let (algorithm, public) = match (text("kty")?, text("crv")) {
@@ -120,10 +120,10 @@ impl Key {
             ("OKP", Some("Ed25519")) => (Algorithm::EdDsa, ed25519(text("x")?)?),
             _other => return None,
         };
-        if !is_absent_or("alg", &|named| named.text().and_then(Algorithm::named) == Some(algorithm)) {
+        if !is_absent_or("alg", &|named| named.as_str().and_then(Algorithm::named) == Some(algorithm)) {
             return None;
         }
-        if !is_absent_or("kid", &|id| id.text().is_some()) {
+        if !is_absent_or("kid", &|id| id.as_str().is_some()) {
             return None;
         }
         Some(Self { id: text("kid").map(str::to_owned), algorithm, public })
@@ -131,7 +131,8 @@ impl Key {
 }
 
 fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
-    let (modulus, exponent) = (number(modulus)?, number(exponent)?);
+    let modulus = number(modulus)?;
+let exponent = number(exponent)?;
     if !RSA_MODULUS_BYTES.contains(&modulus.len()) || exponent.len() > RSA_EXPONENT_BYTES_MAX {
         return None;
     }
@@ -141,7 +142,8 @@ fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
 
 fn p256(x: &str, y: &str) -> Option<ParsedPublicKey> {
     const UNCOMPRESSED: u8 = 4;
-    let (x, y): ([u8; 32], [u8; 32]) = (bytes(x)?.try_into().ok()?, bytes(y)?.try_into().ok()?);
+    let x: [u8; 32] = bytes(x)?.try_into().ok()?;
+let y: [u8; 32] = bytes(y)?.try_into().ok()?;
     let point = [&[UNCOMPRESSED][..], &x, &y].concat();
     ParsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).ok()
 }

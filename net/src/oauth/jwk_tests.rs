@@ -77,7 +77,7 @@ fn what_is_no_set_is_refused() {
         (format!(r#"{{"keys":[{}]}}"#, ED_KEY.replacen('{', r#"{"d":"AA","#, 1)), "a private key"),
         (format!(r#"{{"keys":[{many}]}}"#), "more than 64 keys"),
     ] {
-        let Err(OAuthError::KeySet { reason }) = Keys::parse(text.as_bytes()) else { panic!("{text}") };
+        let Err(OAuthError::KeySet(reason)) = Keys::parse(text.as_bytes()) else { panic!("{text}") };
         assert!(reason.contains(words), "{words:?} is missing in {reason:?}");
     }
     assert_eq!(set(&[]).len(), 0);

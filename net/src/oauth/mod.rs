@@ -20,12 +20,12 @@ mod settings;
 mod token;
 mod verifier;
 
-pub use error::{JwtError, OAuthError};
+pub use error::{JwtError, OAuthError, TOKEN_BYTES_MAX};
 pub use settings::{KeySet, LEEWAY_MAX, OAuth, REFRESH_MAX, REFRESH_MIN};
-pub use token::{Claims, TOKEN_BYTES_MAX};
+pub use token::Claims;
 pub use verifier::{KEYS_AGE_MAX, OAuthStatus, TokenVerifier};
 
 #[cfg(feature = "fuzzing")]
 pub(crate) use jwk::Keys;
 #[cfg(feature = "fuzzing")]
-pub(crate) use token::{Expected, claims, verify};
+pub(crate) use token::{claims, verify};

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::Value;
 
-use super::JwtError;
-use super::json::{self, Json, Object};
+use super::error::{JwtError, TOKEN_BYTES_MAX};
+use super::settings::OAuth;
+use super::json::{self, Object};
 use super::jwk::{Algorithm, Keys};
 
-/// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a door's whole head may have 64 KiB.
-pub const TOKEN_BYTES_MAX: usize = 16 << 10;
-
 /// Dates end with the year 9999; whatever is later is an overflow somewhere.
-const NUMERIC_DATE_MAX: i64 = 253_402_300_799;
+const NUMERIC_DATE_MAX: f64 = 253_402_300_799.0;
 
 /// `sub` and its stand-ins end up in records and log lines.
 const SUBJECT_BYTES_MAX: usize = 512;
@@ -32,22 +31,8 @@ pub struct Claims {
     pub values: BTreeMap<String, Vec<String>>,
 }
 
-/// What must be in a token.
-pub(crate) struct Expected {
-    pub(crate) issuer: String,
-    pub(crate) audiences: Vec<String>,
-    /// In seconds.
-    pub(crate) leeway: i64,
-}
-
-/// The parts of a token that lead to its key.
-struct Header {
-    algorithm: Algorithm,
-    key_id: Option<String>,
-}
-
 /// Verifies a token at this time, in seconds since 1970.
-pub(crate) fn verify(token: &str, keys: &Keys, expected: &Expected, now: i64) -> Result<Claims, JwtError> {
+pub(crate) fn verify(token: &str, keys: &Keys, expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err(JwtError::TooLong);
     }
@@ -56,7 +41,7 @@ pub(crate) fn verify(token: &str, keys: &Keys, expected: &Expected, now: i64) ->
     else {
         return Err(JwtError::Malformed("it does not have three parts"));
     };
-    let Header { algorithm, key_id } = Header::parse(&decode(header)?)?;
+    let (algorithm, key_id) = read_header(&decode(header)?)?;
     let signature = decode(signature)?;
     let message = &token.as_bytes()[..header.len() + 1 + payload.len()];
     keys.verify(algorithm, key_id.as_deref(), message, &signature)?;
@@ -64,10 +49,10 @@ pub(crate) fn verify(token: &str, keys: &Keys, expected: &Expected, now: i64) ->
     claims(&decode(payload)?, expected, now)
 }
 
-impl Header {
-    fn parse(bytes: &[u8]) -> Result<Self, JwtError> {
+/// The algorithm and the key id.
+fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
         let header = json::object(bytes).map_err(JwtError::Malformed)?;
-        let algorithm = header.get("alg").and_then(Json::text).ok_or(JwtError::Malformed("no algorithm"))?;
+        let algorithm = header.get("alg").and_then(Value::as_str).ok_or(JwtError::Malformed("no algorithm"))?;
         let algorithm = Algorithm::named(algorithm).ok_or(JwtError::Algorithm)?;
         // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and supported by the
         // recipient, then the JWS is invalid." None is.
@@ -81,38 +66,35 @@ impl Header {
         }
         let key_id = match header.get("kid") {
             None => None,
-            Some(Json::Text(id)) => Some(id.clone()),
+            Some(Value::String(id)) => Some(id.clone()),
             Some(_) => return Err(JwtError::Header("a malformed key id")),
         };
-        Ok(Self { algorithm, key_id })
-    }
+        Ok((algorithm, key_id))
 }
 
 /// RFC 9068, 2.1 and 4, and plain `JWT`, which most issuers still write. A logout token or a DPoP proof is neither.
-fn is_access_token(kind: &Json) -> bool {
-    kind.text().is_some_and(|kind| {
+fn is_access_token(kind: &Value) -> bool {
+    kind.as_str().is_some_and(|kind| {
         ["JWT", "at+jwt", "application/at+jwt"].into_iter().any(|good| good.eq_ignore_ascii_case(kind))
     })
 }
 
 /// Reads the claims of a token whose signature was verified.
-pub(crate) fn claims(payload: &[u8], expected: &Expected, now: i64) -> Result<Claims, JwtError> {
-    check(&json::object(payload).map_err(JwtError::Malformed)?, expected, now)
-}
-
-fn check(claims: &Object, expected: &Expected, now: i64) -> Result<Claims, JwtError> {
-    let issuer = claims.get("iss").ok_or(JwtError::Missing("issuer"))?.text().ok_or(JwtError::BadClaim("issuer"))?;
+pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
+    let claims = &json::object(payload).map_err(JwtError::Malformed)?;
+    let leeway = expected.leeway.as_secs().cast_signed();
+    let issuer = claims.get("iss").ok_or(JwtError::Missing("issuer"))?.as_str().ok_or(JwtError::BadClaim("issuer"))?;
     if issuer != expected.issuer {
         return Err(JwtError::Issuer);
     }
     check_audience(claims.get("aud").ok_or(JwtError::Missing("audience"))?, &expected.audiences)?;
     let expires_unix = date(claims, "exp", f64::floor, "expiry")?.ok_or(JwtError::Missing("expiry"))?;
     // RFC 7519, 4.1.4: "on or after which the JWT MUST NOT be accepted".
-    if now >= expires_unix + expected.leeway {
+    if now >= expires_unix + leeway {
         return Err(JwtError::Expired { seconds: now - expires_unix });
     }
     if let Some(begin) = date(claims, "nbf", f64::ceil, "begin")?
-        && now < begin - expected.leeway
+        && now < begin - leeway
     {
         return Err(JwtError::NotYetValid { seconds: begin - now });
     }
@@ -121,64 +103,52 @@ fn check(claims: &Object, expected: &Expected, now: i64) -> Result<Claims, JwtEr
     Ok(Claims { issuer: issuer.to_owned(), subject: subject(claims)?, expires_unix, values })
 }
 
-fn check_audience(audience: &Json, expected: &[String]) -> Result<(), JwtError> {
-    let is_ours = |named: &str| expected.iter().any(|ours| ours == named);
-    let found = match audience {
-        Json::Text(one) => is_ours(one),
-        Json::List(all) => {
-            let all: Option<Vec<&str>> = all.iter().map(Json::text).collect();
-            all.ok_or(JwtError::BadClaim("audience"))?.into_iter().any(is_ours)
-        }
-        Json::Null | Json::Bool(_) | Json::Integer(_) | Json::Number(_) | Json::Object(_) => {
-            return Err(JwtError::BadClaim("audience"));
-        }
-    };
-    if found { Ok(()) } else { Err(JwtError::Audience) }
+fn check_audience(audience: &Value, expected: &[String]) -> Result<(), JwtError> {
+    let named: Option<Vec<&str>> = one_or_many(audience).iter().map(Value::as_str).collect();
+    let is_ours = |named: &&str| expected.iter().any(|ours| ours == named);
+    if named.ok_or(JwtError::BadClaim("audience"))?.iter().any(is_ours) { Ok(()) } else { Err(JwtError::Audience) }
+}
+
+fn one_or_many(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// RFC 7519, 2: a number of seconds, fractions allowed; `round` is the one that lets less in.
-#[expect(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "checked to be in range before")]
+#[expect(clippy::cast_possible_truncation, reason = "checked to be in range before")]
 fn date(claims: &Object, name: &str, round: fn(f64) -> f64, what: &'static str) -> Result<Option<i64>, JwtError> {
-    let seconds = match claims.get(name) {
-        None => return Ok(None),
-        Some(Json::Integer(seconds)) => *seconds,
-        Some(Json::Number(seconds)) if (0.0..=NUMERIC_DATE_MAX as f64).contains(seconds) => round(*seconds) as i64,
-        Some(_) => return Err(JwtError::BadClaim(what)),
-    };
-    if (0..=NUMERIC_DATE_MAX).contains(&seconds) { Ok(Some(seconds)) } else { Err(JwtError::BadClaim(what)) }
+    let Some(value) = claims.get(name) else { return Ok(None) };
+    let seconds = value.as_f64().filter(|seconds| (0.0..=NUMERIC_DATE_MAX).contains(seconds));
+    Ok(Some(round(seconds.ok_or(JwtError::BadClaim(what))?) as i64))
 }
 
 fn subject(claims: &Object) -> Result<String, JwtError> {
     let named = ["sub", "client_id", "azp"].into_iter().find_map(|name| claims.get(name));
-    let subject = named.ok_or(JwtError::Missing("subject"))?.text().ok_or(JwtError::BadClaim("subject"))?;
+    let subject = named.ok_or(JwtError::Missing("subject"))?.as_str().ok_or(JwtError::BadClaim("subject"))?;
     if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control) {
         return Err(JwtError::BadClaim("subject"));
     }
     Ok(subject.to_owned())
 }
 
-fn values(name: &str, value: &Json) -> Option<Vec<String>> {
-    match value {
+fn values(name: &str, value: &Value) -> Option<Vec<String>> {
+    match (name, value.as_str()) {
         // RFC 8693, 4.2: "a space-separated list of scopes".
-        Json::Text(scopes) if name == "scope" => Some(scopes.split_ascii_whitespace().map(str::to_owned).collect()),
+        ("scope", Some(scopes)) => Some(scopes.split_ascii_whitespace().map(str::to_owned).collect()),
         // Entra ID's name for it. A policy may also name the whole text.
-        Json::Text(scopes) if name == "scp" && scopes.contains(' ') => {
-            Some(scopes.split_ascii_whitespace().chain([scopes.as_str()]).map(str::to_owned).collect())
+        ("scp", Some(scopes)) if scopes.contains(' ') => {
+            Some(scopes.split_ascii_whitespace().chain([scopes]).map(str::to_owned).collect())
         }
-        Json::List(items) => items.iter().map(scalar).collect(),
-        Json::Null | Json::Bool(_) | Json::Integer(_) | Json::Number(_) | Json::Text(_) | Json::Object(_) => {
-            scalar(value).map(|one| vec![one])
-        }
+        _ => one_or_many(value).iter().map(scalar).collect(),
     }
 }
 
-fn scalar(value: &Json) -> Option<String> {
+fn scalar(value: &Value) -> Option<String> {
     match value {
-        Json::Text(text) => Some(text.clone()),
-        Json::Bool(value) => Some(value.to_string()),
-        Json::Integer(value) => Some(value.to_string()),
-        Json::Number(value) => Some(value.to_string()),
-        Json::Null | Json::List(_) | Json::Object(_) => None,
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(value) => Some(value.to_string()),
+        Value::Number(number) if number.is_i64() => Some(number.to_string()),
+        Value::Number(number) => number.as_f64().map(|number| number.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 

@@ -1,19 +1,22 @@
 //! Holds the issuer's keys, keeps them fresh, and verifies tokens with them.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
+use consigner_base::backoff::Backoff;
+use consigner_base::time::now_secs;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::fetch::{self, FETCH_DEADLINE};
 use super::jwk::Keys;
-use super::token::{self, Claims, Expected};
+use super::token::{self, Claims};
 use super::{JwtError, KeySet, OAuth, OAuthError};
-use crate::tls::stamps::Stamps;
-use consigner_base::error::one_line;
+use crate::file_watch::FileWatch;
+use crate::tls::anonymous_client;
 
 /// While the issuer cannot be reached its keys are believed for this long: an outage over a day is rare, and a key that
 /// was stolen and withdrawn must not live as long as somebody can keep us from hearing of it.
@@ -25,22 +28,14 @@ const REFETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a token waits for such an answer: as long as a fetch may take, and for its turn.
 const REFETCH_WAIT: Duration = FETCH_DEADLINE.saturating_add(Duration::from_secs(1));
 
-/// The pause after a failed fetch, doubled with each further one ...
-const RETRY_MIN: Duration = Duration::from_secs(1);
-
-/// ... up to this.
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// How often the file is looked at (one system call).
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A file that could not be used is tried again after so many looks even if it looks the same.
-const FILE_RETRY_POLLS: u64 = 10;
-
 /// Verifies tokens. [`Self::run`] must run beside it: it fetches the keys.
 pub struct TokenVerifier {
     settings: OAuth,
-    expected: Expected,
     current: ArcSwapOption<Current>,
     /// The number of fetches that ended, well or not.
     fetches: watch::Sender<u64>,
@@ -81,15 +76,12 @@ impl TokenVerifier {
         let current = match &settings.keys {
             KeySet::File(path) => Some(Arc::new(Current::now(fetch::read(path)?))),
             KeySet::Url { ca, .. } => {
-                fetch::check_roots(ca.as_deref())?;
+                anonymous_client(ca.as_deref())?;
                 None
             }
         };
-        let leeway = i64::try_from(settings.leeway.as_secs()).unwrap_or_default();
-        let expected = Expected { issuer: settings.issuer.clone(), audiences: settings.audiences.clone(), leeway };
         Ok(Arc::new(Self {
             settings,
-            expected,
             current: ArcSwapOption::new(current),
             fetches: watch::Sender::new(0),
             wanted: Notify::new(),
@@ -98,22 +90,12 @@ impl TokenVerifier {
         }))
     }
 
-    /// What it was made with.
-    pub const fn settings(&self) -> &OAuth {
-        &self.settings
-    }
-
-    /// Fetches the keys and keeps them fresh until told to stop.
+    /// Fetches the keys and keeps them fresh until cancelled.
     pub async fn run(self: Arc<Self>, until: CancellationToken) {
-        tokio::select! {
-            () = until.cancelled() => {}
-            () = async {
-                match &self.settings.keys {
-                    KeySet::File(path) => self.watch(std::slice::from_ref(path)).await,
-                    KeySet::Url { .. } => self.refresh().await,
-                }
-            } => {}
-        }
+        match &self.settings.keys {
+            KeySet::File(path) => until.run_until_cancelled(self.watch(path)).await,
+            KeySet::Url { .. } => until.run_until_cancelled(self.refresh()).await,
+        };
     }
 
     /// Verifies a token (the text after `Bearer `). A key that is not known is looked for at the issuer's once more, at
@@ -154,7 +136,7 @@ impl TokenVerifier {
     fn verify_now(&self, token: &str) -> Result<Claims, JwtError> {
         let current = self.current.load();
         let current = current.as_ref().filter(|current| self.is_fresh(current, Instant::now()));
-        token::verify(token, &current.ok_or(JwtError::NoKeys)?.keys, &self.expected, unix_now())
+        token::verify(token, &current.ok_or(JwtError::NoKeys)?.keys, &self.settings, now_secs().cast_signed())
     }
 
     /// A file is as new as it is on the disk.
@@ -164,7 +146,9 @@ impl TokenVerifier {
 
     /// Whether a fetch for the sake of a token is under way, or may begin.
     fn may_look_again(&self) -> bool {
-        let (mut last, now, ended) = (lock(&self.wanted_last), Instant::now(), *self.fetches.borrow());
+        let mut last = lock(&self.wanted_last);
+let now = Instant::now();
+let ended = *self.fetches.borrow();
         if let Some((at, ended_then)) = *last
             && now.duration_since(at) < REFETCH_INTERVAL
         {
@@ -176,70 +160,49 @@ impl TokenVerifier {
     }
 
     async fn refresh(&self) {
-        let mut failures = 0;
+        let mut backoff = RETRY_BACKOFF;
         loop {
-            let pause = match self.fetch().await {
-                Ok(()) => {
-                    failures = 0;
-                    self.settings.refresh
+            let mut pause = self.settings.refresh;
+            if self.fetch().await {
+                backoff.reset();
+            } else {
+                pause = pause.min(backoff.next_pause());
+            }
+            let _wanted_or_due = timeout(pause, self.wanted.notified()).await;
+        }
+    }
+
+    async fn watch(&self, path: &Path) {
+        let mut file = FileWatch::new(vec![path.to_owned()]);
+        loop {
+            let is_wanted = timeout(FILE_POLL_INTERVAL, self.wanted.notified()).await.is_ok();
+            if file.poll() || is_wanted {
+                file.reading();
+                if !self.fetch().await {
+                    file.failed();
                 }
-                Err(()) => {
-                    failures += 1;
-                    retry_after(failures).min(self.settings.refresh)
-                }
-            };
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = self.wanted.notified() => {}
             }
         }
     }
 
-    /// As the TLS files are watched: a change is read once it has stood still for a whole poll.
-    async fn watch(&self, files: &[std::path::PathBuf]) {
-        let mut tried = None;
-        let (mut pending, mut has_failed, mut polls) = (None, false, 0_u64);
-        loop {
-            let is_wanted = tokio::select! {
-                () = tokio::time::sleep(FILE_POLL_INTERVAL) => false,
-                () = self.wanted.notified() => true,
-            };
-            let seen = Some(Stamps::of(files));
-            polls += 1;
-            let is_stable = pending.replace(seen.clone()) == Some(seen.clone());
-            let is_retry = has_failed && polls.is_multiple_of(FILE_RETRY_POLLS);
-            if is_wanted || is_retry || (is_stable && seen != tried) {
-                tried = seen;
-                has_failed = self.fetch().await.is_err();
-            }
-        }
-    }
-
-    /// Uses what is there now; keeps what it has if that cannot be used.
-    async fn fetch(&self) -> Result<(), ()> {
-        let fetched = fetch::fetch(&self.settings.keys).await;
-        let outcome = match &fetched {
-            Ok(_) => "fetched",
-            Err(_) => "failed",
-        };
+    /// Whether the key set could be used; if not, the old keys stay.
+    async fn fetch(&self) -> bool {
+        let fetched = fetch::fetch(self.settings.keys.clone()).await;
+        let is_ok = fetched.is_ok();
+        let outcome = if is_ok { "fetched" } else { "failed" };
         metrics::counter!("consigner_oauth_fetches_total", "outcome" => outcome).increment(1);
-        let result = match fetched {
-            Ok(keys) => {
-                self.use_keys(Current::now(keys));
-                Ok(())
-            }
-            Err(error) => {
-                self.failed(one_line(&error));
-                Err(())
-            }
-        };
+        match fetched {
+            Ok(keys) => self.use_keys(Current::now(keys)),
+            Err(error) => self.failed(error.to_string()),
+        }
         self.fetches.send_modify(|ended| *ended += 1);
-        result
+        is_ok
     }
 
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
     fn use_keys(&self, current: Current) {
-        let (keys, left_out) = (current.keys.len(), current.keys.left_out);
+        let keys = current.keys.len();
+let left_out = current.keys.left_out;
         metrics::gauge!("consigner_oauth_keys").set(keys as f64);
         metrics::gauge!("consigner_oauth_keys_fetched_seconds").set(current.fetched_unix as f64);
         let issuer = &self.settings.issuer;
@@ -255,7 +218,8 @@ impl TokenVerifier {
     fn failed(&self, reason: String) {
         let mut last = lock(&self.error);
         if last.as_ref() != Some(&reason) {
-            let (issuer, is_usable) = (&self.settings.issuer, self.current.load().is_some());
+            let issuer = &self.settings.issuer;
+let is_usable = self.current.load().is_some();
             tracing::warn!(issuer, reason, is_usable, "the issuer's keys were not renewed: the old ones stay in use");
         }
         *last = Some(reason);
@@ -264,7 +228,7 @@ impl TokenVerifier {
 
 impl Current {
     fn now(keys: Keys) -> Self {
-        Self { keys, fetched: Instant::now(), fetched_unix: unix_now() }
+        Self { keys, fetched: Instant::now(), fetched_unix: now_secs().cast_signed() }
     }
 }
 
@@ -274,17 +238,8 @@ impl std::fmt::Debug for TokenVerifier {
     }
 }
 
-fn retry_after(failures: u32) -> Duration {
-    RETRY_MIN.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(RETRY_MAX)
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn unix_now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -318,11 +273,5 @@ mod tests {
         let of_url = TokenVerifier::new(oauth(KeySet::Url { url: "https://idp/keys".to_owned(), ca })).unwrap();
         assert!(of_url.is_fresh(&current, later - Duration::from_secs(2)));
         assert!(!of_url.is_fresh(&current, later));
-    }
-
-    #[test]
-    fn the_pause_after_failures_grows_and_is_bounded() {
-        let pauses: Vec<u64> = [1, 2, 3, 6, 7, 100, u32::MAX].map(|count| retry_after(count).as_secs()).to_vec();
-        assert_eq!(pauses, [1, 2, 4, 32, 60, 60, 60]);
     }
 }

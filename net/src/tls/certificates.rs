@@ -51,7 +51,7 @@ pub(super) fn checked_key(
 ) -> Result<CertifiedKey, TlsError> {
     // First, since this wipes the bytes of the key.
     let signer = provider.key_provider.load_private_key(der);
-    let signer = signer.map_err(|source| TlsError::BadKey { path: key.into(), source })?;
+    let signer = signer.map_err(|why| TlsError::unusable("the private key", key, format!("it must be {GOOD_KEYS}: {why}")))?;
     let public = signer.public_key();
     let is_own = |der| parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref());
     if let Some(position @ 1..) = chain.iter().position(is_own) {
@@ -63,7 +63,7 @@ pub(super) fn checked_key(
     let certified = CertifiedKey::new(chain, signer);
     match certified.keys_match() {
         Ok(()) => Ok(certified),
-        Err(rustls::Error::InconsistentKeys(_)) => Err(TlsError::KeyMismatch { cert: cert.into(), key: key.into() }),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(TlsError::Unusable(format!("private key {} does not match the certificate {}", key.display(), cert.display()))),
         Err(why) => Err(bad_certificate(cert, &why)),
     }
 }
@@ -75,23 +75,25 @@ pub(super) fn authorities(path: &Path) -> Result<Authorities, TlsError> {
 }
 
 /// The same of certificates that were read already.
-pub(crate) fn authorities_in(path: &Path, bundle: Vec<CertificateDer<'static>>) -> Result<Authorities, TlsError> {
+pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'static>>) -> Result<Authorities, TlsError> {
     let mut store = RootCertStore::empty();
     let mut kept = Vec::new();
     let mut expiries = Vec::new();
-    for der in bundle {
+    let bundle = path.display();
+    for der in certificates {
         let parsed = parse(path, &der)?;
         let subject = parsed.subject().to_string();
         if !parsed.is_ca() {
-            return Err(TlsError::NotACa { path: path.into(), subject });
+            // As a trust anchor it could issue certificates itself.
+let why = format!("certificate {subject} in CA bundle {bundle} is not a CA certificate");
+return Err(TlsError::Unusable(why));
         }
         if !parsed.validity().is_valid() {
             let until = parsed.validity().not_after.to_string();
-            tracing::warn!(bundle = %path.display(), subject, until, "CA certificate is outside its validity: left out");
+            tracing::warn!(%bundle, subject, until, "CA certificate is outside its validity: left out");
             continue;
         }
         if !has_good_key(&parsed) {
-            let bundle = path.display();
             tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {GOOD_KEYS}");
         }
         expiries.push(Expiry { what: What::Ca, subject, unix: parsed.validity().not_after.timestamp() });
@@ -99,7 +101,7 @@ pub(crate) fn authorities_in(path: &Path, bundle: Vec<CertificateDer<'static>>) 
         kept.push(der);
     }
     if store.is_empty() {
-        return Err(TlsError::AllCasExpired { path: path.into() });
+        return Err(TlsError::OutsideValidity(format!("every CA certificate in {bundle} is expired or not valid yet")));
     }
     Ok(Authorities { store: Arc::new(store), certificates: kept, expiries })
 }
@@ -122,27 +124,27 @@ fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError>
                    (openssl x509 -req -extfile FILE)";
         return Err(bad_certificate(path, &why));
     }
-    let subject = parsed.subject().to_string();
+    let which = format!("certificate {} in {}", parsed.subject(), path.display());
     let validity = parsed.validity();
     let now = x509_parser::time::ASN1Time::now();
     if now > validity.not_after {
-        return Err(TlsError::Expired { path: path.into(), subject, not_after: validity.not_after.to_string() });
+        return Err(TlsError::OutsideValidity(format!("{which} expired on {}", validity.not_after)));
     }
     if now < validity.not_before {
-        return Err(TlsError::NotYetValid { path: path.into(), subject, not_before: validity.not_before.to_string() });
+        return Err(TlsError::OutsideValidity(format!("{which} is not valid before {}", validity.not_before)));
     }
     Ok(())
 }
 
-fn parse<'der>(path: &Path, der: &'der CertificateDer<'_>) -> Result<X509Certificate<'der>, TlsError> {
+pub(super) fn parse<'der>(path: &Path, der: &'der CertificateDer<'_>) -> Result<X509Certificate<'der>, TlsError> {
     X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|why| bad_certificate(path, &why))
 }
 
-fn bad_certificate(path: &Path, why: &dyn std::fmt::Display) -> TlsError {
-    TlsError::BadCertificate { path: path.into(), reason: why.to_string() }
+pub(super) fn bad_certificate(path: &Path, why: &dyn std::fmt::Display) -> TlsError {
+    TlsError::unusable("certificate", path, why)
 }
 
 /// A file that is not PEM.
 pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, TlsError> {
-    file::read(path, bytes_max).map_err(|source| TlsError::Read { path: path.into(), source })
+    file::read(path, bytes_max).map_err(|source| TlsError::Read(path.into(), source))
 }

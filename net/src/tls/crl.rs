@@ -84,7 +84,7 @@ type IssuerAndSerial = (Arc<[u8]>, Box<[u8]>);
 
 /// The certificates on revocation lists, found without any chain: what a client sends beside its certificate, or leaves
 /// out, changes nothing here.
-#[derive(Default)]
+#[derive(Debug)]
 pub(super) struct Named(HashSet<IssuerAndSerial>);
 
 impl Named {
@@ -94,12 +94,6 @@ impl Named {
             let serial = significant(parsed.tbs_certificate.raw_serial());
             self.0.contains(&(parsed.issuer().as_raw().into(), serial.into()))
         })
-    }
-}
-
-impl std::fmt::Debug for Named {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Named").field("certificates", &self.0.len()).finish()
     }
 }
 
@@ -213,7 +207,7 @@ pub(crate) fn check(
     authorities: &Authorities,
     provider: &Arc<CryptoProvider>,
 ) -> Result<List, TlsError> {
-    let bad = |reason: String| TlsError::BadCrl { path: path.into(), reason };
+    let bad = |reason: String| TlsError::unusable("revocation list", path, reason);
     let (rest, parsed) = CertificateRevocationList::from_der(der).map_err(|why| bad(why.to_string()))?;
     if !rest.is_empty() {
         return Err(bad("bytes behind its end".to_owned()));
@@ -244,12 +238,13 @@ fn end(path: &Path, list: &CertificateRevocationList<'_>, stale: StaleCrl) -> Re
     let Some(until) = list.next_update() else {
         if stale == StaleCrl::Refuse {
             let reason = format!("the list of {issuer} does not say when it expires");
-            return Err(TlsError::BadCrl { path: path.into(), reason });
+            return Err(TlsError::unusable("revocation list", path, reason));
         }
         return Ok(None);
     };
     if stale == StaleCrl::Refuse && x509_parser::time::ASN1Time::now() > until {
-        return Err(TlsError::CrlExpired { path: path.into(), issuer, next_update: until.to_string() });
+        let why = format!("the revocation list of {issuer} in {} expired on {until}", path.display());
+return Err(TlsError::OutsideValidity(why));
     }
     Ok(Some(Expiry { what: What::Crl, subject: issuer, unix: until.timestamp() }))
 }

@@ -53,10 +53,9 @@ impl KnownClients {
 
     /// The clients in the text of this file.
     pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
-        let bad = |line: usize, reason: &str| TlsError::KnownClients {
-            path: path.into(),
-            line: line + 1,
-            reason: reason.to_owned(),
+        let bad = |index: usize, reason: &str| {
+            let place = format!("{}, line {}", path.display(), index + 1);
+            TlsError::Unusable(format!("{place}: {reason}; expected: COMMON-NAME AA:BB:.. (SHA-256)"))
         };
         let text = text::decode(bytes).map_err(|why| bad(why.line - 1, "not text: save the file as UTF-8"))?;
         let mut pinned = Vec::new();

@@ -1,98 +1,190 @@
-//! A client configuration whose identity and CAs can be replaced while it is in use.
+//! A client configuration that follows reloads, and the check that ends a connection to a server no longer trusted.
 //!
-//! rustls asks a configuration for the certificate to present and for a verdict on the server's during each handshake;
-//! here both look into the generation in use. So one [`ClientConfig`] is handed out once, and whoever holds it (every
-//! channel to another node) connects with the newest identity without knowing of reloads. Connections that stand keep
-//! the identity they began with: it is the other side's door that cuts those of a revoked one, and
-//! [`super::newest`] that cuts those to a server that is trusted no longer.
+//! One [`ClientConfig`] is handed out; in each handshake it looks into the generation in use.
 
+use std::cell::Cell;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
-use rustls::ClientConfig;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, SignatureScheme, WantsVerifier};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio::sync::watch;
 
-use super::config::{client_side, finish_client};
-use super::expiry::Expiry;
-use super::newest::{Generation, Newest};
+use super::config::finish_client;
+use super::error::TlsError;
+use super::own::OwnCertificate;
 use super::protocol::provider;
-use super::stamps::Stamps;
-use super::{ClientTls, OutgoingTls, TlsError};
+use super::reload::{Generation, Reloadable, TlsSettings, usage_lost};
+use super::settings::{ClientTls, OutgoingTls, StaleCrl};
+use super::trust::joined;
+use super::{capture, certificates, crl};
 
-/// The TLS identity of outgoing connections, as one generation of files.
-pub struct ReloadableClientTls {
-    settings: OutgoingTls,
-    newest: Arc<Newest>,
-    config: Arc<ClientConfig>,
-    /// One at a time, so that of two reloads the one that read last also counts last.
-    reloading: Mutex<()>,
+/// Certificates expire without any reload, so an open connection checks its server's this often.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+tokio::task_local! {
+    /// Stays empty with a configuration that is not reloadable.
+    pub(crate) static SERVER_PROOF: Cell<Option<ServerProof>>;
+}
+
+/// The TLS identity of outgoing connections, and the servers that they trust.
+pub type ReloadableClientTls = Reloadable<OutgoingTls>;
+
+pub struct ClientSide {
+    builder: ConfigBuilder<ClientConfig, WantsVerifier>,
+    key: Arc<CertifiedKey>,
+    /// One for each choice of revocation lists.
+    verifiers: Vec<Arc<WebPkiServerVerifier>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl TlsSettings for OutgoingTls {
+    type Side = ClientSide;
+
+    fn files(&self) -> Vec<PathBuf> {
+        let ClientTls { cert, key, ca } = &self.files;
+        [cert, key, ca].into_iter().chain(&self.crls).cloned().collect()
+    }
+
+    fn read(&self, _alpn: &[Vec<u8>]) -> Result<Generation<ClientSide>, TlsError> {
+        let provider = provider(self.versions, &self.suites)?;
+        let ClientTls { cert, key, ca } = &self.files;
+        let key = Arc::new(certificates::certified_key(cert, key, &provider)?);
+        let certificate = OwnCertificate::of(cert, &key, &provider.cipher_suites)?;
+        let mut expiries = certificates::chain_expiries(cert, &key.cert)?;
+        let authorities = certificates::authorities(ca)?;
+        let crls = crl::load(&self.crls, self.stale_crl, &authorities, &provider)?;
+        let mut verifiers = Vec::with_capacity(crls.choices.len());
+        for lists in crls.choices {
+            let mut verifier = WebPkiServerVerifier::builder_with_provider(authorities.store.clone(), provider.clone());
+            if self.stale_crl == StaleCrl::Refuse {
+                verifier = verifier.enforce_revocation_expiration();
+            }
+            verifiers.push(verifier.with_crls(lists).build()?);
+        }
+        expiries.extend(authorities.expiries.into_iter().chain(crls.expiries));
+        let algorithms = provider.signature_verification_algorithms;
+        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(self.versions.supported())?;
+        Ok(Generation { side: ClientSide { builder, key, verifiers, algorithms }, certificate, expiries })
+    }
+
+    fn check_renewal(old: &OwnCertificate, new: &OwnCertificate) -> Result<(), TlsError> {
+        if old.may_call && !new.may_call { Err(usage_lost(new, "clientAuth")) } else { Ok(()) }
+    }
 }
 
 impl ReloadableClientTls {
-    /// Loads the first generation.
-    ///
-    /// # Errors
-    /// As [`super::client_config`].
-    pub fn load(files: ClientTls, alpn: &[&[u8]]) -> Result<Arc<Self>, TlsError> {
-        Self::load_outgoing(files.into(), alpn)
-    }
-
-    /// As [`Self::load`], with every choice that an outgoing connection has.
-    ///
-    /// # Errors
-    /// As [`super::client_config`].
-    pub fn load_outgoing(settings: OutgoingTls, alpn: &[&[u8]]) -> Result<Arc<Self>, TlsError> {
-        let newest = Arc::new(Newest::new(generation(&settings)?));
-        let config = ClientConfig::builder_with_provider(provider(settings.versions, &settings.suites)?)
-            .with_protocol_versions(settings.versions.supported())?
-            .dangerous()
-            .with_custom_certificate_verifier(newest.clone())
-            .with_client_cert_resolver(newest.clone());
-        let config = finish_client(config, alpn);
-        Ok(Arc::new(Self { settings, newest, config, reloading: Mutex::default() }))
-    }
-
-    /// The configuration, which follows every reload.
+    /// A configuration that follows every reload.
     pub fn config(&self) -> Arc<ClientConfig> {
-        self.config.clone()
+        let in_use = Arc::new(InUse(self.generation.clone()));
+        let builder = self.in_use().side.builder.clone();
+        let builder = builder.dangerous().with_custom_certificate_verifier(in_use.clone());
+        finish_client(builder.with_client_cert_resolver(in_use), &self.alpn)
     }
+}
 
-    /// What it was loaded with.
-    pub const fn settings(&self) -> &OutgoingTls {
-        &self.settings
-    }
+/// What a server showed on one connection.
+pub(crate) struct ServerProof {
+    in_use: InUse,
+    reloads: watch::Receiver<Arc<Generation<ClientSide>>>,
+    end_entity: CertificateDer<'static>,
+    intermediates: Vec<CertificateDer<'static>>,
+    name: ServerName<'static>,
+}
 
-    /// When everything in use expires.
-    pub fn expiries(&self) -> Vec<Expiry> {
-        self.newest.now().side.expiries.clone()
-    }
-
-    /// Reads the files again, uses them for the connections made from now on, and has the servers of the open ones
-    /// verified again. Reads files: not for a thread of the runtime.
-    ///
-    /// # Errors
-    /// As [`super::client_config`]; the generation in use stays.
-    pub fn reload(&self) -> Result<(), TlsError> {
-        let _one_at_a_time = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
-        let next = generation(&self.settings)?;
-        if self.newest.now().side.certificate.may_call && !next.side.certificate.may_call {
-            return Err(TlsError::UsageLost { subject: next.side.certificate.name, usage: "clientAuth" });
+impl ServerProof {
+    /// Returns once the server would not be accepted any more, with the reason.
+    pub(crate) async fn lost(mut self) -> Error {
+        loop {
+            // `in_use` holds the sender, so the channel cannot close.
+            let _reloaded_or_due = tokio::time::timeout(RECHECK_INTERVAL, self.reloads.changed()).await;
+            if let Err(why) = self.verify(UnixTime::now()) {
+                return why;
+            }
         }
-        self.newest.renew(next);
-        Ok(())
     }
 
-    pub(super) fn stamps(&self) -> Stamps {
-        self.newest.now().stamps.clone()
+    fn verify(&self, now: UnixTime) -> Result<ServerCertVerified, Error> {
+        let Self { end_entity, intermediates, name, .. } = self;
+        let generation = self.in_use.now();
+        let verifiers = generation.side.verifiers.iter();
+        joined(verifiers.map(|verifier| verifier.verify_server_cert(end_entity, intermediates, name, &[], now)))
     }
 }
 
-impl fmt::Debug for ReloadableClientTls {
+/// Answers rustls from the generation in use.
+#[derive(Clone)]
+struct InUse(watch::Sender<Arc<Generation<ClientSide>>>);
+
+impl InUse {
+    fn now(&self) -> Arc<Generation<ClientSide>> {
+        self.0.borrow().clone()
+    }
+}
+
+impl fmt::Debug for InUse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReloadableClientTls").field("settings", &self.settings).finish_non_exhaustive()
+        f.write_str("InUse")
     }
 }
 
-fn generation(settings: &OutgoingTls) -> Result<Generation, TlsError> {
-    let stamps = Stamps::of(&settings.files());
-    Ok(Generation { side: client_side(settings)?, stamps })
+impl ResolvesClientCert for InUse {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.now().side.key.clone())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl ServerCertVerifier for InUse {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let proof = ServerProof {
+            in_use: self.clone(),
+            // Before the verification, so that no reload after it is missed.
+            reloads: self.0.subscribe(),
+            end_entity: end_entity.clone().into_owned(),
+            intermediates: intermediates.iter().map(|der| der.clone().into_owned()).collect(),
+            name: server_name.to_owned(),
+        };
+        let verified = proof.verify(now)?;
+        capture::put(&SERVER_PROOF, || proof);
+        Ok(verified)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, cert, dss, &self.now().side.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, cert, dss, &self.now().side.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.now().side.algorithms.supported_schemes()
+    }
 }

@@ -6,7 +6,7 @@ use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
-use super::{TlsError, flaws, info};
+use super::{TlsError, certificates, flaws, info};
 use crate::peer::PeerCertificate;
 
 /// What other sides judge our certificate by.
@@ -26,7 +26,8 @@ pub struct OwnCertificate {
     pub flaws: Vec<String>,
     /// The name of its issuer, if that is another and no certificate follows it.
     pub absent_issuer: Option<String>,
-    pub(super) not_after_unix: i64,
+    /// End of validity, in seconds since 1970.
+    pub not_after_unix: i64,
     /// Leaf first.
     pub(super) chain: Vec<CertificateDer<'static>>,
 }
@@ -38,10 +39,9 @@ impl OwnCertificate {
         key: &CertifiedKey,
         suites: &[SupportedCipherSuite],
     ) -> Result<Self, TlsError> {
-        let bad = |why: &dyn std::fmt::Display| TlsError::BadCertificate { path: path.into(), reason: why.to_string() };
         let leaf = key.end_entity_cert()?;
-        let seen = PeerCertificate::parse(leaf).map_err(|why| bad(&why))?;
-        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| bad(&why))?;
+        let seen = PeerCertificate::parse(leaf).map_err(|why| certificates::bad_certificate(path, &why))?;
+        let parsed = certificates::parse(path, leaf)?;
         // Without the extension every use is allowed.
         let usage = parsed.extended_key_usage().ok().flatten().map(|usage| usage.value);
         let old: Vec<_> = suites.iter().filter(|suite| suite.tls13().is_none()).collect();

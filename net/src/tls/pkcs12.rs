@@ -28,10 +28,10 @@ pub(super) fn certified_key(
 ) -> Result<CertifiedKey, TlsError> {
     let bytes = certificates::read(file, FILE_BYTES_MAX)?;
     let saved = certificates::read(password_file, PASSWORD_FILE_BYTES_MAX)?;
-    let text = text::decode(&saved).map_err(|why| TlsError::Read { path: password_file.into(), source: why.into() })?;
+    let text = text::decode(&saved).map_err(|why| TlsError::Read(password_file.into(), why.into()))?;
     let typed = text.split(['\r', '\n']).next().unwrap_or_default();
     let opened = certified_key_in(file, &bytes, typed, provider);
-    if !matches!(opened, Err(TlsError::Pkcs12 { .. })) {
+    if !matches!(opened, Err(TlsError::Pkcs12(..))) {
         return opened;
     }
     // A tool that was given this very file, such as openssl, took its byte-order mark or carriage return as letters;
@@ -42,7 +42,7 @@ pub(super) fn certified_key(
     for (other, how) in [(raw.lines().next(), marked), (raw.split('\n').next(), marked), (Some(typed.trim()), padded)] {
         let Some(other) = other.filter(|other| *other != typed) else { continue };
         let opened = certified_key_in(file, &bytes, other, provider);
-        if !matches!(opened, Err(TlsError::Pkcs12 { .. })) {
+        if !matches!(opened, Err(TlsError::Pkcs12(..))) {
             tracing::warn!(file = %password_file.display(), "{how}");
             return opened;
         }
@@ -57,7 +57,7 @@ pub(crate) fn certified_key_in(
     password: &str,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
-    let bad = |reason: &str| TlsError::Pkcs12 { path: file.into(), reason: reason.to_owned() };
+    let bad = |reason: &str| TlsError::Pkcs12(file.into(), reason.to_owned());
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|why| {
         if matches!(why, p12_keystore::error::Error::MacError(_)) {
             return bad("wrong password (the first line of its file counts), or the file is damaged");

@@ -7,6 +7,8 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ProtocolVersion, SupportedCipherSuite, SupportedProtocolVersion};
 
+use crate::error::Invalid;
+
 /// A protocol version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum TlsVersion {
@@ -31,49 +33,15 @@ pub struct CipherSuites {
     chosen: Option<Vec<SupportedCipherSuite>>,
 }
 
-/// Why versions or cipher suites cannot be used.
-#[derive(Debug, thiserror::Error, Clone, PartialEq, Eq)]
-pub enum ProtocolError {
-    /// Not a version that is spoken here.
-    #[error("unknown TLS version {0:?}: use 1.2 or 1.3")]
-    UnknownVersion(String),
-    /// Not a suite that is offered here.
-    #[error("unknown or unsafe cipher suite {name:?}: choose among {}", known.join(", "))]
-    UnknownSuite {
-        /// As given.
-        name: String,
-        /// The IANA names of all suites.
-        known: Vec<String>,
-    },
-    /// The same suite twice.
-    #[error("cipher suite {0:?} is listed twice")]
-    Twice(String),
-    /// An empty list would allow nothing.
-    #[error("the list of cipher suites is empty: leave it out for the defaults")]
-    Empty,
-    /// A version that is allowed could never be agreed on.
-    #[error("TLS {version} is allowed, but no cipher suite for it is listed")]
-    NoSuiteFor {
-        /// `1.2` or `1.3`.
-        version: &'static str,
-    },
-    /// A suite that no allowed version uses.
-    #[error("cipher suite {name} is listed, but its TLS version 1.2 is not allowed")]
-    Useless {
-        /// IANA name.
-        name: String,
-    },
-}
-
 impl FromStr for TlsVersion {
-    type Err = ProtocolError;
+    type Err = Invalid;
 
     /// Reads `1.2` and `1.3`, and the same behind `TLSv` as Java and OpenSSL write it.
-    fn from_str(text: &str) -> Result<Self, ProtocolError> {
+    fn from_str(text: &str) -> Result<Self, Invalid> {
         match text.strip_prefix("TLSv").unwrap_or(text) {
             "1.2" => Ok(Self::Tls12),
             "1.3" => Ok(Self::Tls13),
-            _ => Err(ProtocolError::UnknownVersion(text.to_owned())),
+            _ => Err(Invalid(format!("unknown TLS version {text:?}: use 1.2 or 1.3"))),
         }
     }
 }
@@ -84,19 +52,19 @@ impl CipherSuites {
     ///
     /// # Errors
     /// A name that is unknown or listed twice, or an empty list.
-    pub fn named<N: AsRef<str>>(names: &[N]) -> Result<Self, ProtocolError> {
+    pub fn named<N: AsRef<str>>(names: &[N]) -> Result<Self, Invalid> {
         if names.is_empty() {
-            return Err(ProtocolError::Empty);
+            return Err(Invalid("the list of cipher suites is empty: leave it out for the defaults".to_owned()));
         }
         let known = aws_lc_rs::ALL_CIPHER_SUITES;
         let mut chosen = Vec::with_capacity(names.len());
         for name in names.iter().map(|name| name.as_ref().trim()) {
             let found = known.iter().find(|suite| iana_name(suite.suite()) == name).ok_or_else(|| {
-                let known = known.iter().map(|suite| iana_name(suite.suite())).collect();
-                ProtocolError::UnknownSuite { name: name.to_owned(), known }
+                let known: Vec<_> = known.iter().map(|suite| iana_name(suite.suite())).collect();
+                Invalid(format!("unknown or unsafe cipher suite {name:?}: choose among {}", known.join(", ")))
             })?;
             if chosen.contains(found) {
-                return Err(ProtocolError::Twice(name.to_owned()));
+                return Err(Invalid(format!("cipher suite {name:?} is listed twice")));
             }
             chosen.push(*found);
         }
@@ -116,21 +84,23 @@ impl CipherSuites {
 }
 
 /// The cryptography of a connection, with only the suites that were chosen.
-pub(super) fn provider(versions: TlsVersions, suites: &CipherSuites) -> Result<Arc<CryptoProvider>, ProtocolError> {
+pub(super) fn provider(versions: TlsVersions, suites: &CipherSuites) -> Result<Arc<CryptoProvider>, Invalid> {
     let mut provider = aws_lc_rs::default_provider();
     // The first random bytes of a process cost some 40 ms of CPU: better now than in the first handshake.
     let _fails_again_in_the_handshake = provider.secure_random.fill(&mut [0]);
     if let Some(chosen) = &suites.chosen {
         let has = |version| chosen.iter().any(|suite| suite.version().version == version);
+        let no_suite = |version| Invalid(format!("TLS {version} is allowed, but no cipher suite for it is listed"));
         if !has(ProtocolVersion::TLSv1_3) {
-            return Err(ProtocolError::NoSuiteFor { version: "1.3" });
+            return Err(no_suite("1.3"));
         }
         if versions.min == TlsVersion::Tls12 && !has(ProtocolVersion::TLSv1_2) {
-            return Err(ProtocolError::NoSuiteFor { version: "1.2" });
+            return Err(no_suite("1.2"));
         }
         let old = chosen.iter().find(|suite| suite.version().version == ProtocolVersion::TLSv1_2);
         if let (TlsVersion::Tls13, Some(old)) = (versions.min, old) {
-            return Err(ProtocolError::Useless { name: iana_name(old.suite()) });
+            let name = iana_name(old.suite());
+return Err(Invalid(format!("cipher suite {name} is listed, but its TLS version 1.2 is not allowed")));
         }
         provider.cipher_suites.clone_from(chosen);
     }
@@ -169,10 +139,10 @@ mod tests {
         assert!(CipherSuites::default().names().contains(&NEW.to_owned()));
         for name in ["TLS13_AES_256_GCM_SHA384", "TLS_RSA_WITH_AES_128_CBC_SHA", "", "ECDHE-RSA-AES128-GCM-SHA256"] {
             let error = CipherSuites::named(&[name]).unwrap_err();
-            assert!(matches!(&error, ProtocolError::UnknownSuite { .. }) && error.to_string().contains(OLD), "{error}");
+            assert!(error.0.starts_with("unknown or unsafe") && error.0.contains(OLD), "{error}");
         }
-        assert_eq!(CipherSuites::named(&[NEW, NEW]), Err(ProtocolError::Twice(NEW.to_owned())));
-        assert_eq!(CipherSuites::named::<&str>(&[]), Err(ProtocolError::Empty));
+        assert_eq!(CipherSuites::named(&[NEW, NEW]).unwrap_err().0, format!("cipher suite {NEW:?} is listed twice"));
+        assert!(CipherSuites::named::<&str>(&[]).unwrap_err().0.contains("is empty"));
     }
 
     #[test]
@@ -181,10 +151,10 @@ mod tests {
         let suites = |names: &[&str]| CipherSuites::named(names).unwrap();
         assert_eq!(provider(both, &suites(&[NEW, OLD])).unwrap().cipher_suites.len(), 2);
         assert_eq!(provider(new_only, &suites(&[NEW])).unwrap().cipher_suites.len(), 1);
-        let refused = |versions, names: &[&str]| provider(versions, &suites(names)).err();
-        assert_eq!(refused(both, &[NEW]), Some(ProtocolError::NoSuiteFor { version: "1.2" }));
-        assert_eq!(refused(both, &[OLD]), Some(ProtocolError::NoSuiteFor { version: "1.3" }));
-        assert_eq!(refused(new_only, &[NEW, OLD]), Some(ProtocolError::Useless { name: OLD.to_owned() }));
+        let refused = |versions, names: &[&str]| provider(versions, &suites(names)).unwrap_err().0;
+        assert_eq!(refused(both, &[NEW]), "TLS 1.2 is allowed, but no cipher suite for it is listed");
+        assert_eq!(refused(both, &[OLD]), "TLS 1.3 is allowed, but no cipher suite for it is listed");
+        assert_eq!(refused(new_only, &[NEW, OLD]), format!("cipher suite {OLD} is listed, but its TLS version 1.2 is not allowed"));
     }
 
     #[test]

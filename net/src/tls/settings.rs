@@ -2,7 +2,39 @@
 
 use std::path::PathBuf;
 
-use super::{CipherSuites, ClientAuth, ClientTls, ServerTls, TlsVersions};
+use super::protocol::{CipherSuites, TlsVersions};
+
+/// The files behind a listening TLS socket.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerTls {
+    /// Certificate chain, leaf first, PEM.
+    pub cert: PathBuf,
+    /// Private key of the leaf, PEM (PKCS#8, PKCS#1 or SEC1), not encrypted.
+    pub key: PathBuf,
+    /// CA certificates that may issue client certificates, PEM. Only these: no system store.
+    pub client_ca: PathBuf,
+}
+
+/// Whether a door insists on a client certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// Without a valid one the handshake fails. Every door but one kind.
+    Required,
+    /// A client may show none and is then nobody until it proves itself otherwise (a token); one that is shown must be
+    /// valid. For a listener of the key manager's own only.
+    Optional,
+}
+
+/// The files behind an outgoing TLS connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientTls {
+    /// Certificate chain, leaf first, PEM.
+    pub cert: PathBuf,
+    /// Private key of the leaf, PEM (PKCS#8, PKCS#1 or SEC1), not encrypted.
+    pub key: PathBuf,
+    /// CA certificates that may issue server certificates, PEM. Only these: no system store.
+    pub ca: PathBuf,
+}
 
 /// Everything behind a listening TLS socket. Made from [`ServerTls`] and then widened field by field:
 /// `DoorTls { crls, ..files.into() }`.
@@ -115,29 +147,6 @@ impl From<ClientTls> for OutgoingTls {
             versions: TlsVersions::default(),
             suites: CipherSuites::default(),
         }
-    }
-}
-
-impl DoorTls {
-    /// Every file that a reload reads.
-    pub fn files(&self) -> Vec<PathBuf> {
-        let mut files = match &self.identity {
-            ServerIdentity::Pem { cert, key } => vec![cert.clone(), key.clone()],
-            ServerIdentity::Pkcs12 { file, password_file } => vec![file.clone(), password_file.clone()],
-        };
-        files.extend(self.trust.ca().cloned());
-        files.extend(self.admin_ca.clone());
-        files.extend(self.trust.known_clients().cloned());
-        files.extend(self.crls.iter().cloned());
-        files
-    }
-}
-
-impl OutgoingTls {
-    /// Every file that a reload reads.
-    pub fn files(&self) -> Vec<PathBuf> {
-        let ClientTls { cert, key, ca } = self.files.clone();
-        [cert, key, ca].into_iter().chain(self.crls.iter().cloned()).collect()
     }
 }
 

@@ -11,6 +11,7 @@
 //! caller chooses the chain, and with it the first thing that webpki finds wrong. What a list says about an intermediate
 //! CA does not touch a pin: the chain that would show it need not be sent.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
@@ -22,68 +23,80 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 
+use super::capture;
 use super::certificates::{self, Authorities};
 use super::crl::{self, Crls, Named};
 use super::expiry::Expiry;
 use super::known_clients::KnownClients;
 use super::{ClientAuth, DoorTls, StaleCrl, TlsError};
 
-/// Which client certificates a door accepts, out of one reading of its files.
-pub(super) struct Clients {
-    /// Decides who gets in.
-    pub(super) verifier: Arc<dyn ClientCertVerifier>,
-    /// Decide who of them is an administrator; none: nobody.
-    admins: Vec<Arc<dyn ClientCertVerifier>>,
-    /// Of CAs and revocation lists.
-    pub(super) expiries: Vec<Expiry>,
-    /// Whom the revocation lists name.
-    pub(super) revoked: Arc<Named>,
+tokio::task_local! {
+    /// rustls drops a refused certificate before the accepting task sees the error, and the log should name it.
+    pub(crate) static PRESENTED_LEAF: Cell<Option<CertificateDer<'static>>>;
 }
 
-impl Clients {
-    /// Reads CA bundles, revocation lists and known clients.
-    pub(super) fn load(door: &DoorTls, provider: &Arc<CryptoProvider>) -> Result<Self, TlsError> {
-        let by_ca = door.trust.ca().map(|ca| certificates::authorities(ca)).transpose()?;
-        let admins = door.admin_ca.as_deref().map(certificates::authorities).transpose()?;
-        let all = match (&by_ca, &admins) {
-            (Some(by_ca), Some(admins)) => {
-                warn_of_shared(by_ca, admins);
-                Some(by_ca.clone().and(admins))
+/// The verifier of a listener: accepts certificates of any of its CAs, and pinned ones.
+#[derive(Debug)]
+pub(crate) struct ClientVerifier {
+    clients: Vec<Arc<dyn ClientCertVerifier>>,
+    admins: Vec<Arc<dyn ClientCertVerifier>>,
+    known: Option<KnownClients>,
+    pub(super) revoked: Named,
+    /// Empty where certificates are pinned: a client that sees names of CAs shows no certificate of another issuer
+    /// (Java does so).
+    hints: Vec<DistinguishedName>,
+    client_auth: ClientAuth,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ClientVerifier {
+    /// Reads CA bundles, revocation lists and known clients, and adds their `expiries`.
+    pub(super) fn load(
+        tls: &DoorTls,
+        provider: &Arc<CryptoProvider>,
+        expiries: &mut Vec<Expiry>,
+    ) -> Result<Self, TlsError> {
+        let clients = tls.trust.ca().map(|ca| certificates::authorities(ca)).transpose()?;
+        let admins = tls.admin_ca.as_deref().map(certificates::authorities).transpose()?;
+        let all = match (&clients, &admins) {
+            (Some(clients), Some(admins)) => {
+                warn_of_shared(clients, admins);
+                Some(clients.clone().and(admins))
             }
-            (Some(one), None) | (None, Some(one)) => Some(one.clone()),
-            (None, None) => None,
+            (one, other) => one.as_ref().or(other.as_ref()).cloned(),
         };
         let crls = match &all {
-            Some(all) => crl::load(&door.crls, door.stale_crl, all, provider)?,
-            None if door.crls.is_empty() => Crls::default(),
-            None => return Err(TlsError::CrlWithoutCa),
+            Some(all) => crl::load(&tls.crls, tls.stale_crl, all, provider)?,
+            None if tls.crls.is_empty() => Crls::default(),
+            None => {
+                let why = "revocation lists are given, but no client CA: remove known clients from their file instead";
+                return Err(TlsError::Unusable(why.to_owned()));
+            }
         };
-        let verifiers = |of: &Authorities| ca_verifiers(of, &crls, door.stale_crl, provider);
-        let by_ca = by_ca.as_ref().map(verifiers).transpose()?.unwrap_or_default();
-        let admins = admins.as_ref().map(verifiers).transpose()?.unwrap_or_default();
-        let known = door.trust.known_clients().map(|path| KnownClients::load(path)).transpose()?;
-        let names = all.as_ref().map(|all| all.store.subjects()).unwrap_or_default();
-        let revoked = Arc::new(crls.named());
-        let verifier = JoiningVerifier {
-            by_ca: by_ca.into_iter().chain(admins.iter().cloned()).collect(),
-            revoked: if known.is_some() { revoked.clone() } else { Arc::default() },
-            hints: if known.is_some() { Vec::new() } else { names },
-            known: known.unwrap_or_default(),
-            client_auth: door.client_auth,
+        expiries.extend(all.iter().flat_map(|all| &all.expiries).chain(&crls.expiries).cloned());
+        let verifiers = |of: Authorities| ca_verifiers(&of, &crls, tls.stale_crl, provider);
+        let known_clients = tls.trust.known_clients();
+        Ok(Self {
+            clients: clients.map(verifiers).transpose()?.unwrap_or_default(),
+            admins: admins.map(verifiers).transpose()?.unwrap_or_default(),
+            known: known_clients.map(|path| KnownClients::load(path)).transpose()?,
+            revoked: crls.named(),
+            hints: all.filter(|_| known_clients.is_none()).map(|all| all.store.subjects()).unwrap_or_default(),
+            client_auth: tls.client_auth,
             algorithms: provider.signature_verification_algorithms,
-        };
-        let expiries = all.into_iter().flat_map(|all| all.expiries).chain(crls.expiries).collect();
-        Ok(Self { verifier: Arc::new(verifier), admins, expiries, revoked })
+        })
+    }
+
+    /// Verifies the chain of an open connection, leaf first. A client that showed none has nothing to lose.
+    pub(crate) fn verify_chain(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
+        self.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop)
     }
 
     /// Whether a CA of the administrators issued this chain, and has not revoked it.
-    pub(super) fn are_admins(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> bool {
-        joined(self.admins.iter().map(|admins| admins.verify_client_cert(leaf, intermediates, now))).is_ok()
+    pub(crate) fn is_admin(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((leaf, intermediates)) = chain.split_first() else { return false };
+        joined(self.admins.iter().map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now()))).is_ok()
     }
 }
 
@@ -113,21 +126,7 @@ fn warn_of_shared(clients: &Authorities, admins: &Authorities) {
     }
 }
 
-/// The verifier of a door: accepts certificates of any of its CAs, and pinned ones.
-#[derive(Debug)]
-struct JoiningVerifier {
-    by_ca: Vec<Arc<dyn ClientCertVerifier>>,
-    /// Of all lists; empty where nothing is pinned.
-    revoked: Arc<Named>,
-    known: KnownClients,
-    /// Empty where certificates are pinned: a client that sees names of CAs shows no certificate of another issuer
-    /// (Java does so).
-    hints: Vec<DistinguishedName>,
-    client_auth: ClientAuth,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ClientCertVerifier for JoiningVerifier {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.client_auth == ClientAuth::Required
     }
@@ -142,14 +141,17 @@ impl ClientCertVerifier for JoiningVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let by_ca = joined(self.by_ca.iter().map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
+        capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
+        let all = self.clients.iter().chain(&self.admins);
+        let by_ca = joined(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
         let Err(why) = by_ca else { return Ok(ClientCertVerified::assertion()) };
+        let Some(known) = &self.known else { return Err(why) };
         // No CA vouches, for a reason that the caller may have chosen (a junk intermediate is expired before anything is
         // revoked). Not before the CAs' verdicts: a list goes by names here, and two CAs may have the same one.
         if is_revoked(&why) || self.revoked.has(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
-        match self.known.check(end_entity, now) {
+        match known.check(end_entity, now) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             // Not pinned: then what a CA's verifier says is more to the point.
             Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => Err(why),

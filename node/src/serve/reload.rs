@@ -42,7 +42,7 @@ impl Reload {
     /// Takes the doors that are open, and watches their files from now on.
     pub(super) fn watch(&self, handles: Vec<(String, TlsHandle)>) -> Arc<TlsWatcher> {
         let audit = self.audit.clone();
-        let made = || TlsWatcher::telling(handles, Arc::new(move |reload: &TlsReload| told(&audit, reload)));
+        let made = || TlsWatcher::new(handles, move |reload| told(&audit, reload));
         self.tls.get_or_init(made).clone()
     }
 

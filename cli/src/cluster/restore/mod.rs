@@ -77,7 +77,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         Err(FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. }) => None,
     };
     if floor.is_some() {
-        let tls = ReloadableClientTls::load_outgoing(config.peer.outgoing.clone(), ALPN_PEER)
+        let tls = ReloadableClientTls::load(config.peer.outgoing.clone(), ALPN_PEER)
             .context("the certificate of this node (peer.tls)")?;
         ask_old_members(&combined.restored.old_members, config.cluster_id, &tls.config())
             .await

@@ -18,7 +18,7 @@ async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop
     let door = Door::bind(DoorConfig {
         name: "looked-at".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
-        tls: Some(ReloadableTls::load_door(tls, ALPN_API).unwrap()),
+        tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
         admit: None,
         limits: DoorLimits::default(),
     })

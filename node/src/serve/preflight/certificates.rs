@@ -41,7 +41,7 @@ impl Certificates {
 fn listener(listener: &Listener, findings: &mut Findings<'_>) -> Option<Arc<ReloadableTls>> {
     let section = listener.section;
     let files = listener.tls_files();
-    let door = loaded(section, &files, findings, || ReloadableTls::load_door(listener.tls.clone(), ALPN_API))?;
+    let door = loaded(section, &files, findings, || ReloadableTls::load(listener.tls.clone(), ALPN_API))?;
     let certificate = door.certificate();
     for flaw in usage_flaws(&certificate, false) {
         findings.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
@@ -58,8 +58,8 @@ fn listener(listener: &Listener, findings: &mut Findings<'_>) -> Option<Arc<Relo
 fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
     let peer = &config.peer;
     let (door, outgoing) = loaded("peer", &peer.listener.tls_files(), findings, || {
-        let door = ReloadableTls::load_door(peer.listener.tls.clone(), ALPN_PEER)?;
-        Ok((door, ReloadableClientTls::load_outgoing(peer.outgoing.clone(), ALPN_PEER)?))
+        let door = ReloadableTls::load(peer.listener.tls.clone(), ALPN_PEER)?;
+        Ok((door, ReloadableClientTls::load(peer.outgoing.clone(), ALPN_PEER)?))
     })?;
     let certificate = door.certificate();
     for flaw in usage_flaws(&certificate, true) {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{Expiry, What};
+use super::expiry::{Expiry, What};
 
 /// Seconds of a day.
 const DAY: i64 = 86_400;
