@@ -27,7 +27,6 @@ async fn open(node: &Node) -> String {
         name: "api".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(node.site.pki.server("node1", ALPN_API)),
-        admit: None,
         limits: DoorLimits::default(),
     };
     let door = Door::bind(config).await.unwrap();
@@ -148,7 +147,6 @@ async fn a_token_alone_opens_the_key_managers_own_door_and_no_other() {
         name: "keymanager".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(ReloadableTls::load(consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..files.into() }, ALPN_API).unwrap()),
-        admit: None,
         limits: DoorLimits::default(),
     };
     let door = Door::bind(config).await.unwrap();

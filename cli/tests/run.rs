@@ -206,7 +206,7 @@ fn a_port_that_is_taken_ends_the_start_with_the_reason() {
     let config = dir.path().join("node1/config.yaml");
     let (code, _, stderr) = output(&["run", "--config", config.to_str().unwrap(), "--http-listen-port", &port]);
     assert_eq!(code, 1, "{stderr}");
-    assert!(stderr.contains(&format!("the api door cannot listen on 127.0.0.1:{port}")), "{stderr}");
+    assert!(stderr.contains(&format!("the api listener cannot listen on 127.0.0.1:{port}")), "{stderr}");
 }
 
 #[test]

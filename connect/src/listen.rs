@@ -87,5 +87,5 @@ pub(crate) async fn bind_tcp(name: &str, addr: SocketAddr, connections_max: usiz
     let drain_timeout = deadline + DRAIN_MARGIN;
     let stall_timeout = usual.stall_timeout.max(drain_timeout);
     let limits = DoorLimits { connections_max, drain_timeout, stall_timeout, ..usual };
-    Ok(Door::bind(DoorConfig { name: name.to_owned(), addr, tls: None, admit: None, limits }).await?)
+    Ok(Door::bind(DoorConfig { name: name.to_owned(), addr, tls: None, limits }).await?)
 }

@@ -36,7 +36,7 @@ pub mod wire;
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use door::{
-    AddressRules, Admit, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HttpService,
+    AddressRules, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HealthOnly, HttpService,
     IpAllowlist, OnRefusal, Refusal, RefusalKind,
 };
 pub use error::Invalid;

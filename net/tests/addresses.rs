@@ -41,11 +41,7 @@ async fn open(config: DoorConfig, rules: Arc<AddressRules>, balancers: &[&str]) 
     };
     let balancers = (!balancers.is_empty()).then(|| Balancers::parse(balancers).unwrap());
     let build = |door: consigner_net::Door| {
-        let door = door.with_addresses(rules).on_refusal(listener);
-        match balancers {
-            Some(balancers) => door.with_balancers(balancers),
-            None => door,
-        }
+        door.with_addresses(rules).on_refusal(listener).with_balancers(balancers)
     };
     (open_built(config, build, echo).await, told)
 }
@@ -84,7 +80,7 @@ async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
     let from = stranger.local_addr().unwrap();
     assert!(closed_after(stranger, b"\x16\x03\x01").await.is_empty(), "not even a TLS alert");
     assert_eq!(told.lock().unwrap().clone(), [(RefusalKind::Address, from, "address not allowed".to_owned())]);
-    assert_eq!((door.counters.address_refused(), door.counters.handshakes_failed()), (1, 0));
+    assert_eq!((door.counters.address_refused.get(), door.counters.handshakes_failed.get()), (1, 0));
     assert!(logs::warnings("strangers")[0].contains("address not allowed"));
     let client = pki.raw_client(Some(&pki.issue("alice")), &[&TLS13]);
     let (answer, ..) = visit_over(connect_from([127, 0, 0, 2], door.addr).await, client).await.unwrap();
@@ -118,7 +114,7 @@ async fn a_flood_of_strangers_writes_few_lines() {
     for _ in 0..FLOOD {
         closed_after(TcpStream::connect(door.addr).await.unwrap(), b"").await;
     }
-    assert_eq!((door.counters.address_refused(), told.lock().unwrap().len()), (FLOOD as u64, FLOOD));
+    assert_eq!((door.counters.address_refused.get(), told.lock().unwrap().len()), (FLOOD as u64, FLOOD));
     let single = || logs::warnings("stranger-flood").iter().filter(|line| !line.contains("count=")).count();
     assert!(single() < FLOOD, "{} lines", single());
 }
@@ -136,9 +132,9 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
     ask().await.unwrap();
     rules.set_policy(list(&["127.0.0.0/8", "192.0.2.0/24"]));
     ask().await.unwrap();
-    assert_eq!((door.counters.accepted(), door.counters.expelled()), (1, 0), "still the first connection");
+    assert_eq!((door.counters.accepted.get(), door.counters.expelled.get()), (1, 0), "still the first connection");
     rules.set_policy(list(&["192.0.2.0/24"]));
-    until("the connection to be cut", || door.counters.expelled() == 1 && door.counters.open() == 0).await;
+    until("the connection to be cut", || door.counters.expelled.get() == 1 && door.counters.open() == 0).await;
     ask().await.expect_err("not from here");
     let kinds: Vec<RefusalKind> = told.lock().unwrap().iter().map(|(kind, ..)| *kind).collect();
     assert_eq!(kinds, [RefusalKind::Expelled, RefusalKind::Address]);
@@ -206,10 +202,10 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
         let (kind, _, said) = told.lock().unwrap().last().unwrap().clone();
         assert!(kind == RefusalKind::Unproved && said.contains(reason), "{reason:?} is missing in {said:?}");
     }
-    let failed = door.counters.handshakes_failed();
+    let failed = door.counters.handshakes_failed.get();
     drop(connect_from(BALANCER, door.addr).await);
     until("the health check to be gone", || door.counters.open() == 0).await;
-    assert_eq!(door.counters.handshakes_failed(), failed, "a balancer that only looks is no refusal");
+    assert_eq!(door.counters.handshakes_failed.get(), failed, "a balancer that only looks is no refusal");
 }
 
 #[tokio::test]

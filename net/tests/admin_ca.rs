@@ -106,7 +106,7 @@ async fn administrators_are_checked_like_everybody() {
         .admins
         .issue_with("misused", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     enter(misused).await.expect_err("a server's");
-    until("the refusals", || door.counters.handshakes_failed() == 5).await;
+    until("the refusals", || door.counters.handshakes_failed.get() == 5).await;
     for reason in ["Revoked", "expired", "not valid yet", "client authentication"] {
         until(reason, || logs::warnings("checked-admins").iter().any(|line| line.contains(reason))).await;
     }
@@ -162,7 +162,7 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
     assert!(is_admin(&admin, &door).await.unwrap());
     tls.reload().unwrap();
     assert!(is_admin(&admin, &door).await.unwrap());
-    let accepted = door.counters.accepted();
+    let accepted = door.counters.accepted.get();
 
     // Now everybody's CA is the administrators', too.
     let bundle = |of: &[&Pki]| of.iter().map(|pki| std::fs::read_to_string(&pki.ca_file).unwrap()).collect::<String>();
@@ -174,11 +174,11 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
     while !is_admin(&vc, &door).await.unwrap() {
         assert!(std::time::Instant::now() < end, "the mark is never raised");
     }
-    assert_eq!(door.counters.accepted(), accepted, "on the connections that stood");
+    assert_eq!(door.counters.accepted.get(), accepted, "on the connections that stood");
 
     std::fs::write(&cas.admins.ca_file, only_admins).unwrap();
     tls.reload().unwrap();
-    until("the one that lost it to be cut", || door.counters.expelled() == 1).await;
+    until("the one that lost it to be cut", || door.counters.expelled.get() == 1).await;
     assert!(!is_admin(&vc, &door).await.unwrap(), "comes back as nobody special");
     assert!(is_admin(&admin, &door).await.unwrap());
     let line = &logs::warnings("mark")[0];
@@ -209,7 +209,7 @@ async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
     cas.admins.crl("admins.pem", &List::of(&[7]));
     tls.reload().unwrap();
     call.await.unwrap().expect_err("cut");
-    assert_eq!(door.counters.expelled(), 1);
+    assert_eq!(door.counters.expelled.get(), 1);
 }
 
 #[test]

@@ -80,7 +80,7 @@ async fn hundreds_of_concurrent_calls_share_one_connection() {
         });
     }
     calls.join_all().await;
-    assert_eq!(door.counters.accepted(), 1);
+    assert_eq!(door.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn a_restarted_server_is_found_again() {
     let (_, body) = call(&channel, b"again").await.unwrap();
     assert_eq!(body.as_ref(), b"again");
     assert!(began.elapsed() < support::PATIENCE, "found after {:?}", began.elapsed());
-    assert_eq!(door.counters.accepted(), 1);
+    assert_eq!(door.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
@@ -120,23 +120,23 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
     let short = Duration::from_millis(50);
     unless_held_up(async || {
         call(&channel, b"warm").await.unwrap();
-        let before = door.counters.accepted();
+        let before = door.counters.accepted.get();
         let began = Instant::now();
         let error = channel.call("/never", &[], Bytes::new(), short, LIMIT).await.expect_err("no answer");
         let took = began.elapsed();
         assert!(matches!(error, ChannelError::Deadline { sent: true, .. }), "{error:?}");
         assert!(!error.is_unreachable(), "it may have been processed");
         call(&channel, b"still").await.unwrap();
-        (took, door.counters.accepted() == before)
+        (took, door.counters.accepted.get() == before)
     })
     .await;
 
-    let (before, long) = (door.counters.accepted(), Duration::from_millis(300));
+    let (before, long) = (door.counters.accepted.get(), Duration::from_millis(300));
     channel.call("/never", &[], Bytes::new(), long, LIMIT).await.expect_err("no answer");
     assert!(channel.fell_silent());
     call(&channel, b"fresh").await.unwrap();
     assert!(!channel.fell_silent());
-    assert_eq!(door.counters.accepted(), before + 1, "a connection without any answer is given up");
+    assert_eq!(door.counters.accepted.get(), before + 1, "a connection without any answer is given up");
 }
 
 /// A silence of less than this is no reason to give a connection up.
@@ -161,7 +161,7 @@ async fn a_slow_answer_among_others_does_not_cost_the_connection() {
     let channel = pki.channel("node2", &door.host_port());
     unless_held_up(async || {
         call(&channel, b"before").await.unwrap();
-        let before = door.counters.accepted();
+        let before = door.counters.accepted.get();
         let slow = tokio::spawn({
             let channel = channel.clone();
             async move { channel.call("/never", &[], Bytes::new(), Duration::from_millis(400), LIMIT).await }
@@ -174,7 +174,7 @@ async fn a_slow_answer_among_others_does_not_cost_the_connection() {
         }
         slow.await.unwrap().expect_err("no answer");
         call(&channel, b"after").await.unwrap();
-        (longest, door.counters.accepted() == before)
+        (longest, door.counters.accepted.get() == before)
     })
     .await;
 }
@@ -202,7 +202,7 @@ async fn an_oversized_answer_is_refused_without_losing_the_connection() {
     let error = channel.call("/", &[], body.clone(), LONG, (1 << 20) - 1).await.expect_err("one byte too long");
     assert!(matches!(error, ChannelError::TooLarge { limit: 1_048_575, .. }), "{error:?}");
     let (_, whole) = channel.call("/", &[], body, LONG, 1 << 20).await.unwrap();
-    assert_eq!((whole.len(), door.counters.accepted()), (1 << 20, 1));
+    assert_eq!((whole.len(), door.counters.accepted.get()), (1 << 20, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -221,7 +221,7 @@ async fn dropped_calls_reset_only_themselves() {
         calls.shutdown().await;
         call(&channel, b"after").await.unwrap();
     }
-    assert_eq!(door.counters.accepted(), 1);
+    assert_eq!(door.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
@@ -237,18 +237,13 @@ async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
         calls.spawn(async move { call(&channel, b"x").await.unwrap() });
     }
     calls.join_all().await;
-    assert_eq!(door.counters.accepted(), 1);
+    assert_eq!(door.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
 async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
     let (pki, foreign) = (Pki::new(), Pki::new());
-    let mut members_only = peer_door("distrust", &pki);
-    members_only.admit = Some(Arc::new(|peer: &Peer| match peer.name().as_str() {
-        "stranger" => Err("not a member".to_owned()),
-        _ => Ok(()),
-    }));
-    let door = open(members_only).await;
+    let door = open(peer_door("distrust", &pki)).await;
     let addr = door.host_port();
 
     let unknown_to_us = foreign.channel("node2", &addr);
@@ -266,7 +261,11 @@ async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
     let error = call(&wrong_name, b"").await.expect_err("another node answers there");
     assert!(matches!(error, ChannelError::Tls { .. }), "{error:?}");
 
-    let error = call(&pki.channel("stranger", &addr), b"").await.expect_err("not a member");
+    let forged = pki.issue_with("stranger", |params| params.distinguished_name.push(rcgen::DnType::CommonName, "a\nb"));
+    let files = consigner_net::ClientTls { cert: forged.cert, key: forged.key, ca: pki.ca_file.clone() };
+    let tls = consigner_net::tls::client_config(&files, ALPN_PEER).unwrap();
+    let stranger = PeerChannel::new(addr.clone(), "localhost".to_owned(), tls).unwrap();
+    let error = call(&stranger, b"").await.expect_err("its name is refused after the handshake");
     assert!(matches!(error, ChannelError::Connect { .. }) && error.is_unreachable(), "{error:?}");
     call(&pki.channel("node2", &addr), b"").await.unwrap();
 }

@@ -76,7 +76,7 @@ async fn connections_are_kept_alive_and_used_again() {
         let response = client.request(Method::POST, &door.url("/"), &[], body.clone(), LONG).await.unwrap();
         assert!(response.body == body);
     }
-    assert_eq!(door.counters.accepted(), 1);
+    assert_eq!(door.counters.accepted.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

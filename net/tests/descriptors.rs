@@ -31,9 +31,9 @@ async fn no_descriptors_left_neither_kills_nor_spins_the_door() {
     let lines = logs::warnings("descriptors");
     assert!(lines[0].contains("cannot accept connections") && lines[0].contains("Too many open files"), "{lines:?}");
 
-    until("the door to try again", || door.counters.accept_errors() >= 5).await;
+    until("the door to try again", || door.counters.accept_errors.get() >= 5).await;
     // Ten tries a second, not as many as a core can make.
-    let (tries, tenths) = (u128::from(door.counters.accept_errors()), began.elapsed().as_millis() / 100);
+    let (tries, tenths) = (u128::from(door.counters.accept_errors.get()), began.elapsed().as_millis() / 100);
     assert!(tries <= tenths + 2, "{tries} tries in {tenths} tenths of a second: the door spins");
 
     drop(callers);

@@ -80,7 +80,7 @@ async fn connections_over_the_cap_are_closed_at_once() {
     get(&second, &door).await.unwrap();
     let third = pki.https("third");
     get(&third, &door).await.expect_err("two are open and kept alive");
-    assert_eq!(door.counters.refused_full(), 1);
+    assert_eq!(door.counters.refused_full.get(), 1);
     assert!(logs::warnings("cap")[0].contains("too many open connections"), "{:?}", logs::warnings("cap"));
     assert_eq!(get(&first, &door).await.unwrap(), StatusCode::OK, "those who are in stay in");
     drop(first);
@@ -124,7 +124,7 @@ async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
     };
     until("every refusal to be accounted for", || accounted().0 as u64 + accounted().1 == FLOOD).await;
     assert!(accounted().0 < FLOOD as usize, "nothing was suppressed");
-    assert_eq!(door.counters.handshakes_failed(), FLOOD);
+    assert_eq!(door.counters.handshakes_failed.get(), FLOOD);
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn a_dripped_request_head_is_cut() {
         })
         .await
         .unwrap();
-        until("the cut to be counted", || door.counters.cut() == 1 && door.counters.open() == 0).await;
+        until("the cut to be counted", || door.counters.cut.get() == 1 && door.counters.open() == 0).await;
     }
 }
 
@@ -169,10 +169,10 @@ async fn an_idle_connection_is_closed_and_the_client_connects_again() {
     let client = pki.https("client");
     for round in 1..=2 {
         assert_eq!(get(&client, &door).await.unwrap(), StatusCode::OK);
-        assert_eq!(door.counters.accepted(), round);
+        assert_eq!(door.counters.accepted.get(), round);
         until("the idle connection to be closed", || door.counters.open() == 0).await;
     }
-    assert_eq!(door.counters.cut(), 0, "idle is no fault");
+    assert_eq!(door.counters.cut.get(), 0, "idle is no fault");
 }
 
 #[tokio::test]
@@ -197,30 +197,13 @@ async fn a_connection_does_not_outlive_its_certificate() {
             Err(error) if now() < end => panic!("{error}"),
             Err(_expired) => continue,
         }
-        assert_eq!(door.counters.accepted(), 1, "the connection stands, or stood");
+        assert_eq!(door.counters.accepted.get(), 1, "the connection stands, or stood");
         until("the connection to be closed", || door.counters.open() == 0).await;
         assert!(now() >= end, "closed before its time");
         get(&client, &door).await.expect_err("expired");
         return;
     }
     panic!("no connection within 30 s");
-}
-
-#[tokio::test]
-async fn the_peer_hook_refuses_after_the_handshake() {
-    let pki = Pki::new();
-    let mut members_only = config("members", pki.server());
-    members_only.admit = Some(Arc::new(|peer: &Peer| match peer.name().as_str() {
-        "node1" => Ok(()),
-        other => Err(format!("{other} is not a member")),
-    }));
-    let door = open(members_only).await;
-    assert_eq!(get(&pki.https("node1"), &door).await.unwrap(), StatusCode::OK);
-    get(&pki.https("mallory"), &door).await.expect_err("not a member");
-    until("a WARN line", || !logs::warnings("members").is_empty()).await;
-    let lines = logs::warnings("members");
-    assert_eq!(lines.len(), 1, "{lines:#?}");
-    assert!(lines[0].contains("mallory is not a member") && lines[0].contains("sha256:"), "{}", lines[0]);
 }
 
 /// A service that waits in `/slow` until it is told to go on.
@@ -296,7 +279,7 @@ async fn a_taken_address_is_an_error_that_names_it() {
     let mut second = config("second", None);
     second.addr = door.addr;
     let error = consigner_net::Door::bind(second).await.err().expect("the address is taken");
-    assert_eq!(error.to_string(), format!("the second door cannot listen on {}", door.addr));
+    assert_eq!(error.to_string(), format!("the second listener cannot listen on {}", door.addr));
 }
 
 #[tokio::test]

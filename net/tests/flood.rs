@@ -77,7 +77,7 @@ async fn silent_flood(name: &str, limits: DoorLimits) {
     config.limits = limits;
     let door = open(config).await;
     let flood = Flood::new(door.addr, callers, b"");
-    until("the flood to be displaced", || door.counters.refused_full() > 0).await;
+    until("the flood to be displaced", || door.counters.refused_full.get() > 0).await;
     let before = flood.opened();
     serves(&door, &pki).await;
     until("the flood to come again", || flood.opened() > before + callers as u64).await;
@@ -112,7 +112,7 @@ async fn silent_callers_below_the_cap_hold_no_handshake() {
     }
     until("all of them to be in", || door.counters.open() == 60).await;
     serves(&door, &pki).await;
-    assert_eq!(door.counters.refused_full(), 0);
+    assert_eq!(door.counters.refused_full.get(), 0);
 }
 
 #[tokio::test]
@@ -129,6 +129,6 @@ async fn who_stops_in_its_handshake_makes_room() {
     let honest = pki.https("honest");
     let answer = honest.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await;
     assert_eq!(answer.unwrap().status, StatusCode::OK);
-    assert_eq!(door.counters.refused_full(), 1);
+    assert_eq!(door.counters.refused_full.get(), 1);
     assert!(logs::warnings("halfway")[0].contains("slow in its handshake"), "{:?}", logs::warnings("halfway"));
 }

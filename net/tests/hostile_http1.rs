@@ -198,10 +198,10 @@ async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there
     for body in
         ["Content-Length: 1000\r\n\r\nhello", "Transfer-Encoding: chunked\r\n\r\n5\r\nhel", "Content-Length: 1\r\n\r\n"]
     {
-        let before = door.door.counters.cut();
+        let before = door.door.counters.cut.get();
         let answer = door.says(format!("{begin}{body}").as_bytes()).await;
         assert_eq!((answer.as_str(), door.served()), ("", 0), "{body}");
-        until("the cut", || door.door.counters.cut() == before + 1).await;
+        until("the cut", || door.door.counters.cut.get() == before + 1).await;
     }
     let answer = door.says(format!("{begin}Content-Length: 2\r\n\r\nhi<garbage>\r\n\r\n").as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("HTTP/1.1 400"), "{answer}");
@@ -266,7 +266,7 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
     // At 50 ms per byte the greeting alone would take longer.
     assert!(Duration::from_millis(50) * u32::try_from(hello.len()).unwrap() > Duration::from_secs(10));
     assert!(begun.elapsed() >= Duration::from_secs(5), "they had their time");
-    until("their refusals", || door.door.counters.handshakes_failed() == DRIPPING as u64).await;
+    until("their refusals", || door.door.counters.handshakes_failed.get() == DRIPPING as u64).await;
     assert!(logs::warnings("drip-handshake")[0].contains("handshake not finished within 5s"));
 }
 

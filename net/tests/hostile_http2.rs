@@ -203,7 +203,7 @@ async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
         }
     };
     tokio::time::timeout(support::PATIENCE, pinging).await.expect("the door should have cut it");
-    until("the cut", || door.door.counters.cut() == 1 && door.door.counters.open() == 0).await;
+    until("the cut", || door.door.counters.cut.get() == 1 && door.door.counters.open() == 0).await;
     door.is_unaffected().await;
 }
 

@@ -90,9 +90,9 @@ async fn certificate_and_ca_roll_over_by_themselves_and_no_connection_is_dropped
     while call(&late, &door).await.is_err() {
         assert!(std::time::Instant::now() < end, "never reloaded");
     }
-    let accepted = door.counters.accepted();
+    let accepted = door.counters.accepted.get();
     assert_eq!(call(&early, &door).await.unwrap(), "early");
-    assert_eq!((door.counters.accepted(), door.counters.expelled()), (accepted, 0), "on its first connection");
+    assert_eq!((door.counters.accepted.get(), door.counters.expelled.get()), (accepted, 0), "on its first connection");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -128,7 +128,7 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
     stop.cancel();
     let served = callers.join_all().await;
     assert!(served.iter().all(|count| *count > 0), "{served:?}");
-    assert_eq!((door.counters.expelled(), door.counters.handshakes_failed()), (0, 0));
+    assert_eq!((door.counters.expelled.get(), door.counters.handshakes_failed.get()), (0, 0));
 }
 
 #[tokio::test]
@@ -182,7 +182,7 @@ async fn a_revoked_client_is_out_by_itself() {
     channel.call("/", &[], Bytes::new(), LONG, 1000).await.unwrap();
     pki.crl("crl.pem", &List::of(&[7]));
     until("the connection to be cut", || door.counters.open() == 0).await;
-    assert_eq!(door.counters.expelled(), 1);
+    assert_eq!(door.counters.expelled.get(), 1);
     assert!(has_metric("consigner_door_expelled_total{door=\"self-revoking\"} 1"));
 }
 

@@ -60,7 +60,7 @@ async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_hands
         let good = pki.issue_numbered("good", REVOKED + 1);
         visit(door.addr, pki.raw_client(Some(&good), &[only])).await.expect("not on the list");
     }
-    assert_eq!(door.counters.handshakes_failed(), 8);
+    assert_eq!(door.counters.handshakes_failed.get(), 8);
 }
 
 #[tokio::test]
@@ -180,17 +180,17 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
     entered.notified().await;
 
     tls.reload().unwrap();
-    assert_eq!(door.counters.expelled(), 0, "nobody is revoked yet");
+    assert_eq!(door.counters.expelled.get(), 0, "nobody is revoked yet");
     pki.crl("crl.pem", &List::of(&[REVOKED]));
     tls.reload().unwrap();
     of_revoked.await.unwrap().expect_err("cut in the middle of its request");
-    assert_eq!(door.counters.expelled(), 1);
+    assert_eq!(door.counters.expelled.get(), 1);
     get(&revoked, &door).await.expect_err("cannot come back");
     go_on.notify_waiters();
     assert_eq!(of_good.await.unwrap().unwrap().status, StatusCode::OK, "others notice nothing");
-    let accepted = door.counters.accepted();
+    let accepted = door.counters.accepted.get();
     get(&good, &door).await.unwrap();
-    assert_eq!(door.counters.accepted(), accepted, "on the same connection");
+    assert_eq!(door.counters.accepted.get(), accepted, "on the same connection");
     let line = &logs::warnings("cut-revoked")[0];
     assert!(line.contains("connection cut") && line.contains("Revoked") && line.contains("revoked sha256:"), "{line}");
 }
@@ -205,7 +205,7 @@ async fn a_reload_cuts_the_connections_of_a_ca_that_left_also_over_http2() {
     std::fs::copy(&new.ca_file, &old.ca_file).unwrap();
     tls.reload().unwrap();
     until("the connection to be cut", || door.counters.open() == 0).await;
-    assert_eq!(door.counters.expelled(), 1);
+    assert_eq!(door.counters.expelled.get(), 1);
     channel.call("/", &[], Bytes::new(), LONG, 1000).await.expect_err("the old CA is out");
 }
 
@@ -277,7 +277,7 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
     // A reload alone cuts nobody.
     outgoing.reload().unwrap();
     call(&to_bad).await.unwrap();
-    assert_eq!(bad.counters.accepted(), 2);
+    assert_eq!(bad.counters.accepted.get(), 2);
     pki.crl("crl.pem", &List::of(&[support::pki::SERVER_SERIAL]));
     outgoing.reload().unwrap();
     until("both connections to be cut", || bad.counters.open() == 0 && !to_bad.is_connected()).await;
@@ -286,5 +286,5 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
     get(&client, &bad).await.expect_err("revoked");
     call(&to_good).await.unwrap();
     get(&client, &good).await.unwrap();
-    assert_eq!((good.counters.open(), good.counters.accepted()), (2, 2), "the same connections");
+    assert_eq!((good.counters.open(), good.counters.accepted.get()), (2, 2), "the same connections");
 }

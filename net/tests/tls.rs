@@ -108,7 +108,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
         let words = ["CN=late", "sha256:", "expired"];
         refused(&door, &honest, pki.raw_client(Some(&expired), &[only]), &words).await;
     }
-    assert_eq!(door.counters.handshakes_failed(), 8);
+    assert_eq!(door.counters.handshakes_failed.get(), 8);
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn a_tcp_health_check_is_no_refusal() {
     drop(TcpStream::connect(door.addr).await.unwrap());
     get(&pki.https("honest"), &door).await.unwrap();
     until("the probe to end", || door.counters.open() == 1).await;
-    assert_eq!((logs::warnings("probe").len(), door.counters.handshakes_failed()), (0, 0));
+    assert_eq!((logs::warnings("probe").len(), door.counters.handshakes_failed.get()), (0, 0));
 }
 
 #[tokio::test]
@@ -259,5 +259,5 @@ async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_re
             visit(door.addr, pki.raw_client(Some(&mallory), &[only])).await.expect_err("a foreign certificate");
         }
     }
-    until("four refusals", || door.counters.handshakes_failed() == 4).await;
+    until("four refusals", || door.counters.handshakes_failed.get() == 4).await;
 }

@@ -120,7 +120,7 @@ async fn both_kinds_of_trust_and_a_revocation_that_outweighs_a_pin() {
     get().await.unwrap();
     std::fs::write(&known, "# nobody\n").unwrap();
     tls.reload().unwrap();
-    until("the connection to be cut", || door.counters.expelled() == 1).await;
+    until("the connection to be cut", || door.counters.expelled.get() == 1).await;
     get().await.expect_err("no longer known");
 }
 
@@ -237,7 +237,7 @@ async fn a_reload_cuts_a_pin_that_was_revoked_whatever_chain_it_came_with() {
     assert_eq!(door.counters.open(), clients.len() as u64);
     pki.crl("crl.pem", &List::of(&[2]));
     tls.reload().unwrap();
-    until("all connections to be cut", || door.counters.expelled() == clients.len() as u64).await;
+    until("all connections to be cut", || door.counters.expelled.get() == clients.len() as u64).await;
     for (client, (what, _)) in clients.iter().zip(&chains) {
         client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await.expect_err(what);
     }

@@ -176,7 +176,6 @@ async fn serve(lab: &Lab, service: PeerService, addr: &str) {
         name: "peer".to_owned(),
         addr: addr.parse().unwrap(),
         tls: Some(ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap()),
-        admit: None,
         limits: DoorLimits::peer(),
     };
     let door = Door::bind(config).await.unwrap();

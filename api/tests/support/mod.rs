@@ -236,7 +236,6 @@ impl Site {
             name: format!("peer of {name}"),
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(self.pki.server(&name, ALPN_PEER)),
-            admit: None,
             limits: DoorLimits::peer(),
         };
         let door = Door::bind(config).await.unwrap();

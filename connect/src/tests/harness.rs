@@ -82,7 +82,6 @@ impl FakeNode {
             name: "fake".to_owned(),
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
-            admit: None,
             limits: DoorLimits { drain_timeout: Duration::ZERO, ..DoorLimits::default() },
         });
         let door = door.await.unwrap();

@@ -1,13 +1,14 @@
 //! Which addresses may knock at all: networks in CIDR form, asked before the first byte is read.
 //!
-//! In: entries of a configuration and of the cluster's policy. Out: yes or no for one address. Both must allow it, so
-//! that a node's own configuration can only narrow the policy. Deliberately absent: names, which somebody else resolves.
+//! The node's own list and the cluster's policy must both allow an address, so a node can only narrow the policy.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
 use tokio::sync::watch;
+
+use crate::error::Invalid;
 
 /// Networks from which connections are accepted. `Default` is any.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -22,44 +23,16 @@ pub struct Balancers(Vec<IpNet>);
 #[derive(Debug, Clone, Copy)]
 pub struct HealthOnly;
 
-/// Why a list of addresses makes no sense.
-#[derive(Debug, thiserror::Error, Clone, PartialEq, Eq)]
-pub enum IpAllowlistError {
-    /// `*` and `any` stand alone.
-    #[error("\"{0}\" in an address list must be its only entry")]
-    NotAlone(String),
-    /// Neither an address nor a network.
-    #[error("\"{0}\" is neither an IP address nor a network like 10.0.0.0/8")]
-    NotANetwork(String),
-    /// An address with a prefix length: one machine or its whole network?
-    #[error("\"{entry}\" is an address inside of a network: write {network} or the address alone")]
-    HostBits {
-        /// As given.
-        entry: String,
-        /// The network around it.
-        network: String,
-    },
-    /// An IPv4 address in IPv6 clothes would never match.
-    #[error("\"{0}\" is an IPv4 address written as IPv6: write it as IPv4")]
-    Mapped(String),
-    /// Whoever may speak for others must be named.
-    #[error("balancers must be listed one by one: any address could else claim to be any other")]
-    AnyBalancer,
-    /// A PROXY header would then be required of nobody.
-    #[error("the list of balancers is empty")]
-    NoBalancer,
-}
-
 impl IpAllowlist {
     /// Reads the entries of a configuration: addresses, networks, or `*` (`any`) alone. An empty list allows nothing.
     ///
     /// # Errors
-    /// See [`IpAllowlistError`].
-    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, IpAllowlistError> {
+    /// See [`Invalid`].
+    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let mut networks = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
             match entry {
-                "*" | "any" if entries.len() > 1 => return Err(IpAllowlistError::NotAlone(entry.to_owned())),
+                "*" | "any" if entries.len() > 1 => return Err(Invalid(format!("\"{entry}\" in an address list must be its only entry"))),
                 "*" | "any" => return Ok(Self::default()),
                 _ => networks.push(network(entry)?),
             }
@@ -77,14 +50,15 @@ impl Balancers {
     /// Reads the entries of a configuration: addresses and networks.
     ///
     /// # Errors
-    /// See [`IpAllowlistError`].
-    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, IpAllowlistError> {
-        let networks = IpAllowlist::parse(entries)?.0.ok_or(IpAllowlistError::AnyBalancer)?;
+    /// See [`Invalid`].
+    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
+        let any = || Invalid("balancers must be listed one by one: any address could else claim to be any other".into());
+        let networks = IpAllowlist::parse(entries)?.0.ok_or_else(any)?;
         if networks.is_empty() {
-            return Err(IpAllowlistError::NoBalancer);
+            return Err(Invalid("the list of balancers is empty".into()));
         }
         if networks.iter().any(|network| network.prefix_len() == 0) {
-            return Err(IpAllowlistError::AnyBalancer);
+            return Err(any());
         }
         Ok(Self(networks))
     }
@@ -140,9 +114,10 @@ impl AddressRules {
         self.own.allows(addr) && self.policy.borrow().allows(addr)
     }
 
-    /// Tells of every change from now on.
-    pub(super) fn changes(&self) -> watch::Receiver<IpAllowlist> {
-        self.policy.subscribe()
+    /// Returns once the address is not allowed.
+    pub(super) async fn denied(&self, addr: IpAddr) {
+        // This holds the sender, so the channel cannot close.
+        let _denied = self.policy.subscribe().wait_for(|policy| !(self.own.allows(addr) && policy.allows(addr))).await;
     }
 }
 
@@ -159,18 +134,21 @@ fn written(networks: &[IpNet]) -> String {
     networks.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-fn network(entry: &str) -> Result<IpNet, IpAllowlistError> {
-    let bad = || IpAllowlistError::NotANetwork(entry.to_owned());
+fn network(entry: &str) -> Result<IpNet, Invalid> {
+    let invalid = |why: &str| Invalid(format!("\"{entry}\" is {why}"));
+let bad = || invalid("neither an IP address nor a network like 10.0.0.0/8");
     let network = if entry.contains('/') {
         entry.parse::<IpNet>().map_err(|_| bad())?
     } else {
         IpNet::from(entry.parse::<IpAddr>().map_err(|_| bad())?)
     };
     if network.trunc() != network {
-        return Err(IpAllowlistError::HostBits { entry: entry.to_owned(), network: network.trunc().to_string() });
+        let whole = network.trunc();
+return Err(invalid(&format!("an address inside of a network: write {whole} or the address alone")));
     }
     if network.addr().to_canonical() != network.addr() {
-        return Err(IpAllowlistError::Mapped(entry.to_owned()));
+        // It would never match.
+return Err(invalid("an IPv4 address written as IPv6: write it as IPv4"));
     }
     Ok(network)
 }
@@ -201,23 +179,22 @@ mod tests {
 
     #[test]
     fn entries_that_mean_something_else_than_they_say_are_refused() {
-        let error = |entry: &str| IpAllowlist::parse(&["127.0.0.1", entry]).unwrap_err();
-        assert_eq!(error("*"), IpAllowlistError::NotAlone("*".to_owned()));
+        let error = |entry: &str| IpAllowlist::parse(&["127.0.0.1", entry]).unwrap_err().0;
+        assert!(error("*").contains("must be its only entry"));
         for entry in ["", "localhost", "10.0.0.0/33", "10.0.0", "10.0.0.1:80", "[::1]", "/8", "010.0.0.1"] {
-            assert_eq!(error(entry), IpAllowlistError::NotANetwork(entry.to_owned()));
+            assert!(error(entry).starts_with(&format!("\"{entry}\" is neither an IP address")));
         }
-        let (entry, network) = ("10.0.0.1/8".to_owned(), "10.0.0.0/8".to_owned());
-        assert_eq!(error("10.0.0.1/8"), IpAllowlistError::HostBits { entry, network });
-        assert_eq!(error("::ffff:10.0.0.1"), IpAllowlistError::Mapped("::ffff:10.0.0.1".to_owned()));
+        assert!(error("10.0.0.1/8").contains("write 10.0.0.0/8 or the address alone"));
+        assert!(error("::ffff:10.0.0.1").contains("write it as IPv4"));
     }
 
     #[test]
     fn balancers_are_named() {
         assert!(Balancers::parse(&["10.0.0.5"]).unwrap().contains("10.0.0.5".parse().unwrap()));
         for entries in [&["*"], &["0.0.0.0/0"], &["::/0"]] {
-            assert_eq!(Balancers::parse(entries), Err(IpAllowlistError::AnyBalancer));
+            assert!(Balancers::parse(entries).unwrap_err().0.contains("listed one by one"));
         }
-        assert_eq!(Balancers::parse::<&str>(&[]), Err(IpAllowlistError::NoBalancer));
+        assert!(Balancers::parse::<&str>(&[]).unwrap_err().0.contains("is empty"));
     }
 
     #[test]

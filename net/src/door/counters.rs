@@ -1,77 +1,81 @@
-//! What a door has seen, for metrics.
+//! What a listener counts, and its metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a door has seen since it opened. Counters only grow; `open` is the present number.
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+
+/// A number that only grows.
+#[derive(Debug, Default)]
+pub struct Counter(AtomicU64);
+
+impl Counter {
+    /// Its value.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Acquire)
+    }
+
+    pub(super) fn increment(&self) {
+        self.0.fetch_add(1, Ordering::Release);
+    }
+}
+
+/// What a listener has seen since it was bound.
 #[derive(Debug, Default)]
 pub struct DoorCounters {
-    pub(super) accepted: AtomicU64,
-    pub(super) handshakes_failed: AtomicU64,
-    pub(super) refused_full: AtomicU64,
-    pub(super) cut: AtomicU64,
-    pub(super) accept_errors: AtomicU64,
-    pub(super) expelled: AtomicU64,
-    pub(super) address_refused: AtomicU64,
-    closed: AtomicU64,
+    /// Connections taken from the system.
+    pub accepted: Counter,
+    /// Callers refused during the handshake.
+    pub handshakes_failed: Counter,
+    /// Connections closed because a limit was reached: at once, or while pending to make room for another.
+    pub refused_full: Counter,
+    /// Connections cut because they were slow or stuck.
+    pub cut: Counter,
+    /// Times that the system could not hand over a connection (no descriptors, no memory).
+    pub accept_errors: Counter,
+    /// Open connections cut because their certificate or address is no longer accepted.
+    pub expelled: Counter,
+    /// Connections closed because of the caller's address.
+    pub address_refused: Counter,
+    closed: Counter,
 }
 
 impl DoorCounters {
-    /// Connections taken from the system.
-    pub fn accepted(&self) -> u64 {
-        self.accepted.load(Ordering::Relaxed)
-    }
-
-    /// Callers turned away during the handshake or by `admit`.
-    pub fn handshakes_failed(&self) -> u64 {
-        self.handshakes_failed.load(Ordering::Relaxed)
-    }
-
-    /// Connections closed because a cap was reached: at once, or while still unproved to make room for another.
-    pub fn refused_full(&self) -> u64 {
-        self.refused_full.load(Ordering::Relaxed)
-    }
-
-    /// Connections cut because they were slow or stuck.
-    pub fn cut(&self) -> u64 {
-        self.cut.load(Ordering::Relaxed)
-    }
-
-    /// Times that the system refused to hand over a connection (no file descriptors left, no memory).
-    pub fn accept_errors(&self) -> u64 {
-        self.accept_errors.load(Ordering::Relaxed)
-    }
-
-    /// Connections closed because of the caller's address, before any byte was read or right after a PROXY header.
-    pub fn address_refused(&self) -> u64 {
-        self.address_refused.load(Ordering::Relaxed)
-    }
-
-    /// Open connections cut because their caller would not be let in any more: its certificate was revoked, its CA or its
-    /// pin was removed, or its address is no longer allowed.
-    pub fn expelled(&self) -> u64 {
-        self.expelled.load(Ordering::Relaxed)
-    }
-
-    /// Connections open now, those that have proved nothing yet included.
+    /// Connections open now, pending ones included.
     pub fn open(&self) -> u64 {
-        let closed = self.closed.load(Ordering::Acquire);
-        self.accepted().saturating_sub(closed)
+        let closed = self.closed.get();
+        self.accepted.get().saturating_sub(closed)
+    }
+
+    /// Sets the metrics of the listener with this name; for each scrape.
+    #[expect(clippy::cast_precision_loss, reason = "connections at one time are far fewer than 2^52")]
+    pub fn record(&self, listener: &'static str) {
+        let open = "consigner_door_connections_open";
+        describe_gauge!(open, "Connections open now, those in a handshake included, by door");
+        gauge!(open, "door" => listener).set(self.open() as f64);
+        let set = |name: &'static str, counter: &Counter, help: &'static str| {
+            describe_counter!(name, help);
+            counter!(name, "door" => listener).absolute(counter.get());
+        };
+        set("consigner_door_connections_total", &self.accepted, "Connections accepted, by door");
+        set("consigner_door_handshakes_failed_total", &self.handshakes_failed, "Handshakes refused, by door");
+        set("consigner_door_refused_full_total", &self.refused_full, "Connections refused at a limit, by door");
+        set("consigner_door_connections_cut_total", &self.cut, "Slow or stuck connections cut, by door");
     }
 }
 
-/// Counts one connection as open.
-pub(super) struct Counted(Arc<DoorCounters>);
+/// Counts one connection as open until it is dropped.
+pub(super) struct OpenGuard(Arc<DoorCounters>);
 
-impl Counted {
+impl OpenGuard {
     pub(super) fn new(counters: Arc<DoorCounters>) -> Self {
-        counters.accepted.fetch_add(1, Ordering::Relaxed);
+        counters.accepted.increment();
         Self(counters)
     }
 }
 
-impl Drop for Counted {
+impl Drop for OpenGuard {
     fn drop(&mut self) {
-        self.0.closed.fetch_add(1, Ordering::Release);
+        self.0.closed.increment();
     }
 }

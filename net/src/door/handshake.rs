@@ -1,73 +1,101 @@
-//! One TLS handshake: a proven peer, or the reason why not.
+//! From an accepted connection to an identified peer: PROXY header, address, first byte, TLS handshake.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 
+use super::lobby::Place;
 use super::proxy;
+use super::refusal::{RefusalKind, Refused};
+use super::shared::Shared;
+use super::standing::ClientProof;
+use crate::channel::Tunnel;
 use crate::peer::{self, Peer, PeerCertificate};
-use crate::tls::verifier::noting_the_leaf;
-use crate::tls::{ClientAuth, ReloadableTls};
+use crate::tls::trust::PRESENTED_LEAF;
+use crate::tls::{ClientAuth, ReloadableTls, capture};
 
-/// After a refusal the caller's bytes are read (and thrown away) for this long: closing a socket with unread bytes
-/// sends a reset, which on some systems and on lossy links destroys the alert that tells the caller why (RFC 9112,
-/// 9.6).
+/// After a refusal the caller's bytes are read and dropped for this long. Closing a socket with unread bytes sends a reset,
+/// which can destroy the alert that tells the caller why (RFC 9112, 9.6).
 const LINGER: Duration = Duration::from_millis(500);
 
-/// At most so many bytes while lingering.
 const LINGER_BYTES_MAX: u64 = 64 << 10;
 
-/// Why a caller did not get in.
-#[derive(Debug)]
-pub(super) struct Refused {
-    /// For the log line.
-    pub(super) reason: String,
-    /// Subject and fingerprint of the certificate that the caller presented, if it did.
-    pub(super) certificate: Option<String>,
-    /// What to do about it.
-    pub(super) kind: RefusedAs,
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+
+impl<I: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for I {}
+
+/// A connection that is ready for HTTP.
+pub(super) struct Established {
+    pub(super) io: Box<dyn Stream>,
+    pub(super) peer: Peer,
+    /// `None` without TLS.
+    pub(super) proof: Option<ClientProof>,
+    pub(super) is_http2: bool,
 }
 
-/// How a refusal is counted and logged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RefusedAs {
-    /// The caller went away before it sent a byte: a TCP health check, not an attempt to get in.
-    Probe,
-    /// There was no room for it, whoever it was.
-    Crowded,
-    /// Nobody is let in from where it is.
-    Address,
-    /// It did not prove that it may come in.
-    Unproved,
-}
-
-impl Refused {
-    pub(super) fn because(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), certificate: None, kind: RefusedAs::Unproved }
-    }
-
-    pub(super) fn crowded(reason: &str) -> Self {
-        Self { kind: RefusedAs::Crowded, ..Self::because(reason) }
-    }
-}
-
-/// Waits for the caller's first byte, which stays unread, for as long as `timeout`.
-pub(super) async fn first_byte(stream: &TcpStream, timeout: Duration) -> Result<(), Refused> {
-    let mut first = [0];
-    match tokio::time::timeout(timeout, stream.peek(&mut first)).await {
-        Err(_elapsed) => Err(Refused::because(format!("no byte within {timeout:?}"))),
-        // Closed, or reset as load balancers end their TCP health checks.
-        Ok(Ok(0) | Err(_)) => {
-            Err(Refused { kind: RefusedAs::Probe, ..Refused::because("closed before the first byte") })
+/// `addr` becomes that of the client once a balancer has named it.
+pub(super) async fn over_tcp(
+    shared: &Shared,
+    mut stream: TcpStream,
+    addr: &mut SocketAddr,
+    waiting: Place,
+) -> Result<Established, Refused> {
+    let full = |reason| Err(Refused::new(RefusalKind::Full, reason));
+    let limit = shared.limits.handshake_timeout;
+    let arriving = async {
+        if shared.is_balancer(*addr) {
+            *addr = proxy::client_of(&mut stream, *addr, proxy::HEADER_TIMEOUT.min(limit)).await?;
         }
+        shared.check_source(*addr)?;
+        first_byte(&stream, shared.limits.first_byte_timeout).await
+    };
+    tokio::select! {
+        arrived = arriving => arrived?,
+        () = waiting.evicted() => return full("silent, and others waited"),
+    }
+    waiting.has_spoken();
+    let Some(tls) = &shared.tls else {
+        let peer = Peer { addr: *addr, certificate: None };
+        return Ok(Established { io: Box::new(stream), peer, proof: None, is_http2: false });
+    };
+    let until = Instant::now() + limit;
+    let handshaking = tokio::select! {
+        slot = shared.handshaking.enter(addr.ip()) => slot,
+        () = waiting.evicted() => return full("waited for a handshake, and others did, too"),
+        () = sleep_until(until) => return full("too many handshakes"),
+    };
+    drop(waiting);
+    tokio::select! {
+        established = handshake(stream, *addr, tls, until, limit) => established,
+        () = handshaking.evicted() => full("slow in its handshake, and others waited"),
+    }
+}
+
+/// For a connection that a member of the cluster relays from `addr`. Its far end proves itself like any other caller.
+pub(super) async fn over_tunnel(
+    shared: &Shared,
+    tunnel: Tunnel,
+    addr: SocketAddr,
+    limit: Duration,
+) -> Result<Established, Refused> {
+    let tls = shared.tls.as_ref().ok_or_else(|| Refused::because("no TLS here"))?;
+    shared.check_source(addr)?;
+    handshake(tunnel, addr, tls, Instant::now() + limit, limit).await
+}
+
+/// Waits for the caller's first byte, which stays unread.
+async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> {
+    let mut first = [0];
+    match timeout(limit, stream.peek(&mut first)).await {
+        Err(_elapsed) => Err(Refused::because(format!("no byte within {limit:?}"))),
+        // Closed, or reset as load balancers end their TCP health checks.
+        Ok(Ok(0) | Err(_)) => Err(Refused::probe("closed before the first byte")),
         Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => {
             Err(Refused::because("a PROXY header where none belongs: not from a configured balancer, or a second one"))
         }
@@ -75,43 +103,41 @@ pub(super) async fn first_byte(stream: &TcpStream, timeout: Duration) -> Result<
     }
 }
 
-/// Shakes hands until `until`; `deadline` is what that was, for the reason.
-pub(super) async fn shake_hands<I: AsyncRead + AsyncWrite + Unpin>(
-    stream: I,
+/// `limit` is the time that `until` stands for, for the message.
+async fn handshake(
+    stream: impl Stream,
     addr: SocketAddr,
     tls: &ReloadableTls,
     until: Instant,
-    deadline: Duration,
-) -> Result<(TlsStream<I>, Peer), Refused> {
+    limit: Duration,
+) -> Result<Established, Refused> {
+    // Before the configuration is taken, so that no reload after it is missed.
+    let reloads = tls.generation.subscribe();
     let accept = TlsAcceptor::from(tls.current()).accept(stream).into_fallible();
-    let (result, leaf) = noting_the_leaf(timeout_at(until, accept)).await;
-    let certificate = leaf.as_ref().map(peer::describe);
-    match result {
-        Err(_elapsed) => {
-            Err(Refused { certificate, ..Refused::because(format!("handshake not finished within {deadline:?}")) })
-        }
-        Ok(Err((error, stream))) => {
+    let (accepted, leaf) = capture::during(&PRESENTED_LEAF, timeout_at(until, accept)).await;
+    let refused = |reason: String| Refused { certificate: leaf.as_ref().map(peer::describe), ..Refused::because(reason) };
+    let stream = match accepted.map_err(|_elapsed| refused(format!("handshake not finished within {limit:?}")))? {
+        Ok(stream) => stream,
+        Err((error, stream)) => {
             linger(stream).await;
-            Err(Refused { certificate, ..Refused::because(explain(&error)) })
+            return Err(refused(explain(&error)));
         }
-        Ok(Ok(stream)) => match who(&stream, addr, tls) {
-            Ok(peer) => Ok((stream, peer)),
-            Err(reason) => Err(Refused { certificate, ..Refused::because(reason) }),
-        },
-    }
-}
-
-fn who<I>(stream: &TlsStream<I>, addr: SocketAddr, tls: &ReloadableTls) -> Result<Peer, String> {
-    let chain: &[CertificateDer<'static>] = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    let leaf = match (chain.first(), tls.client_auth()) {
-        (Some(leaf), _) => leaf,
-        (None, ClientAuth::Optional) => return Ok(Peer { addr, certificate: None }),
-        // Cannot be absent, since the verifier demands one; but a door must not open on "cannot".
-        (None, ClientAuth::Required) => return Err("no client certificate".to_owned()),
     };
-    let mut certificate = PeerCertificate::parse(leaf).map_err(|why| why.to_string())?;
-    certificate.from_admin_ca = tls.is_of_admin_ca(chain);
-    Ok(Peer { addr, certificate: Some(Arc::new(certificate)) })
+    let session = stream.get_ref().1;
+    let is_http2 = session.alpn_protocol() == Some(b"h2");
+    let chain = session.peer_certificates().unwrap_or_default().to_vec();
+    let certificate = match (chain.first(), tls.settings().client_auth) {
+        (Some(leaf), _) => {
+            let certificate = PeerCertificate::parse(leaf).map_err(|why| refused(why.to_string()))?;
+            let from_admin_ca = tls.in_use().side.clients.is_admin(&chain);
+            Some(Arc::new(PeerCertificate { from_admin_ca, ..certificate }))
+        }
+        (None, ClientAuth::Optional) => None,
+        // The verifier demands one already; this is a second line of defence.
+        (None, ClientAuth::Required) => return Err(refused("no client certificate".to_owned())),
+    };
+    let proof = Some(ClientProof { chain, reloads });
+    Ok(Established { io: Box::new(stream), peer: Peer { addr, certificate }, proof, is_http2 })
 }
 
 fn explain(error: &io::Error) -> String {
@@ -125,8 +151,8 @@ fn explain(error: &io::Error) -> String {
     }
 }
 
-async fn linger<I: AsyncRead + AsyncWrite + Unpin>(mut stream: I) {
-    let _farewell = timeout(LINGER, async {
+async fn linger(mut stream: impl Stream) {
+    let _best_effort = timeout(LINGER, async {
         stream.shutdown().await?;
         tokio::io::copy(&mut stream.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
     })

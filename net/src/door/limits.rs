@@ -2,40 +2,8 @@
 
 use std::time::Duration;
 
-/// A handshake is two or three round trips and a millisecond of work; 5 s covers a lost packet on a far link.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// From the first byte of an HTTP/1.1 request head to its last. Heads are small; who drips holds a slot.
-pub const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Validator clients keep idle connections for up to 90 s (reqwest, Go): closing earlier would race their next POST.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(100);
-
-/// A connection with a request in flight on which no byte moves in either direction for this long is dead or stuck.
-pub const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// How long requests in flight may finish after a shutdown began. The whole process has 10 s to stop.
-pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Open connections of one door: a few hundred validator clients with a small pool each. Costs at most about 64 KiB
-/// of buffers each while busy, and one file descriptor.
-pub const CONNECTIONS_MAX: usize = 1024;
-
-/// Handshakes at one time: about 20 KiB each, and more would only slow each other down.
-pub const HANDSHAKES_MAX: usize = 256;
-
-/// A handshake is left alone for this long, two round trips between continents; after that it is given up when
-/// somebody else needs its place.
+/// A handshake is left alone for this long, two round trips between continents; after that it yields to a waiting one.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
-
-/// Callers that have not sent a byte yet, at one time: each costs a descriptor and about 2 KiB. The more there are, the
-/// longer a flood of silent callers takes to push an honest one out before its first byte, which follows within a
-/// millisecond.
-pub const WAITING_MAX: usize = 1024;
-
-/// A client on a busy machine may take seconds from connecting to its first byte. Silent callers keep nobody out
-/// meanwhile: beyond [`WAITING_MAX`] the oldest is cut.
-pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limits of one door. `Default` suits validator clients and operators, [`DoorLimits::peer`] other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,15 +44,24 @@ pub struct DoorLimits {
 impl Default for DoorLimits {
     fn default() -> Self {
         Self {
-            connections_max: CONNECTIONS_MAX,
-            handshakes_max: HANDSHAKES_MAX,
-            waiting_max: WAITING_MAX,
-            first_byte_timeout: FIRST_BYTE_TIMEOUT,
-            handshake_timeout: HANDSHAKE_TIMEOUT,
-            head_timeout: HEAD_TIMEOUT,
-            idle_timeout: IDLE_TIMEOUT,
-            stall_timeout: STALL_TIMEOUT,
-            drain_timeout: DRAIN_TIMEOUT,
+            // A few hundred validator clients with a small pool each; each costs a descriptor and up to 64 KiB.
+            connections_max: 1024,
+            // About 20 KiB each, and more would only slow each other down.
+            handshakes_max: 256,
+            // A descriptor and about 2 KiB each. The more there are, the longer a flood of silent callers takes to push
+            // out an honest one, whose first byte follows within a millisecond.
+            waiting_max: 1024,
+            // A client on a busy machine may take seconds, and silent callers keep nobody out meanwhile.
+            first_byte_timeout: Duration::from_secs(10),
+            // Two or three round trips and a lost packet on a far link.
+            handshake_timeout: Duration::from_secs(5),
+            // Heads are small; a caller that drips one holds a slot.
+            head_timeout: Duration::from_secs(10),
+            // Clients keep idle connections for up to 90 s (reqwest, Go); closing earlier would race their next POST.
+            idle_timeout: Duration::from_secs(100),
+            stall_timeout: Duration::from_secs(120),
+            // The whole process has 10 s to stop.
+            drain_timeout: Duration::from_secs(5),
             // Room for every header a proxy may add; hyper's own default of about 400 KiB is far more than needed.
             http1_buffer_bytes: 64 << 10,
             // A client that signs for thousands of validators over one connection; more wait in its own queue.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
-use super::handshake::{Refused, RefusedAs};
+use super::refusal::Refused;
 
 /// The first byte of a header. No TLS handshake and no HTTP request begins with it.
 pub(super) const FIRST_BYTE: u8 = b'\r';
@@ -77,7 +77,7 @@ pub(super) async fn client_of(
 async fn read(stream: &mut TcpStream) -> Result<Origin, Refused> {
     let mut head = [0; HEAD_BYTES];
     if matches!(stream.read(&mut head[..1]).await, Ok(0) | Err(_)) {
-        return Err(Refused { kind: RefusedAs::Probe, ..Refused::because("closed before the PROXY header") });
+        return Err(Refused::probe("closed before the PROXY header"));
     }
     // Whatever else it says will not be longer than a header: nothing to wait for.
     if head[0] != FIRST_BYTE {

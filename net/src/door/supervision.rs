@@ -4,6 +4,7 @@
 //! it cannot be short for a dripped head and long for an idle client. Here the socket counts bytes, the service counts
 //! requests, and a pure function looks at both now and then. No clock is read per request.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -98,6 +99,42 @@ impl Activity {
     }
 }
 
+/// Counts a request as in flight until it is dropped.
+pub(super) struct InFlight(Arc<Activity>);
+
+impl InFlight {
+    pub(super) fn begin(activity: Arc<Activity>) -> Self {
+        activity.request_began();
+        Self(activity)
+    }
+
+    pub(super) fn answer(self) -> Answering {
+        self.0.answer_began();
+        Answering(self)
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.0.request_ended();
+    }
+}
+
+/// Lives in a response body, and keeps its request in flight until the body is gone.
+pub(super) struct Answering(InFlight);
+
+impl Answering {
+    pub(super) fn moved(&self) {
+        self.0.0.answer_moved();
+    }
+}
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        self.0.0.answer_ended();
+    }
+}
+
 /// What to do with a connection now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -142,21 +179,25 @@ impl Watch {
 
     /// One look. Errs by at most one tick, on the generous side.
     pub(super) fn look(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> Verdict {
-        let (moved, requests) = (activity.moved(), activity.requests.load(Ordering::Relaxed));
+        let moved = activity.moved();
+let requests = activity.requests.load(Ordering::Relaxed);
         if moved != self.moved {
-            (self.moved, self.still_since) = (moved, now);
+            self.moved = moved;
+self.still_since = now;
         }
         if !self.takes_its_answers(now, activity, limits) {
             return Verdict::Cut("no answer was taken");
         }
-        if activity.in_flight() > 0 {
+        let is_busy = activity.in_flight() > 0;
+        if is_busy || requests != self.requests {
+            self.requests = requests;
+            self.quiet_since = now;
+            self.head_since = None;
+        }
+        if is_busy {
             activity.is_quiet_for(Duration::ZERO);
-            (self.requests, self.quiet_since, self.head_since) = (requests, now, None);
             let stuck = now.duration_since(self.still_since) >= limits.stall_timeout;
             return if stuck { Verdict::Cut("no byte moved while a request was in flight") } else { Verdict::Keep };
-        }
-        if requests != self.requests {
-            (self.requests, self.quiet_since, self.head_since) = (requests, now, None);
         }
         if activity.head_began() {
             let since = *self.head_since.get_or_insert(now);
@@ -173,7 +214,8 @@ impl Watch {
     fn takes_its_answers(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> bool {
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
-            (self.answer_steps, self.taken_since) = (steps, now);
+            self.answer_steps = steps;
+self.taken_since = now;
         }
         now.duration_since(self.taken_since) < limits.stall_timeout
     }

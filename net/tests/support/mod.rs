@@ -60,7 +60,7 @@ impl Open {
 pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> DoorConfig {
     logs::capture();
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
-    DoorConfig { name: name.to_owned(), addr, tls, admit: None, limits: DoorLimits::default() }
+    DoorConfig { name: name.to_owned(), addr, tls, limits: DoorLimits::default() }
 }
 
 /// An address to which a door can come back.

@@ -185,13 +185,10 @@ impl Opening<'_> {
         rules: Arc<AddressRules>,
         balancers: Option<Balancers>,
     ) -> Result<Door, DoorError> {
-        let door = Door::bind(DoorConfig { name: name.to_owned(), addr, tls, admit: None, limits }).await?;
+        let door = Door::bind(DoorConfig { name: name.to_owned(), addr, tls, limits }).await?;
         let door = door.with_addresses(rules).on_refusal(refusals::to_audit(self.audit.clone(), name));
         self.counters.push((name, door.counters()));
-        Ok(match balancers {
-            Some(balancers) => door.with_balancers(balancers),
-            None => door,
-        })
+        Ok(door.with_balancers(balancers))
     }
 }
 
@@ -238,7 +235,7 @@ async fn serve_metrics(
         telemetry::record_keyring(&app.keyring);
         telemetry::record_custody(&app.custody.status());
         audit.iter().for_each(|audit| audit.record());
-        doors.iter().for_each(|(door, counters)| telemetry::record_door(door, counters));
+        doors.iter().for_each(|(door, counters)| counters.record(door));
         idle.record(&app)
     };
     let service = prometheus::service(metrics.host_allowlist.clone(), super::logging::dropped, before);

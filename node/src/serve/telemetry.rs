@@ -1,15 +1,9 @@
 //! The metrics that a node sets just before each scrape.
 
 use consigner_keys::{CustodyStatus, Keyring};
-use consigner_net::DoorCounters;
 use consigner_rules::primitives::ClusterId;
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{describe_counter, describe_gauge, gauge};
 
-const CONNECTIONS_OPEN: &str = "consigner_door_connections_open";
-const CONNECTIONS: &str = "consigner_door_connections_total";
-const HANDSHAKES_FAILED: &str = "consigner_door_handshakes_failed_total";
-const REFUSED_FULL: &str = "consigner_door_refused_full_total";
-const CUT: &str = "consigner_door_connections_cut_total";
 const CLUSTER_INFO: &str = "consigner_cluster_info";
 const SIGNING_QUEUE: &str = "consigner_signing_queue";
 const MEMORY_LOCKED: &str = "consigner_key_memory_locked";
@@ -18,11 +12,6 @@ const KEYS_CLOSED: &str = "consigner_keys_closed";
 
 /// Registers the help texts of what this crate counts.
 pub fn describe() {
-    describe_gauge!(CONNECTIONS_OPEN, "Connections open now, those in a handshake included, by door");
-    describe_counter!(CONNECTIONS, "Connections let past the cap, by door");
-    describe_counter!(HANDSHAKES_FAILED, "Callers turned away during the handshake, by door");
-    describe_counter!(REFUSED_FULL, "Connections closed at once because a cap was reached, by door");
-    describe_counter!(CUT, "Connections cut because they were slow or stuck, by door");
     describe_gauge!(SIGNING_QUEUE, "Permits that wait for a signing thread");
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
     describe_gauge!(SEALER_UP, "0 while a sealer does not open its data keys, or would not after a restart");
@@ -35,16 +24,6 @@ pub fn describe() {
 pub fn record_cluster(id: ClusterId) {
     describe_gauge!(CLUSTER_INFO, "Always 1; the label names this node's cluster");
     gauge!(CLUSTER_INFO, "cluster_id" => id.to_string()).set(1.0);
-}
-
-/// What a door has seen.
-#[expect(clippy::cast_precision_loss, reason = "connections at one time are far fewer than 2^52")]
-pub fn record_door(door: &'static str, counters: &DoorCounters) {
-    gauge!(CONNECTIONS_OPEN, "door" => door).set(counters.open() as f64);
-    counter!(CONNECTIONS, "door" => door).absolute(counters.accepted());
-    counter!(HANDSHAKES_FAILED, "door" => door).absolute(counters.handshakes_failed());
-    counter!(REFUSED_FULL, "door" => door).absolute(counters.refused_full());
-    counter!(CUT, "door" => door).absolute(counters.cut());
 }
 
 /// How the keyring stands.

@@ -206,7 +206,6 @@ impl Lab {
             name: "peer".to_owned(),
             addr,
             tls: Some(server),
-            admit: None,
             limits: DoorLimits { drain_timeout: Duration::from_millis(10), ..DoorLimits::peer() },
         };
         let stop = CancellationToken::new();

@@ -19,7 +19,6 @@ async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop
         name: "looked-at".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
-        admit: None,
         limits: DoorLimits::default(),
     })
     .await

@@ -1,0 +1,111 @@
+//! What all connections of a listener share, and how it counts, logs and reports a refusal.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::addresses::{AddressRules, Balancers, IpAllowlist};
+use super::counters::DoorCounters;
+use super::limits::{DoorLimits, HANDSHAKE_GRACE};
+use super::lobby::Lobby;
+use super::refusal::{OnRefusal, Refusal, RefusalKind, Refused};
+use super::room::Room;
+use crate::throttle::LogThrottle;
+use crate::tls::ReloadableTls;
+
+pub(super) struct Shared {
+    pub(super) name: String,
+    pub(super) tls: Option<Arc<ReloadableTls>>,
+    pub(super) limits: DoorLimits,
+    pub(super) addresses: Arc<AddressRules>,
+    pub(super) balancers: Option<Balancers>,
+    pub(super) on_refusal: Option<OnRefusal>,
+    /// Connections before their first byte.
+    pub(super) waiting: Arc<Lobby>,
+    pub(super) handshaking: Arc<Lobby>,
+    pub(super) established: Arc<Room>,
+    pub(super) counters: Arc<DoorCounters>,
+    /// Cancelled when the shutdown begins: requests in flight may finish.
+    pub(super) draining: CancellationToken,
+    /// Cancelled when their time is up.
+    pub(super) cut: CancellationToken,
+    refusal_log: LogThrottle,
+    pub(super) overflow_log: LogThrottle,
+}
+
+impl Shared {
+    pub(super) fn new(name: String, tls: Option<Arc<ReloadableTls>>, limits: DoorLimits) -> Self {
+        Self {
+            addresses: AddressRules::new(IpAllowlist::default()),
+            balancers: None,
+            on_refusal: None,
+            waiting: Lobby::new(limits.waiting_max, Duration::ZERO),
+            handshaking: Lobby::new(limits.handshakes_max, HANDSHAKE_GRACE),
+            established: Room::new(limits.connections_max),
+            counters: Arc::default(),
+            draining: CancellationToken::new(),
+            cut: CancellationToken::new(),
+            refusal_log: LogThrottle::of_listener("refused", &name),
+            overflow_log: LogThrottle::of_listener("over the cap", &name),
+            name,
+            tls,
+            limits,
+        }
+    }
+
+    pub(super) fn is_balancer(&self, addr: SocketAddr) -> bool {
+        self.balancers.as_ref().is_some_and(|balancers| balancers.contains(addr.ip()))
+    }
+
+    /// A balancer always passes: its client is what counts, and a list that shut out its health checks would take every
+    /// node out of service. See [`super::HealthOnly`].
+    pub(super) fn check_source(&self, addr: SocketAddr) -> Result<(), Refused> {
+        if self.is_balancer(addr) || self.addresses.allows(addr.ip()) {
+            return Ok(());
+        }
+        Err(Refused::new(RefusalKind::Address, "address not allowed"))
+    }
+
+    pub(super) fn report(&self, addr: SocketAddr, refused: &Refused) {
+        let Refused { reason, certificate, kind } = refused;
+        let Some(kind) = *kind else {
+            tracing::debug!(door = %self.name, peer = %addr, reason, "connection closed by the caller");
+            return;
+        };
+        self.count(kind);
+        self.log(addr, reason, certificate.as_deref().unwrap_or("none"), kind);
+        if let Some(on_refusal) = &self.on_refusal {
+            on_refusal(&Refusal { addr, reason, certificate: certificate.as_deref(), kind });
+        }
+    }
+
+    fn count(&self, kind: RefusalKind) {
+        match kind {
+            RefusalKind::Full => self.counters.refused_full.increment(),
+            RefusalKind::Unproved => self.counters.handshakes_failed.increment(),
+            RefusalKind::Address => {
+                self.counters.address_refused.increment();
+                metrics::counter!("consigner_door_address_refused_total", "door" => self.name.clone()).increment(1);
+            }
+            RefusalKind::Expelled => {
+                self.counters.expelled.increment();
+                metrics::counter!("consigner_door_expelled_total", "door" => self.name.clone()).increment(1);
+            }
+        }
+    }
+
+    fn log(&self, addr: SocketAddr, reason: &str, certificate: &str, kind: RefusalKind) {
+        if kind == RefusalKind::Full {
+            if self.overflow_log.may_write() {
+                let DoorLimits { connections_max, handshakes_max, waiting_max, .. } = self.limits;
+                tracing::warn!(door = %self.name, peer = %addr, reason, certificate, connections_max,
+                    handshakes_max, waiting_max, "connection refused: the listener is full");
+            }
+        } else if self.refusal_log.may_write() {
+            let what = if kind == RefusalKind::Expelled { "cut" } else { "refused" };
+            tracing::warn!(door = %self.name, peer = %addr, reason, certificate, "connection {what}");
+        }
+    }
+}
