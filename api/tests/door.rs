@@ -146,7 +146,13 @@ async fn a_token_alone_opens_the_key_managers_own_door_and_no_other() {
     let config = DoorConfig {
         name: "keymanager".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
-        tls: Some(ReloadableTls::load(consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..files.into() }, ALPN_API).unwrap()),
+        tls: Some(
+            ReloadableTls::load(
+                consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..files.into() },
+                ALPN_API,
+            )
+            .unwrap(),
+        ),
         limits: DoorLimits::default(),
     };
     let door = Door::bind(config).await.unwrap();

@@ -28,7 +28,8 @@ pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
     server_name: ServerName<'static>,
     config: Arc<ClientConfig>,
 ) -> io::Result<(TlsStream<I>, Option<ServerProof>)> {
-    let (connected, proof) = capture::during(&SERVER_PROOF, TlsConnector::from(config).connect(server_name, stream)).await;
+    let (connected, proof) =
+        capture::during(&SERVER_PROOF, TlsConnector::from(config).connect(server_name, stream)).await;
     Ok((connected?, proof))
 }
 

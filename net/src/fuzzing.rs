@@ -67,8 +67,13 @@ pub struct Jwt {
 impl Jwt {
     /// The issuer `https://idp`, the audience `consigner`. `None`: not a key set.
     pub fn new(key_set: &[u8]) -> Option<Self> {
-        let expected =
-            OAuth { issuer: "https://idp".to_owned(), audiences: vec!["consigner".to_owned()], keys: KeySet::File("fuzz.json".into()), leeway: Duration::from_secs(60), refresh: REFRESH_MAX };
+        let expected = OAuth {
+            issuer: "https://idp".to_owned(),
+            audiences: vec!["consigner".to_owned()],
+            keys: KeySet::File("fuzz.json".into()),
+            leeway: Duration::from_secs(60),
+            refresh: REFRESH_MAX,
+        };
         Some(Self { keys: Keys::parse(key_set).ok()?, expected })
     }
 

@@ -68,10 +68,7 @@ fn wildcards_stand_alone() {
         assert!(list(&[wildcard]).allows("any.host:1"));
         assert!(!list(&[wildcard]).allows(""), "an empty host names nobody");
         assert!(!list(&[wildcard]).allows(":9000"));
-        assert_eq!(
-            HostAllowlist::parse(&["localhost", wildcard]),
-            Err(invalid(wildcard, "must be its only entry"))
-        );
+        assert_eq!(HostAllowlist::parse(&["localhost", wildcard]), Err(invalid(wildcard, "must be its only entry")));
     }
     assert!(!list(&["none"]).allows("localhost"));
     assert!(!list(&[]).allows("localhost"));

@@ -16,12 +16,14 @@
 //!
 //! Deliberately absent: what a request means, HTTP error answers, permissions. Those belong to `rules` and `api`.
 
+mod body;
+mod causes;
 pub mod channel;
 pub mod client;
 mod dial;
+pub mod door;
 mod error;
 mod file_watch;
-pub mod door;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;

@@ -40,9 +40,7 @@ async fn open(config: DoorConfig, rules: Arc<AddressRules>, balancers: &[&str]) 
         })
     };
     let balancers = (!balancers.is_empty()).then(|| Balancers::parse(balancers).unwrap());
-    let build = |door: consigner_net::Door| {
-        door.with_addresses(rules).on_refusal(listener).with_balancers(balancers)
-    };
+    let build = |door: consigner_net::Door| door.with_addresses(rules).on_refusal(listener).with_balancers(balancers);
     (open_built(config, build, echo).await, told)
 }
 

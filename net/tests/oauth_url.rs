@@ -39,7 +39,13 @@ struct Server {
 
 impl Server {
     async fn open(name: &str, pki: Option<&Pki>, says: Says) -> Self {
-        let tls = pki.map(|pki| ReloadableTls::load(consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() }, ALPN_API).unwrap());
+        let tls = pki.map(|pki| {
+            ReloadableTls::load(
+                consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
+                ALPN_API,
+            )
+            .unwrap()
+        });
         let (says, asked) = (Arc::new(Mutex::new(says)), Arc::new(AtomicUsize::new(0)));
         let (heard, count) = (says.clone(), asked.clone());
         let door = open_with(config(name, tls), move |_request| {

@@ -41,7 +41,8 @@ struct Watching {
 
 fn watch(handles: Vec<(&str, TlsHandle)>) -> Watching {
     metrics();
-    let watcher = TlsWatcher::new(handles.into_iter().map(|(door, handle)| (door.to_owned(), handle)).collect(), |_| {});
+    let watcher =
+        TlsWatcher::new(handles.into_iter().map(|(door, handle)| (door.to_owned(), handle)).collect(), |_| {});
     let stop = CancellationToken::new();
     tokio::spawn(watcher.clone().run(stop.clone()));
     Watching { watcher, _stop: stop.drop_guard() }

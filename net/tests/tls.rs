@@ -244,7 +244,11 @@ fn bad_files_are_named_with_the_reason() {
 #[tokio::test]
 async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_refused() {
     let (pki, foreign) = (Pki::new(), Pki::named("foreign ca"));
-    let tls = ReloadableTls::load(consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() }, ALPN_API).unwrap();
+    let tls = ReloadableTls::load(
+        consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
+        ALPN_API,
+    )
+    .unwrap();
     let door = open(config("optional", Some(tls.clone()))).await;
     for reloaded in [false, true] {
         if reloaded {

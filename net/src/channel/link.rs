@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use consigner_base::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -11,11 +12,8 @@ use super::ChannelError;
 use super::connect::{Connected, Sender, Target, connect, connect_patiently};
 use crate::peer::PeerCertificate;
 
-/// The pause after the first failed attempt; doubled with each further one ...
-const BACKOFF_MIN: Duration = Duration::from_millis(10);
-
-/// ... up to this: a dead node costs ten attempts a second, a restarted one is found within a tenth.
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// A dead node costs ten attempts a second, and a restarted one is found within a tenth.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 
 /// How long a detour is kept at least, and the pause between looks for a direct way.
 const DETOUR_MIN: Duration = Duration::from_secs(2);
@@ -32,7 +30,6 @@ const CONNECT_ROUND_TRIPS: u32 = 3;
 
 /// A connection in use.
 pub(super) struct Conn {
-    id: u64,
     pub(super) sender: Sender,
     /// What the server showed on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
@@ -82,7 +79,9 @@ impl Conn {
 
 type Attempt = watch::Receiver<Option<Result<Arc<Conn>, ChannelError>>>;
 
+#[derive(Default)]
 enum Phase {
+    #[default]
     Down,
     Connecting(Attempt),
     Up(Arc<Conn>),
@@ -95,11 +94,11 @@ pub(super) enum End {
     Silent,
 }
 
+#[derive(Default)]
 struct State {
     phase: Phase,
     /// Why the newest connection was retired, if it was.
     end: Option<End>,
-    next_id: u64,
     failures: u32,
     /// The last failure, and when the next attempt may begin.
     failed: Option<(ChannelError, Instant)>,
@@ -121,8 +120,7 @@ enum Step {
 
 impl Link {
     pub(super) fn new(target: Target) -> Arc<Self> {
-        let state = State { phase: Phase::Down, end: None, next_id: 0, failures: 0, failed: None };
-        Arc::new(Self { target, state: Mutex::new(state), patient: tokio::sync::Mutex::default() })
+        Arc::new(Self { target, state: Mutex::default(), patient: tokio::sync::Mutex::default() })
     }
 
     pub(super) const fn target(&self) -> &Target {
@@ -169,7 +167,7 @@ impl Link {
     /// Forgets a connection that is of no more use; calls that still run on it end by themselves.
     pub(super) fn retire(&self, conn: &Conn, end: End) {
         let mut state = lock(&self.state);
-        if matches!(&state.phase, Phase::Up(current) if current.id == conn.id) {
+        if matches!(&state.phase, Phase::Up(current) if std::ptr::eq(&**current, conn)) {
             state.end = Some(end);
             state.phase = Phase::Down;
         }
@@ -243,19 +241,16 @@ impl Link {
             Ok(Connected { sender, server, took, is_detour }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
                 let waiting = Mutex::new(Waiting { since: None, usual: took, round_trip: took / CONNECT_ROUND_TRIPS });
-                let conn = Arc::new(Conn { id: state.next_id, sender, server, waiting, direct_due });
-                state.next_id += 1;
-                state.end = None;
-                (state.phase, state.failures, state.failed) = (Phase::Up(conn.clone()), 0, None);
+                let conn = Arc::new(Conn { sender, server, waiting, direct_due });
+                *state = State { phase: Phase::Up(conn.clone()), ..State::default() };
                 Ok(conn)
             }
             Err(failure) => {
                 if let Phase::Up(made_meanwhile) = &state.phase {
                     return Ok(made_meanwhile.clone());
                 }
-                let backoff = BACKOFF_MIN.saturating_mul(1 << state.failures.min(8)).min(BACKOFF_MAX);
                 state.failures = state.failures.saturating_add(1);
-                state.failed = Some((failure.clone(), Instant::now() + backoff));
+                state.failed = Some((failure.clone(), Instant::now() + BACKOFF.pause_after(state.failures)));
                 state.phase = Phase::Down;
                 Err(failure)
             }

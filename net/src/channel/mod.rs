@@ -1,10 +1,7 @@
 //! The channel to one other node: HTTP/2 over mutual TLS, one connection shared by all calls.
 //!
-//! In: path, headers, body, deadline, the longest acceptable answer. Out: status, headers and body, or a
-//! [`ChannelError`] that says whether the request can have been processed. Connects at the first call and again after
-//! a failure.
-//! Deliberately absent: what the bodies mean, retries of calls that may have been processed (the caller knows what
-//! may be repeated), the choice of a node.
+//! It connects at the first call and again after a failure. A [`ChannelError`] says whether the request can have been
+//! processed; such a request is never repeated here, because only the caller knows whether that is safe.
 
 mod connect;
 mod error;
@@ -18,11 +15,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::uri::{Authority, Scheme};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Body as _, Incoming};
+use http_body_util::Full;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -78,7 +74,8 @@ impl PeerChannel {
         let conn = self.link.obtain(until, deadline).await?;
         let mut request = Request::new(Full::default());
         let uri = Uri::builder().authority(self.authority.clone()).build().map_err(|why| self.http(why))?;
-        (*request.method_mut(), *request.uri_mut()) = (Method::CONNECT, uri);
+        *request.method_mut() = Method::CONNECT;
+        *request.uri_mut() = uri;
         request.headers_mut().extend(headers.iter().cloned());
         let opening = async {
             let response = conn.sender.clone().send_request(request).await.map_err(|error| self.http(error))?;
@@ -156,16 +153,15 @@ impl PeerChannel {
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
         let until = Instant::now() + deadline;
         let late = |sent| ChannelError::Deadline { addr: self.link.addr().clone(), deadline, sent };
-        let mut request = Some(self.request(method, path, headers, body)?);
+        let mut request = self.request(method, path, headers, body)?;
         loop {
             let conn = self.link.obtain(until, deadline).await?;
-            let Some(taken) = request.take() else { return Err(late(false)) };
             conn.asked(Instant::now());
-            match timeout_at(until, self.exchange(&conn, taken, max_response_bytes)).await {
+            match timeout_at(until, self.exchange(&conn, request, max_response_bytes)).await {
                 Ok(Ok(answer)) => return Ok((answer, conn.server.clone())),
                 Ok(Err(Failure::NotTaken(returned))) => {
                     self.link.retire(&conn, End::Closed);
-                    request = Some(*returned);
+                    request = *returned;
                 }
                 Ok(Err(Failure::Final(error))) => return Err(error),
                 Err(_elapsed) => {
@@ -191,7 +187,8 @@ impl PeerChannel {
         let uri = Uri::builder().scheme(Scheme::HTTPS).authority(self.authority.clone()).path_and_query(path).build();
         let uri = uri.map_err(|why| self.http(why))?;
         let mut request = Request::new(Full::new(body));
-        (*request.method_mut(), *request.uri_mut()) = (method, uri);
+        *request.method_mut() = method;
+        *request.uri_mut() = uri;
         request.headers_mut().extend(headers.iter().cloned());
         Ok(request)
     }
@@ -211,36 +208,11 @@ impl PeerChannel {
         conn.answered();
         conn.call_took(began.elapsed());
         let (head, body) = response.into_parts();
-        let body = self.read(conn, body, limit).await.map_err(Failure::Final)?;
+        let body = crate::body::read(body, limit, || conn.answered()).await;
+        let body = body.map_err(|error| Failure::Final(self.broken(conn, error)))?;
+        let body =
+            body.ok_or_else(|| Failure::Final(ChannelError::TooLarge { addr: self.link.addr().clone(), limit }))?;
         Ok(Response::from_parts(head, body))
-    }
-
-    async fn read(&self, conn: &Conn, mut body: Incoming, limit: usize) -> Result<Bytes, ChannelError> {
-        let too_large = || ChannelError::TooLarge { addr: self.link.addr().clone(), limit };
-        if body.size_hint().lower() > limit as u64 {
-            return Err(too_large());
-        }
-        let (mut first, mut rest) = (Bytes::new(), BytesMut::new());
-        while let Some(frame) = body.frame().await {
-            let Ok(data) = frame.map_err(|error| self.broken(conn, error))?.into_data() else { continue };
-            conn.answered();
-            if first.len() + rest.len() + data.len() > limit {
-                return Err(too_large());
-            }
-            // Most answers are one frame, which is handed on without a copy.
-            if first.is_empty() {
-                first = data;
-            } else {
-                rest.extend_from_slice(&data);
-            }
-        }
-        if rest.is_empty() {
-            return Ok(first);
-        }
-        let mut whole = BytesMut::with_capacity(first.len() + rest.len());
-        whole.extend_from_slice(&first);
-        whole.extend_from_slice(&rest);
-        Ok(whole.freeze())
     }
 
     fn broken(&self, conn: &Conn, error: hyper::Error) -> ChannelError {
@@ -270,12 +242,9 @@ enum Failure {
 }
 
 fn is_io(error: &hyper::Error) -> bool {
-    let mut next = error.source();
-    while let Some(cause) = next {
-        if cause.is::<io::Error>() {
-            return true;
-        }
-        next = cause.source();
-    }
-    error.is_closed() || error.is_canceled() || error.is_incomplete_message()
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.any(|cause| cause.is::<io::Error>())
+        || error.is_closed()
+        || error.is_canceled()
+        || error.is_incomplete_message()
 }

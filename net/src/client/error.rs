@@ -3,7 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use super::url::Target;
 use crate::dial;
 
 /// Why a request gave no answer.
@@ -70,7 +69,7 @@ pub enum ClientError {
 impl ClientError {
     /// A server that speaks TLS 1.3 refuses a client certificate only after the client's handshake is over, so the
     /// refusal arrives in the place of an answer.
-    pub(super) fn from_hyper(target: &Target, error: hyper::Error) -> Self {
+    pub(super) fn from_hyper(target: &impl ToString, error: hyper::Error) -> Self {
         let url = target.to_string();
         match dial::tls_error_in(&error) {
             Some(_) => Self::Tls { url, source: error.into() },

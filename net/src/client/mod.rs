@@ -1,8 +1,6 @@
 //! A small HTTPS client for the command line, the bench and tests: HTTP/1.1 with a pool per server.
 //!
-//! In: method, URL, headers, body, deadline. Out: status, headers, body. Speaks plain HTTP for `http://` (metrics of a
-//! node are plain). Deliberately absent: HTTP/2 (see [`crate::channel`]), proxies, cookies, compression, retries of
-//! requests that may have been processed.
+//! It speaks plain HTTP for `http://`, and never repeats a request that may have been processed.
 
 mod error;
 mod pool;
@@ -13,15 +11,14 @@ pub use error::ClientError;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
+use http_body_util::Full;
 use rustls::ClientConfig;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
-use pool::{Pool, Sender};
+use pool::Pool;
 use url::Target;
 
 /// A redirect to a leader takes one hop, two during an election; more is a loop.
@@ -111,7 +108,7 @@ impl HttpsClient {
             Err(ClientError::Redirect { url: url.to_owned(), reason: format!("more than {REDIRECTS_MAX} hops") })
         };
         let late = |_elapsed| ClientError::Deadline { url: url.to_owned(), deadline };
-        timeout_at(Instant::now() + deadline, call).await.map_err(late)?
+        timeout(deadline, call).await.map_err(late)?
     }
 
     fn redirect(&self, from: &Target, response: &Response) -> Result<Option<Target>, ClientError> {
@@ -135,25 +132,28 @@ impl HttpsClient {
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<Response, ClientError> {
+        let failed = |error| ClientError::from_hyper(target, error);
         let mut request = request(method, target, headers, body)?;
-        // A kept-alive connection may have been closed by the server meanwhile; then the request comes back unsent.
-        while let Some(mut sender) = self.pool.idle(target).await {
-            match exchange(&mut sender, target, request, self.answer_bytes_max).await {
-                Ok(response) => return Ok(self.keep(target, sender, response)),
-                Err(Failure::NotTaken(returned, _)) => request = *returned,
-                Err(Failure::Final(error)) => return Err(error),
+        let (sender, response) = loop {
+            let (mut sender, is_reused) = match self.pool.idle(target).await {
+                Some(idle) => (idle, true),
+                None => (self.pool.connect(target).await?, false),
+            };
+            match sender.try_send_request(request).await {
+                Ok(response) => break (sender, response),
+                Err(mut error) => match error.take_message() {
+                    // The server has closed a kept-alive connection, and not a byte was sent.
+                    Some(unsent) if is_reused => request = unsent,
+                    _ => return Err(failed(error.into_error())),
+                },
             }
-        }
-        let mut sender = self.pool.connect(target).await?;
-        match exchange(&mut sender, target, request, self.answer_bytes_max).await {
-            Ok(response) => Ok(self.keep(target, sender, response)),
-            Err(Failure::NotTaken(_, error) | Failure::Final(error)) => Err(error),
-        }
-    }
-
-    fn keep(&self, target: &Target, sender: Sender, response: Response) -> Response {
+        };
+        let (head, body) = response.into_parts();
+        let limit = self.answer_bytes_max;
+        let body = crate::body::read(body, limit, || {}).await.map_err(failed)?;
+        let body = body.ok_or_else(|| ClientError::TooLarge { url: target.to_string(), limit })?;
         self.pool.put_back(target, sender);
-        response
+        Ok(Response { status: head.status, headers: head.headers, body })
     }
 }
 
@@ -161,12 +161,6 @@ impl std::fmt::Debug for HttpsClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("HttpsClient").field("follow_redirects", &self.follow_redirects).finish_non_exhaustive()
     }
-}
-
-enum Failure {
-    /// Not a byte of the request was sent.
-    NotTaken(Box<Request<Full<Bytes>>>, ClientError),
-    Final(ClientError),
 }
 
 fn request(
@@ -185,35 +179,4 @@ fn request(
         request.headers_mut().insert(HOST, host);
     }
     Ok(request)
-}
-
-async fn exchange(
-    sender: &mut Sender,
-    target: &Target,
-    request: Request<Full<Bytes>>,
-    limit: usize,
-) -> Result<Response, Failure> {
-    let response = sender.try_send_request(request).await.map_err(|mut error| {
-        let message = error.take_message();
-        let error = ClientError::from_hyper(target, error.into_error());
-        match message {
-            Some(request) => Failure::NotTaken(Box::new(request), error),
-            None => Failure::Final(error),
-        }
-    })?;
-    let (head, body) = response.into_parts();
-    let body = read(target, body, limit).await.map_err(Failure::Final)?;
-    Ok(Response { status: head.status, headers: head.headers, body })
-}
-
-async fn read(target: &Target, mut body: Incoming, limit: usize) -> Result<Bytes, ClientError> {
-    let mut whole = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|error| ClientError::from_hyper(target, error))?.into_data() else { continue };
-        if whole.len() + data.len() > limit {
-            return Err(ClientError::TooLarge { url: target.to_string(), limit });
-        }
-        whole.extend_from_slice(&data);
-    }
-    Ok(whole.freeze())
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use http::Uri;
 use http::uri::{Authority, PathAndQuery, Scheme};
 
-use super::ClientError;
+use super::error::ClientError;
 
 /// Where a request goes.
 #[derive(Debug, Clone, PartialEq, Eq)]

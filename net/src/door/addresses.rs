@@ -32,7 +32,9 @@ impl IpAllowlist {
         let mut networks = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
             match entry {
-                "*" | "any" if entries.len() > 1 => return Err(Invalid(format!("\"{entry}\" in an address list must be its only entry"))),
+                "*" | "any" if entries.len() > 1 => {
+                    return Err(Invalid(format!("\"{entry}\" in an address list must be its only entry")));
+                }
                 "*" | "any" => return Ok(Self::default()),
                 _ => networks.push(network(entry)?),
             }
@@ -52,7 +54,8 @@ impl Balancers {
     /// # Errors
     /// See [`Invalid`].
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
-        let any = || Invalid("balancers must be listed one by one: any address could else claim to be any other".into());
+        let any =
+            || Invalid("balancers must be listed one by one: any address could else claim to be any other".into());
         let networks = IpAllowlist::parse(entries)?.0.ok_or_else(any)?;
         if networks.is_empty() {
             return Err(Invalid("the list of balancers is empty".into()));
@@ -136,7 +139,7 @@ fn written(networks: &[IpNet]) -> String {
 
 fn network(entry: &str) -> Result<IpNet, Invalid> {
     let invalid = |why: &str| Invalid(format!("\"{entry}\" is {why}"));
-let bad = || invalid("neither an IP address nor a network like 10.0.0.0/8");
+    let bad = || invalid("neither an IP address nor a network like 10.0.0.0/8");
     let network = if entry.contains('/') {
         entry.parse::<IpNet>().map_err(|_| bad())?
     } else {
@@ -144,11 +147,11 @@ let bad = || invalid("neither an IP address nor a network like 10.0.0.0/8");
     };
     if network.trunc() != network {
         let whole = network.trunc();
-return Err(invalid(&format!("an address inside of a network: write {whole} or the address alone")));
+        return Err(invalid(&format!("an address inside of a network: write {whole} or the address alone")));
     }
     if network.addr().to_canonical() != network.addr() {
         // It would never match.
-return Err(invalid("an IPv4 address written as IPv6: write it as IPv4"));
+        return Err(invalid("an IPv4 address written as IPv6: write it as IPv4"));
     }
     Ok(network)
 }

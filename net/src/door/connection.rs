@@ -33,7 +33,11 @@ use crate::peer::Peer;
 const CLOSE_GRACE: Duration = Duration::from_millis(500);
 
 /// Fails if there is no slot for the connection.
-pub(super) async fn serve(shared: &Arc<Shared>, established: Established, service: impl HttpService) -> Result<(), Refused> {
+pub(super) async fn serve(
+    shared: &Arc<Shared>,
+    established: Established,
+    service: impl HttpService,
+) -> Result<(), Refused> {
     let Established { io, peer, proof, is_http2 } = established;
     let slot = shared.established.enter(&peer);
     let slot = slot.ok_or_else(|| Refused::new(RefusalKind::Full, "too many open connections"))?;

@@ -115,7 +115,8 @@ async fn handshake(
     let reloads = tls.generation.subscribe();
     let accept = TlsAcceptor::from(tls.current()).accept(stream).into_fallible();
     let (accepted, leaf) = capture::during(&PRESENTED_LEAF, timeout_at(until, accept)).await;
-    let refused = |reason: String| Refused { certificate: leaf.as_ref().map(peer::describe), ..Refused::because(reason) };
+    let refused =
+        |reason: String| Refused { certificate: leaf.as_ref().map(peer::describe), ..Refused::because(reason) };
     let stream = match accepted.map_err(|_elapsed| refused(format!("handshake not finished within {limit:?}")))? {
         Ok(stream) => stream,
         Err((error, stream)) => {

@@ -180,10 +180,10 @@ impl Watch {
     /// One look. Errs by at most one tick, on the generous side.
     pub(super) fn look(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> Verdict {
         let moved = activity.moved();
-let requests = activity.requests.load(Ordering::Relaxed);
+        let requests = activity.requests.load(Ordering::Relaxed);
         if moved != self.moved {
             self.moved = moved;
-self.still_since = now;
+            self.still_since = now;
         }
         if !self.takes_its_answers(now, activity, limits) {
             return Verdict::Cut("no answer was taken");
@@ -215,7 +215,7 @@ self.still_since = now;
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
             self.answer_steps = steps;
-self.taken_since = now;
+            self.taken_since = now;
         }
         now.duration_since(self.taken_since) < limits.stall_timeout
     }

@@ -11,8 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-use super::json::{self, Object};
 use super::error::{JwtError, OAuthError};
+use super::json::{self, Object};
 
 /// Keys of one set: an issuer has two or three at a time. A token without a key id costs one verification each.
 const KEYS_MAX: usize = 64;
@@ -132,7 +132,7 @@ impl Key {
 
 fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
     let modulus = number(modulus)?;
-let exponent = number(exponent)?;
+    let exponent = number(exponent)?;
     if !RSA_MODULUS_BYTES.contains(&modulus.len()) || exponent.len() > RSA_EXPONENT_BYTES_MAX {
         return None;
     }
@@ -143,7 +143,7 @@ let exponent = number(exponent)?;
 fn p256(x: &str, y: &str) -> Option<ParsedPublicKey> {
     const UNCOMPRESSED: u8 = 4;
     let x: [u8; 32] = bytes(x)?.try_into().ok()?;
-let y: [u8; 32] = bytes(y)?.try_into().ok()?;
+    let y: [u8; 32] = bytes(y)?.try_into().ok()?;
     let point = [&[UNCOMPRESSED][..], &x, &y].concat();
     ParsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).ok()
 }

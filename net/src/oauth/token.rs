@@ -7,9 +7,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
 use super::error::{JwtError, TOKEN_BYTES_MAX};
-use super::settings::OAuth;
 use super::json::{self, Object};
 use super::jwk::{Algorithm, Keys};
+use super::settings::OAuth;
 
 /// Dates end with the year 9999; whatever is later is an overflow somewhere.
 const NUMERIC_DATE_MAX: f64 = 253_402_300_799.0;
@@ -51,25 +51,25 @@ pub(crate) fn verify(token: &str, keys: &Keys, expected: &OAuth, now: i64) -> Re
 
 /// The algorithm and the key id.
 fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
-        let header = json::object(bytes).map_err(JwtError::Malformed)?;
-        let algorithm = header.get("alg").and_then(Value::as_str).ok_or(JwtError::Malformed("no algorithm"))?;
-        let algorithm = Algorithm::named(algorithm).ok_or(JwtError::Algorithm)?;
-        // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and supported by the
-        // recipient, then the JWS is invalid." None is.
-        for unsupported in ["crit", "zip", "enc"] {
-            if header.contains_key(unsupported) {
-                return Err(JwtError::Header(unsupported));
-            }
+    let header = json::object(bytes).map_err(JwtError::Malformed)?;
+    let algorithm = header.get("alg").and_then(Value::as_str).ok_or(JwtError::Malformed("no algorithm"))?;
+    let algorithm = Algorithm::named(algorithm).ok_or(JwtError::Algorithm)?;
+    // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and supported by the
+    // recipient, then the JWS is invalid." None is.
+    for unsupported in ["crit", "zip", "enc"] {
+        if header.contains_key(unsupported) {
+            return Err(JwtError::Header(unsupported));
         }
-        if !header.get("typ").is_none_or(is_access_token) {
-            return Err(JwtError::Header("another type"));
-        }
-        let key_id = match header.get("kid") {
-            None => None,
-            Some(Value::String(id)) => Some(id.clone()),
-            Some(_) => return Err(JwtError::Header("a malformed key id")),
-        };
-        Ok((algorithm, key_id))
+    }
+    if !header.get("typ").is_none_or(is_access_token) {
+        return Err(JwtError::Header("another type"));
+    }
+    let key_id = match header.get("kid") {
+        None => None,
+        Some(Value::String(id)) => Some(id.clone()),
+        Some(_) => return Err(JwtError::Header("a malformed key id")),
+    };
+    Ok((algorithm, key_id))
 }
 
 /// RFC 9068, 2.1 and 4, and plain `JWT`, which most issuers still write. A logout token or a DPoP proof is neither.

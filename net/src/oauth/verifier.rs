@@ -147,8 +147,8 @@ impl TokenVerifier {
     /// Whether a fetch for the sake of a token is under way, or may begin.
     fn may_look_again(&self) -> bool {
         let mut last = lock(&self.wanted_last);
-let now = Instant::now();
-let ended = *self.fetches.borrow();
+        let now = Instant::now();
+        let ended = *self.fetches.borrow();
         if let Some((at, ended_then)) = *last
             && now.duration_since(at) < REFETCH_INTERVAL
         {
@@ -202,7 +202,7 @@ let ended = *self.fetches.borrow();
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
     fn use_keys(&self, current: Current) {
         let keys = current.keys.len();
-let left_out = current.keys.left_out;
+        let left_out = current.keys.left_out;
         metrics::gauge!("consigner_oauth_keys").set(keys as f64);
         metrics::gauge!("consigner_oauth_keys_fetched_seconds").set(current.fetched_unix as f64);
         let issuer = &self.settings.issuer;
@@ -219,7 +219,7 @@ let left_out = current.keys.left_out;
         let mut last = lock(&self.error);
         if last.as_ref() != Some(&reason) {
             let issuer = &self.settings.issuer;
-let is_usable = self.current.load().is_some();
+            let is_usable = self.current.load().is_some();
             tracing::warn!(issuer, reason, is_usable, "the issuer's keys were not renewed: the old ones stay in use");
         }
         *last = Some(reason);

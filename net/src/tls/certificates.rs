@@ -51,7 +51,8 @@ pub(super) fn checked_key(
 ) -> Result<CertifiedKey, TlsError> {
     // First, since this wipes the bytes of the key.
     let signer = provider.key_provider.load_private_key(der);
-    let signer = signer.map_err(|why| TlsError::unusable("the private key", key, format!("it must be {GOOD_KEYS}: {why}")))?;
+    let signer =
+        signer.map_err(|why| TlsError::unusable("the private key", key, format!("it must be {GOOD_KEYS}: {why}")))?;
     let public = signer.public_key();
     let is_own = |der| parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref());
     if let Some(position @ 1..) = chain.iter().position(is_own) {
@@ -63,7 +64,11 @@ pub(super) fn checked_key(
     let certified = CertifiedKey::new(chain, signer);
     match certified.keys_match() {
         Ok(()) => Ok(certified),
-        Err(rustls::Error::InconsistentKeys(_)) => Err(TlsError::Unusable(format!("private key {} does not match the certificate {}", key.display(), cert.display()))),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(TlsError::Unusable(format!(
+            "private key {} does not match the certificate {}",
+            key.display(),
+            cert.display()
+        ))),
         Err(why) => Err(bad_certificate(cert, &why)),
     }
 }
@@ -85,8 +90,8 @@ pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'stat
         let subject = parsed.subject().to_string();
         if !parsed.is_ca() {
             // As a trust anchor it could issue certificates itself.
-let why = format!("certificate {subject} in CA bundle {bundle} is not a CA certificate");
-return Err(TlsError::Unusable(why));
+            let why = format!("certificate {subject} in CA bundle {bundle} is not a CA certificate");
+            return Err(TlsError::Unusable(why));
         }
         if !parsed.validity().is_valid() {
             let until = parsed.validity().not_after.to_string();

@@ -244,7 +244,7 @@ fn end(path: &Path, list: &CertificateRevocationList<'_>, stale: StaleCrl) -> Re
     };
     if stale == StaleCrl::Refuse && x509_parser::time::ASN1Time::now() > until {
         let why = format!("the revocation list of {issuer} in {} expired on {until}", path.display());
-return Err(TlsError::OutsideValidity(why));
+        return Err(TlsError::OutsideValidity(why));
     }
     Ok(Some(Expiry { what: What::Crl, subject: issuer, unix: until.timestamp() }))
 }

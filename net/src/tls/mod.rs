@@ -11,9 +11,9 @@
 //! Deliberately absent: **session resumption**, on both sides. rustls copies the client chain of the first handshake
 //! into a resumed session without verifying it again, so a resumed session would outlive a certificate check.
 
+mod alarm;
 pub(crate) mod capture;
 pub(crate) mod certificates;
-mod alarm;
 mod config;
 pub(crate) mod crl;
 mod error;
@@ -50,4 +50,3 @@ pub const ALPN_API: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 /// ALPN between nodes: HTTP/2 only.
 pub const ALPN_PEER: &[&[u8]] = &[b"h2"];
-

@@ -70,7 +70,8 @@ impl TlsSettings for OutgoingTls {
         }
         expiries.extend(authorities.expiries.into_iter().chain(crls.expiries));
         let algorithms = provider.signature_verification_algorithms;
-        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(self.versions.supported())?;
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_protocol_versions(self.versions.supported())?;
         Ok(Generation { side: ClientSide { builder, key, verifiers, algorithms }, certificate, expiries })
     }
 

@@ -100,7 +100,7 @@ pub(super) fn provider(versions: TlsVersions, suites: &CipherSuites) -> Result<A
         let old = chosen.iter().find(|suite| suite.version().version == ProtocolVersion::TLSv1_2);
         if let (TlsVersion::Tls13, Some(old)) = (versions.min, old) {
             let name = iana_name(old.suite());
-return Err(Invalid(format!("cipher suite {name} is listed, but its TLS version 1.2 is not allowed")));
+            return Err(Invalid(format!("cipher suite {name} is listed, but its TLS version 1.2 is not allowed")));
         }
         provider.cipher_suites.clone_from(chosen);
     }
@@ -154,7 +154,10 @@ mod tests {
         let refused = |versions, names: &[&str]| provider(versions, &suites(names)).unwrap_err().0;
         assert_eq!(refused(both, &[NEW]), "TLS 1.2 is allowed, but no cipher suite for it is listed");
         assert_eq!(refused(both, &[OLD]), "TLS 1.3 is allowed, but no cipher suite for it is listed");
-        assert_eq!(refused(new_only, &[NEW, OLD]), format!("cipher suite {OLD} is listed, but its TLS version 1.2 is not allowed"));
+        assert_eq!(
+            refused(new_only, &[NEW, OLD]),
+            format!("cipher suite {OLD} is listed, but its TLS version 1.2 is not allowed")
+        );
     }
 
     #[test]

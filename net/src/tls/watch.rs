@@ -27,7 +27,11 @@ pub struct TlsHandle {
 impl<S: TlsSettings> From<Arc<Reloadable<S>>> for TlsHandle {
     fn from(tls: Arc<Reloadable<S>>) -> Self {
         let reloaded = tls.clone();
-        Self { files: tls.files.clone(), reload: Box::new(move || reloaded.reload()), expiries: Box::new(move || tls.expiries()) }
+        Self {
+            files: tls.files.clone(),
+            reload: Box::new(move || reloaded.reload()),
+            expiries: Box::new(move || tls.expiries()),
+        }
     }
 }
 
