@@ -4,9 +4,9 @@
 //! lose are dropped, which closes their connections.
 
 use super::nodes::{Nodes, Server};
-use super::pin::Seen;
-use super::plan::{Next, Plan};
-use super::surface::Passage;
+use super::pin::SeenInstance;
+use super::plan::{NextStep, Plan};
+use super::surface::AllowedRequest;
 use super::telemetry;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error, one_line};
@@ -41,13 +41,13 @@ pub(super) struct Dispatcher {
 
 /// What a client asks, ready for a node.
 pub(super) struct Request {
-    pub(super) passage: Passage,
+    pub(super) allowed: AllowedRequest,
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) body: Bytes,
 }
 
 /// What one try gave.
-enum Tried {
+enum AttemptResult {
     /// To be passed on.
     Good(Response),
     /// This server leads.
@@ -79,10 +79,11 @@ impl Dispatcher {
     }
 
     /// A look at one node, for its sake and the connection's.
-    pub(super) async fn look(&self, node: usize, path: &str, deadline: Duration) -> Result<StatusCode, ClientError> {
+    pub(super) async fn probe(&self, node: usize, path: &str, deadline: Duration) -> Result<StatusCode, ClientError> {
         let url = format!("{}{path}", self.nodes.url(node));
         let response = self.http().request(Method::GET, &url, &[], Bytes::new(), deadline).await;
-        self.nodes.note(node, response.as_ref().map_or(Seen::Silent, |response| Seen::of(&response.headers)));
+        self.nodes
+            .note(node, response.as_ref().map_or(SeenInstance::Silent, |response| SeenInstance::of(&response.headers)));
         Ok(response?.status)
     }
 
@@ -91,30 +92,30 @@ impl Dispatcher {
         if !self.nodes.pin().settled(deadline).await {
             return Err("not every endpoint was looked at yet".to_owned());
         }
-        let mut course =
-            Course { all: self, request, deadline, extra: Vec::new(), not_now: None, reasons: BTreeMap::new() };
+        let mut dispatch =
+            Dispatch { all: self, request, deadline, extra: Vec::new(), not_now: None, reasons: BTreeMap::new() };
         let order = self.nodes.order();
-        let mut plan = Plan::new(order, request.passage.patience, self.try_timeout, Instant::now(), deadline);
+        let mut plan = Plan::new(order, request.allowed.retry, self.try_timeout, Instant::now(), deadline);
         let mut tries = FuturesUnordered::new();
         loop {
             match plan.next(Instant::now()) {
-                Next::Try { node, hedge } => {
+                NextStep::Try { node, hedge } => {
                     if hedge && self.nodes.len() == 1 {
                         // Behind a balancer every connection of the burst before may lead to the machine that is silent. The
                         // URL has been used before; a wrong one fails in the try itself.
                         drop(self.http().forget_idle(self.nodes.url(node)));
                     }
-                    tries.push(self.attempt(node, course.base(node), request, deadline, hedge))
+                    tries.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
                 }
-                Next::Wait(until) => tokio::select! {
+                NextStep::Wait(until) => tokio::select! {
                     Some((node, hedge, tried)) = tries.next() => {
-                        if let Some(answer) = course.take(&mut plan, node, hedge, tried) {
+                        if let Some(answer) = dispatch.take(&mut plan, node, hedge, tried) {
                             return Ok(answer);
                         }
                     }
                     () = sleep_until(until.into()) => {}
                 },
-                Next::GiveUp => return course.nothing(&plan),
+                NextStep::GiveUp => return dispatch.nothing(&plan),
             }
         }
     }
@@ -126,39 +127,39 @@ impl Dispatcher {
         request: &Request,
         deadline: Instant,
         hedge: bool,
-    ) -> (usize, bool, Tried) {
+    ) -> (usize, bool, AttemptResult) {
         if self.nodes.pin().is_foreign(node) {
-            return (node, hedge, Tried::Foreign);
+            return (node, hedge, AttemptResult::Foreign);
         }
-        let mut end = Counted("dropped");
+        let mut end = AttemptCounter("dropped");
         // Never closed.
         let _turn = if hedge { self.hedges.acquire().await.ok() } else { None };
         if hedge {
             telemetry::hedge("begun");
         }
-        let url = format!("{base}{}", request.passage.path);
+        let url = format!("{base}{}", request.allowed.path);
         let left = deadline.saturating_duration_since(Instant::now());
         let mut headers = request.headers.clone();
         headers.extend(self.nodes.pin().header());
-        let method = request.passage.method.clone();
+        let method = request.allowed.method.clone();
         let tried = match self.http().request(method, &url, &headers, request.body.clone(), left).await {
-            Ok(response) => self.checked(node, response, &request.passage.path),
-            Err(error) => Tried::Failed(one_line(&error)),
+            Ok(response) => self.checked(node, response, &request.allowed.path),
+            Err(error) => AttemptResult::Failed(one_line(&error)),
         };
         end.0 = match &tried {
-            Tried::Good(_) => "answered",
-            Tried::Elsewhere(_) => "redirected",
-            Tried::NotNow(_) => "unavailable",
-            Tried::Failed(_) | Tried::Foreign => "failed",
+            AttemptResult::Good(_) => "answered",
+            AttemptResult::Elsewhere(_) => "redirected",
+            AttemptResult::NotNow(_) => "unavailable",
+            AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
         };
         (node, hedge, tried)
     }
 
     /// A signature of another cluster must not get out, not even from a node that changed sides since it was looked at.
-    fn checked(&self, node: usize, response: Response, path: &str) -> Tried {
-        let seen = Seen::of(&response.headers);
+    fn checked(&self, node: usize, response: Response, path: &str) -> AttemptResult {
+        let seen = SeenInstance::of(&response.headers);
         self.nodes.note(node, seen);
-        if self.nodes.pin().accepts(seen) { sort(response, path) } else { Tried::Foreign }
+        if self.nodes.pin().accepts(seen) { classify(response, path) } else { AttemptResult::Foreign }
     }
 
     fn http(&self) -> HttpsClient {
@@ -167,16 +168,16 @@ impl Dispatcher {
 }
 
 /// Counts a try when it ends, or when it is dropped.
-struct Counted(&'static str);
+struct AttemptCounter(&'static str);
 
-impl Drop for Counted {
+impl Drop for AttemptCounter {
     fn drop(&mut self) {
         telemetry::try_ended(self.0);
     }
 }
 
 /// One request under way.
-struct Course<'r> {
+struct Dispatch<'r> {
     all: &'r Dispatcher,
     request: &'r Request,
     deadline: Instant,
@@ -188,13 +189,13 @@ struct Course<'r> {
     reasons: BTreeMap<usize, String>,
 }
 
-impl Course<'_> {
+impl Dispatch<'_> {
     /// The answer, if this is one.
-    fn take(&mut self, plan: &mut Plan, node: usize, hedge: bool, tried: Tried) -> Option<Response> {
+    fn take(&mut self, plan: &mut Plan, node: usize, hedge: bool, tried: AttemptResult) -> Option<Response> {
         let now = Instant::now();
         let nodes = &self.all.nodes;
         match tried {
-            Tried::Good(response) => {
+            AttemptResult::Good(response) => {
                 plan.silent(now).filter(|silent| *silent != node).for_each(|silent| self.suspect(silent));
                 nodes.mark(node, false);
                 if nodes.prefer(node) {
@@ -205,7 +206,7 @@ impl Course<'_> {
                 }
                 return Some(response);
             }
-            Tried::Elsewhere(server) => {
+            AttemptResult::Elsewhere(server) => {
                 let to = self.position(&server);
                 let followed = to.is_some_and(|to| plan.redirected(node, to, now));
                 if to.is_none() {
@@ -216,17 +217,17 @@ impl Course<'_> {
                     self.reasons.insert(node, format!("{} redirects to {server}, {why}", self.base(node)));
                 }
             }
-            Tried::NotNow(response) => {
+            AttemptResult::NotNow(response) => {
                 self.reasons.insert(node, format!("{} answered {}", self.base(node), response.status));
                 self.not_now = Some(response);
                 plan.failed(node, now);
             }
-            Tried::Foreign => {
+            AttemptResult::Foreign => {
                 let reason = format!("the answers of {} do not name the cluster that is asked here", self.base(node));
                 self.reasons.insert(node, reason);
                 plan.failed(node, now);
             }
-            Tried::Failed(reason) => {
+            AttemptResult::Failed(reason) => {
                 self.reasons.insert(node, reason);
                 plan.failed(node, now);
                 self.suspect(node);
@@ -273,7 +274,7 @@ impl Course<'_> {
         let reasons = reasons.join("; ");
         match self.not_now {
             Some(response) => {
-                tracing::debug!(path = self.request.passage.path, reasons, "the last answer of a node is passed on");
+                tracing::debug!(path = self.request.allowed.path, reasons, "the last answer of a node is passed on");
                 Ok(response)
             }
             None => Err(reasons),
@@ -283,18 +284,22 @@ impl Course<'_> {
 
 /// What an answer is for us. 4xx is the cluster's verdict on the request, 412 above all: asking another node could not
 /// change it and must not.
-fn sort(response: Response, path: &str) -> Tried {
+fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
     if status.is_success() || status.is_client_error() {
-        return Tried::Good(response);
+        return AttemptResult::Good(response);
     }
     if matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
         return leader_in(&response, path).map_or_else(
-            || Tried::Failed("a redirect to something else than the same path of another node".to_owned()),
-            Tried::Elsewhere,
+            || AttemptResult::Failed("a redirect to something else than the same path of another node".to_owned()),
+            AttemptResult::Elsewhere,
         );
     }
-    if status.is_server_error() { Tried::NotNow(response) } else { Tried::Failed(format!("an answer of {status}")) }
+    if status.is_server_error() {
+        AttemptResult::NotNow(response)
+    } else {
+        AttemptResult::Failed(format!("an answer of {status}"))
+    }
 }
 
 /// Nodes redirect to the same path of the leader; nothing else is followed with this certificate.

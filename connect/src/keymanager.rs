@@ -7,7 +7,7 @@
 use super::credential::{Credential, CredentialFiles};
 use super::dispatch::{Dispatcher, Request};
 use super::nodes::Nodes;
-use super::pin::Seen;
+use super::pin::SeenInstance;
 use bytes::Bytes;
 use consigner_base::error::{Error, one_line};
 use consigner_net::{ChannelError, PeerChannel, Response};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 pub(super) const DEADLINE: Duration = Duration::from_secs(660);
 
 /// A node that needs longer for a look is not given a change.
-const LOOK_DEADLINE: Duration = Duration::from_secs(5);
+const PROBE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// How often every node is tried. With the pauses between, that outlasts an election.
 const ROUNDS: usize = 4;
@@ -76,14 +76,14 @@ impl KeyManager {
         let mut reasons = BTreeMap::new();
         for round in 1..=ROUNDS {
             for node in self.nodes.order() {
-                let reason = match self.look(node, &credential, round == ROUNDS).await {
+                let reason = match self.probe(node, &credential, round == ROUNDS).await {
                     Ok(channel) => match self.call(&channel, request, &credential, deadline).await {
                         Ok(answer) => {
                             // The next call, which may be the caller's repetition, goes to another node first.
                             self.nodes.mark(node, answer.status.is_server_error());
                             return Ok(answer);
                         }
-                        Err(error) if error.is_unreachable() || request.passage.method == Method::GET => {
+                        Err(error) if error.is_unreachable() || request.allowed.method == Method::GET => {
                             one_line(&error)
                         }
                         Err(error) => {
@@ -106,7 +106,7 @@ impl KeyManager {
 
     /// A connection to the node, if it answers for our cluster. One that cannot sign may still manage keys, or say why
     /// not: it does as the `last_resort`.
-    async fn look(&self, node: usize, credential: &Credential, last_resort: bool) -> Result<PeerChannel, String> {
+    async fn probe(&self, node: usize, credential: &Credential, last_resort: bool) -> Result<PeerChannel, String> {
         let addr = self.nodes.label(node);
         let host = addr.rsplit_once(':').map_or("", |(host, _port)| host).trim_matches(['[', ']']).to_owned();
         let failed = |error: ChannelError| {
@@ -117,9 +117,9 @@ impl KeyManager {
         };
         let channel = PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(failed)?;
         // The key manager's own listener answers 404, which names the cluster all the same.
-        let ready = channel.send(Method::GET, "/ready", &[], Bytes::new(), LOOK_DEADLINE, ANSWER_BYTES_MAX).await;
+        let ready = channel.send(Method::GET, "/ready", &[], Bytes::new(), PROBE_DEADLINE, ANSWER_BYTES_MAX).await;
         let (ready, _server) = ready.map_err(failed)?;
-        if !self.signing.nodes.pin().accepts(Seen::of(ready.headers())) {
+        if !self.signing.nodes.pin().accepts(SeenInstance::of(ready.headers())) {
             return Err(format!("the answers of {addr} do not name the cluster of --endpoint"));
         }
         if ready.status().is_server_error() && !last_resort {
@@ -135,22 +135,22 @@ impl KeyManager {
         credential: &Credential,
         deadline: Instant,
     ) -> Result<Response, ChannelError> {
-        let Request { passage, headers, body } = request;
+        let Request { allowed, headers, body } = request;
         let mut headers = headers.clone();
         headers.extend(credential.bearer.clone().map(|bearer| (AUTHORIZATION, bearer)));
         headers.extend(self.signing.nodes.pin().header());
         let mut waited = Duration::ZERO;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let method = passage.method.clone();
-            let sent = channel.send(method, &passage.path, &headers, body.clone(), left, ANSWER_BYTES_MAX);
+            let method = allowed.method.clone();
+            let sent = channel.send(method, &allowed.path, &headers, body.clone(), left, ANSWER_BYTES_MAX);
             let (head, body) = sent.await?.0.into_parts();
             let answer = Response { status: head.status, headers: head.headers, body };
             // A node answers 429 before it reads the call, so this is no repetition.
             let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX) else {
                 let node = channel.addr();
                 let status = answer.status.as_u16();
-                tracing::info!(method = %passage.method, node, status, "a call of the key manager API was answered");
+                tracing::info!(method = %allowed.method, node, status, "a call of the key manager API was answered");
                 return Ok(answer);
             };
             // As long as the node asks for in Retry-After.

@@ -1,10 +1,10 @@
 //! The configured nodes: which one to ask first, and which ones seem to be gone.
 //!
 //! In: what became of tries and pings. Out: an order. Nothing here is a verdict: a node that is marked down is asked
-//! last, never left out, so that a wrong mark costs a hop and no duty. Who is left out is the business of [`Pin`].
+//! last, never left out, so that a wrong mark costs a hop and no duty. Who is left out is the business of [`InstancePin`].
 //! Deliberately absent: sockets.
 
-use super::pin::{Pin, Seen, Stranger};
+use super::pin::{ForeignEndpoint, InstancePin, SeenInstance};
 use http::Uri;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -16,7 +16,7 @@ const HTTPS_PORT: u16 = 443;
 pub(crate) struct Nodes {
     all: Vec<Node>,
     preferred: AtomicUsize,
-    pin: Pin,
+    pin: InstancePin,
 }
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Nodes {
                 all.push(Node { url, server, down: AtomicBool::new(false) });
             }
         }
-        let pin = Pin::new(all.len());
+        let pin = InstancePin::new(all.len());
         Ok(Self { all, preferred: AtomicUsize::new(0), pin })
     }
 
@@ -68,13 +68,13 @@ impl Nodes {
         self.all.len()
     }
 
-    pub(crate) const fn pin(&self) -> &Pin {
+    pub(crate) const fn pin(&self) -> &InstancePin {
         &self.pin
     }
 
     /// Notes whose answer this was. Another cluster behind an endpoint is said once.
-    pub(crate) fn note(&self, node: usize, seen: Seen) {
-        for Stranger { node, instance, other, pinned } in self.pin.note(node, seen) {
+    pub(crate) fn note(&self, node: usize, seen: SeenInstance) {
+        for ForeignEndpoint { node, instance, other, pinned } in self.pin.note(node, seen) {
             let node = self.url(node);
             let is_alone = other.is_none();
             let other = other.map_or("none of the endpoints", |other| self.url(other));

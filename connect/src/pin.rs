@@ -15,7 +15,7 @@ use tokio::time::timeout_at;
 
 /// What a node's last answer named.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum SeenInstance {
     /// Not looked at yet.
     Pending,
     /// It never answered.
@@ -25,7 +25,7 @@ pub(crate) enum Seen {
     Instance(InstanceId),
 }
 
-impl Seen {
+impl SeenInstance {
     /// What this answer names.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let named = headers.get(INSTANCE_HEADER).and_then(|named| named.to_str().ok()?.parse().ok());
@@ -34,21 +34,21 @@ impl Seen {
 }
 
 #[derive(Debug)]
-pub(crate) struct Pin {
-    known: Mutex<Known>,
+pub(crate) struct InstancePin {
+    known: Mutex<PinState>,
     /// Whether every endpoint was looked at.
     settled: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct PinState {
     pinned: Option<InstanceId>,
-    seen: Vec<Seen>,
+    seen: Vec<SeenInstance>,
 }
 
 /// An endpoint of another cluster, and one that it contradicts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stranger {
+pub(crate) struct ForeignEndpoint {
     pub(crate) node: usize,
     pub(crate) instance: InstanceId,
     pub(crate) other: Option<usize>,
@@ -56,28 +56,28 @@ pub(crate) struct Stranger {
     pub(crate) pinned: Option<InstanceId>,
 }
 
-impl Pin {
+impl InstancePin {
     pub(crate) fn new(nodes: usize) -> Self {
-        let known = Known { pinned: None, seen: vec![Seen::Pending; nodes] };
+        let known = PinState { pinned: None, seen: vec![SeenInstance::Pending; nodes] };
         Self { known: Mutex::new(known), settled: watch::Sender::new(nodes == 0) }
     }
 
     /// Notes what a node's answer named. Returns the strangers that are news.
-    pub(crate) fn note(&self, node: usize, seen: Seen) -> Vec<Stranger> {
+    pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
         let mut known = self.lock();
         let Some(before) = known.seen.get_mut(node) else { return Vec::new() };
         // A node that is gone for a while is still whose it was.
-        if *before == seen || (seen == Seen::Silent && *before != Seen::Pending) {
+        if *before == seen || (seen == SeenInstance::Silent && *before != SeenInstance::Pending) {
             return Vec::new();
         }
         *before = seen;
-        if known.seen.contains(&Seen::Pending) {
+        if known.seen.contains(&SeenInstance::Pending) {
             return Vec::new();
         }
         known.pinned = known.pinned.or_else(|| known.most_named());
         let first = !self.settled.send_replace(true);
         let news = if first { 0..known.seen.len() } else { node..node + 1 };
-        news.filter_map(|node| known.stranger(node)).collect()
+        news.filter_map(|node| known.foreign_endpoint(node)).collect()
     }
 
     /// Returns once it is known whom to ask; `false` if the deadline came first.
@@ -92,7 +92,7 @@ impl Pin {
     }
 
     /// Whether an answer that names this may be passed on.
-    pub(crate) fn accepts(&self, seen: Seen) -> bool {
+    pub(crate) fn accepts(&self, seen: SeenInstance) -> bool {
         self.lock().accepts(seen)
     }
 
@@ -100,39 +100,39 @@ impl Pin {
     /// answer says whose it is.
     pub(crate) fn is_foreign(&self, node: usize) -> bool {
         let known = self.lock();
-        if known.seen.contains(&Seen::Pending) {
+        if known.seen.contains(&SeenInstance::Pending) {
             return false;
         }
         match known.seen.get(node).copied() {
-            None | Some(Seen::Pending) => false,
-            Some(Seen::Silent) => known.pinned.is_none() && known.named().next().is_some(),
-            Some(seen @ (Seen::Unnamed | Seen::Instance(_))) => !known.accepts(seen),
+            None | Some(SeenInstance::Pending) => false,
+            Some(SeenInstance::Silent) => known.pinned.is_none() && known.named().next().is_some(),
+            Some(seen @ (SeenInstance::Unnamed | SeenInstance::Instance(_))) => !known.accepts(seen),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, PinState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
-    fn accepts(&self, seen: Seen) -> bool {
+impl PinState {
+    fn accepts(&self, seen: SeenInstance) -> bool {
         match self.pinned {
-            Some(pinned) => seen == Seen::Instance(pinned),
-            None => seen == Seen::Unnamed && self.serves_unnamed(),
+            Some(pinned) => seen == SeenInstance::Instance(pinned),
+            None => seen == SeenInstance::Unnamed && self.serves_unnamed(),
         }
     }
 
     /// One endpoint that names an instance does not speak for the others.
     fn serves_unnamed(&self) -> bool {
-        let unnamed = self.seen.iter().filter(|seen| **seen == Seen::Unnamed).count();
+        let unnamed = self.seen.iter().filter(|seen| **seen == SeenInstance::Unnamed).count();
         self.pinned.is_none() && (unnamed * 2 > self.seen.len() || self.named().next().is_none())
     }
 
     fn named(&self) -> impl Iterator<Item = (usize, InstanceId)> {
         self.seen.iter().enumerate().filter_map(|(node, seen)| match seen {
-            Seen::Instance(instance) => Some((node, *instance)),
-            Seen::Pending | Seen::Silent | Seen::Unnamed => None,
+            SeenInstance::Instance(instance) => Some((node, *instance)),
+            SeenInstance::Pending | SeenInstance::Silent | SeenInstance::Unnamed => None,
         })
     }
 
@@ -145,11 +145,11 @@ impl Known {
         first.next().filter(|_| first.next().is_none())
     }
 
-    fn stranger(&self, node: usize) -> Option<Stranger> {
+    fn foreign_endpoint(&self, node: usize) -> Option<ForeignEndpoint> {
         let (_, instance) = self.named().find(|(named, _)| *named == node)?;
         let is_other = |other: &InstanceId| self.pinned.map_or(*other != instance, |pinned| *other == pinned);
         let other = self.named().find(|(_, other)| is_other(other)).map(|(other, _)| other);
-        (self.pinned != Some(instance) && !self.serves_unnamed()).then_some(Stranger {
+        (self.pinned != Some(instance) && !self.serves_unnamed()).then_some(ForeignEndpoint {
             node,
             instance,
             other,
@@ -163,24 +163,27 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    const A: Seen = Seen::Instance(InstanceId([0xa; 16]));
-    const B: Seen = Seen::Instance(InstanceId([0xb; 16]));
-    const C: Seen = Seen::Instance(InstanceId([0xc; 16]));
+    const A: SeenInstance = SeenInstance::Instance(InstanceId([0xa; 16]));
+    const B: SeenInstance = SeenInstance::Instance(InstanceId([0xb; 16]));
+    const C: SeenInstance = SeenInstance::Instance(InstanceId([0xc; 16]));
 
     /// Who may be asked after these answers, and who was news with the last one.
-    fn after(answers: &[(usize, Seen)]) -> (Vec<usize>, Vec<usize>) {
-        let pin = Pin::new(3);
+    fn after(answers: &[(usize, SeenInstance)]) -> (Vec<usize>, Vec<usize>) {
+        let pin = InstancePin::new(3);
         let mut news = Vec::new();
         for (node, seen) in answers {
             news = pin.note(*node, *seen);
         }
-        ((0..3).filter(|node| !pin.is_foreign(*node)).collect(), news.iter().map(|stranger| stranger.node).collect())
+        (
+            (0..3).filter(|node| !pin.is_foreign(*node)).collect(),
+            news.iter().map(|foreign_endpoint| foreign_endpoint.node).collect(),
+        )
     }
 
     #[test]
     fn the_instance_of_most_endpoints_is_the_one() {
-        use Seen::{Silent, Unnamed};
-        type Case<'c> = (&'c [(usize, Seen)], &'c [usize], &'c [usize]);
+        use SeenInstance::{Silent, Unnamed};
+        type Case<'c> = (&'c [(usize, SeenInstance)], &'c [usize], &'c [usize]);
         let cases: &[Case<'_>] = &[
             (&[(0, A), (1, A), (2, A)], &[0, 1, 2], &[]),
             (&[(0, B), (1, A), (2, A)], &[1, 2], &[0]),
@@ -204,23 +207,23 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn nobody_is_asked_before_all_were_looked_at() {
-        let pin = Pin::new(2);
+        let pin = InstancePin::new(2);
         let soon = || Instant::now() + std::time::Duration::from_secs(1);
         pin.note(0, A);
         assert!(!pin.settled(soon()).await);
-        pin.note(1, Seen::Silent);
+        pin.note(1, SeenInstance::Silent);
         assert!(pin.settled(soon()).await);
-        assert_eq!(Seen::of(&pin.header().into_iter().collect()), A);
+        assert_eq!(SeenInstance::of(&pin.header().into_iter().collect()), A);
     }
 
     #[test]
     fn only_answers_of_that_instance_pass() {
-        let pin = Pin::new(1);
-        pin.note(0, Seen::Unnamed);
-        assert!(pin.accepts(Seen::Unnamed) && !pin.accepts(A));
+        let pin = InstancePin::new(1);
+        pin.note(0, SeenInstance::Unnamed);
+        assert!(pin.accepts(SeenInstance::Unnamed) && !pin.accepts(A));
         pin.note(0, A);
-        assert!(pin.accepts(A) && !pin.accepts(B) && !pin.accepts(Seen::Unnamed));
+        assert!(pin.accepts(A) && !pin.accepts(B) && !pin.accepts(SeenInstance::Unnamed));
         let headers = [(INSTANCE_HEADER, "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a".parse().unwrap())].into_iter().collect();
-        assert_eq!((Seen::of(&headers), Seen::of(&HeaderMap::new())), (A, Seen::Unnamed));
+        assert_eq!((SeenInstance::of(&headers), SeenInstance::of(&HeaderMap::new())), (A, SeenInstance::Unnamed));
     }
 }

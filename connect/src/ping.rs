@@ -17,20 +17,20 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// Looks at one node for ever.
 pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
     loop {
-        look(&dispatcher, node).await;
+        probe(&dispatcher, node).await;
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-async fn look(dispatcher: &Dispatcher, node: usize) {
+async fn probe(dispatcher: &Dispatcher, node: usize) {
     let nodes = &dispatcher.nodes;
-    let trouble = match dispatcher.look(node, "/upcheck", DEADLINE).await {
+    let failure = match dispatcher.probe(node, "/upcheck", DEADLINE).await {
         Ok(StatusCode::OK) => None,
         Ok(status) => Some(format!("/upcheck answered {status}")),
         Err(error) => Some(one_line(&error)),
     };
-    let changed = nodes.mark(node, trouble.is_some());
-    match trouble {
+    let changed = nodes.mark(node, failure.is_some());
+    match failure {
         Some(reason) if changed => tracing::warn!(node = nodes.url(node), reason, "a node does not answer"),
         Some(_) => {}
         None => {
@@ -45,7 +45,7 @@ async fn look(dispatcher: &Dispatcher, node: usize) {
 /// 200 on the serving leader only.
 async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
     let nodes = &dispatcher.nodes;
-    let leads = matches!(dispatcher.look(node, "/leader", DEADLINE).await, Ok(StatusCode::OK));
+    let leads = matches!(dispatcher.probe(node, "/leader", DEADLINE).await, Ok(StatusCode::OK));
     if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
         tracing::info!(node = nodes.url(node), "now asked first: it leads");
     }

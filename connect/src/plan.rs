@@ -11,7 +11,7 @@
 //! Requests may be repeated at will: a signing request that was committed before gives the same signature again, and
 //! everything else only looks. Deliberately absent: sockets, what an answer means, which answer wins (the first).
 
-use super::surface::Patience;
+use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 
 /// What to do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum NextStep {
     /// Ask this node; the plan counts it as being asked from now on.
     Try {
         /// Its position.
@@ -44,7 +44,7 @@ pub(crate) enum Next {
 #[derive(Debug)]
 pub(crate) struct Plan {
     order: Vec<usize>,
-    patience: Patience,
+    retry: RetryPolicy,
     try_timeout: Duration,
     deadline: Instant,
     /// Asked in this round.
@@ -66,14 +66,14 @@ impl Plan {
     /// `order` is not empty.
     pub(crate) fn new(
         order: Vec<usize>,
-        patience: Patience,
+        retry: RetryPolicy,
         try_timeout: Duration,
         now: Instant,
         deadline: Instant,
     ) -> Self {
         Self {
             order,
-            patience,
+            retry,
             try_timeout,
             deadline,
             tried: Vec::new(),
@@ -87,23 +87,23 @@ impl Plan {
     }
 
     /// What to do at `now`.
-    pub(crate) fn next(&mut self, now: Instant) -> Next {
+    pub(crate) fn next(&mut self, now: Instant) -> NextStep {
         if now >= self.deadline {
-            return Next::GiveUp;
+            return NextStep::GiveUp;
         }
         if now < self.due {
-            return Next::Wait(self.due.min(self.deadline));
+            return NextStep::Wait(self.due.min(self.deadline));
         }
         if self.running.len() >= TRIES_AT_ONCE_MAX {
-            return Next::Wait(self.deadline);
+            return NextStep::Wait(self.deadline);
         }
         if let Some(node) = self.named.take().or_else(|| self.untried()) {
             return self.begin(node, now);
         }
-        match (self.patience, self.running.is_empty()) {
-            (Patience::OneRound, true) => Next::GiveUp,
-            (Patience::OneRound, false) => Next::Wait(self.deadline),
-            (Patience::UntilDeadline, _) => self.next_round(now),
+        match (self.retry, self.running.is_empty()) {
+            (RetryPolicy::OneRound, true) => NextStep::GiveUp,
+            (RetryPolicy::OneRound, false) => NextStep::Wait(self.deadline),
+            (RetryPolicy::UntilDeadline, _) => self.next_round(now),
         }
     }
 
@@ -137,13 +137,13 @@ impl Plan {
         self.running.iter().map(|(node, _)| *node)
     }
 
-    fn begin(&mut self, node: usize, now: Instant) -> Next {
+    fn begin(&mut self, node: usize, now: Instant) -> NextStep {
         let hedge = !self.running.is_empty();
         self.tried.push(node);
         self.running.push((node, now));
         self.due = now + self.try_timeout;
         self.refused = false;
-        Next::Try { node, hedge }
+        NextStep::Try { node, hedge }
     }
 
     fn end(&mut self, node: usize) {
@@ -161,7 +161,7 @@ impl Plan {
     }
 
     /// Everybody was asked; those who failed are asked again after a pause.
-    fn next_round(&mut self, now: Instant) -> Next {
+    fn next_round(&mut self, now: Instant) -> NextStep {
         // The one node there is, silent: on another connection, in case that one is lost or leads to another machine.
         let only = match self.order.as_slice() {
             &[only] if self.running.len() == 1 => Some(only),
@@ -169,13 +169,13 @@ impl Plan {
         };
         let someone = self.order.iter().any(|node| !self.is_running(*node)) || only.is_some();
         match only {
-            _ if !someone => Next::Wait(self.deadline),
+            _ if !someone => NextStep::Wait(self.deadline),
             Some(only) if !self.refused => self.begin(only, now),
             Some(_) | None => {
                 self.tried.clear();
                 self.refused = false;
                 self.due = now + self.backoff.next_pause();
-                Next::Wait(self.due.min(self.deadline))
+                NextStep::Wait(self.due.min(self.deadline))
             }
         }
     }

@@ -13,10 +13,10 @@ struct Case {
 }
 
 impl Case {
-    fn new(nodes: usize, patience: Patience) -> Self {
+    fn new(nodes: usize, retry: RetryPolicy) -> Self {
         let start = Instant::now();
         let (try_timeout, deadline) = (Duration::from_millis(TRY), start + Duration::from_millis(DEADLINE));
-        Self { plan: Plan::new((0..nodes).collect(), patience, try_timeout, start, deadline), start }
+        Self { plan: Plan::new((0..nodes).collect(), retry, try_timeout, start, deadline), start }
     }
 
     fn at(&self, ms: u64) -> Instant {
@@ -25,12 +25,12 @@ impl Case {
 
     fn tries(&mut self, ms: u64, node: usize, hedge: bool) {
         let now = self.at(ms);
-        assert_eq!(self.plan.next(now), Next::Try { node, hedge }, "at {ms} ms");
+        assert_eq!(self.plan.next(now), NextStep::Try { node, hedge }, "at {ms} ms");
     }
 
     fn waits(&mut self, ms: u64, until: u64) {
         let (now, until) = (self.at(ms), self.at(until));
-        assert_eq!(self.plan.next(now), Next::Wait(until), "at {ms} ms");
+        assert_eq!(self.plan.next(now), NextStep::Wait(until), "at {ms} ms");
     }
 
     fn fails(&mut self, ms: u64, node: usize) {
@@ -46,7 +46,7 @@ impl Case {
 
 #[test]
 fn a_failure_moves_on_at_once() {
-    let mut case = Case::new(3, Patience::UntilDeadline);
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.waits(0, TRY);
     case.fails(3, 0);
@@ -58,7 +58,7 @@ fn a_failure_moves_on_at_once() {
 
 #[test]
 fn silence_hedges_to_another_node_and_never_to_the_silent_one() {
-    let mut case = Case::new(3, Patience::UntilDeadline);
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
     assert_eq!(case.plan.silent(case.at(TRY)).collect::<Vec<_>>(), [0]);
@@ -76,18 +76,18 @@ fn silence_hedges_to_another_node_and_never_to_the_silent_one() {
 
 #[test]
 fn when_everybody_is_silent_the_deadline_decides() {
-    let mut case = Case::new(3, Patience::UntilDeadline);
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
     case.tries(2 * TRY, 2, true);
     case.waits(3 * TRY, DEADLINE);
-    assert_eq!(case.plan.next(case.at(DEADLINE)), Next::GiveUp);
+    assert_eq!(case.plan.next(case.at(DEADLINE)), NextStep::GiveUp);
     assert_eq!(case.plan.asked().collect::<Vec<_>>(), [0, 1, 2]);
 }
 
 #[test]
 fn many_nodes_are_not_all_asked_at_one_time() {
-    let mut case = Case::new(7, Patience::UntilDeadline);
+    let mut case = Case::new(7, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
     case.tries(2 * TRY, 2, true);
@@ -98,7 +98,7 @@ fn many_nodes_are_not_all_asked_at_one_time() {
 
 #[test]
 fn a_redirect_is_followed_at_once() {
-    let mut case = Case::new(3, Patience::UntilDeadline);
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     assert!(case.redirects(2, 0, 2));
     case.tries(2, 2, false);
@@ -111,7 +111,7 @@ fn a_redirect_is_followed_at_once() {
 
 #[test]
 fn a_redirect_to_the_trouble_itself_is_not_followed() {
-    let mut case = Case::new(3, Patience::UntilDeadline);
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
     assert!(!case.redirects(TRY + 2, 1, 0), "0 is silent");
@@ -125,7 +125,7 @@ fn a_redirect_to_the_trouble_itself_is_not_followed() {
 
 #[test]
 fn redirects_without_end_are_given_up() {
-    let mut case = Case::new(1, Patience::UntilDeadline);
+    let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     let mut node = 0;
     let followed = (1..100).take_while(|to| {
@@ -141,27 +141,27 @@ fn redirects_without_end_are_given_up() {
 
 #[test]
 fn a_look_asks_everybody_once() {
-    let mut case = Case::new(2, Patience::OneRound);
+    let mut case = Case::new(2, RetryPolicy::OneRound);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
     case.fails(TRY + 1, 1);
     case.waits(TRY + 1, DEADLINE);
     case.fails(TRY + 2, 0);
-    assert_eq!(case.plan.next(case.at(TRY + 2)), Next::GiveUp);
+    assert_eq!(case.plan.next(case.at(TRY + 2)), NextStep::GiveUp);
 }
 
 #[test]
 fn rounds_go_on_with_growing_pauses_until_the_deadline() {
-    let mut case = Case::new(1, Patience::UntilDeadline);
+    let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     let (mut now, mut pauses) = (case.start, Vec::new());
     loop {
         match case.plan.next(now) {
-            Next::Try { node, .. } => case.plan.failed(node, now),
-            Next::Wait(until) => {
+            NextStep::Try { node, .. } => case.plan.failed(node, now),
+            NextStep::Wait(until) => {
                 pauses.push((until - now).as_millis());
                 now = until;
             }
-            Next::GiveUp => break,
+            NextStep::GiveUp => break,
         }
     }
     assert_eq!(pauses, [50, 100, 200, 400, 400, 400, 400, 400, 400, 50]);
@@ -170,7 +170,7 @@ fn rounds_go_on_with_growing_pauses_until_the_deadline() {
 
 #[test]
 fn the_only_node_gets_a_second_connection_when_silent() {
-    let mut case = Case::new(1, Patience::UntilDeadline);
+    let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 0, true);
     case.waits(2 * TRY, DEADLINE);

@@ -9,7 +9,7 @@
 
 use super::dispatch::{Dispatcher, Request};
 use super::keymanager::{self, KeyManager, Unanswered};
-use super::surface::{self, Offer, Passage, Patience, Refusal};
+use super::surface::{self, AllowedRequest, Refusal, RetryPolicy, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{error_body, error_response};
@@ -57,7 +57,7 @@ const AGENT: HeaderValue = HeaderValue::from_static(concat!("consigner-connect/"
 
 struct Shared {
     dispatcher: Arc<Dispatcher>,
-    offer: Offer,
+    served: ServedApis,
     key_manager: Option<Arc<KeyManager>>,
     key_calls: Semaphore,
     hosts: Option<HostAllowlist>,
@@ -65,7 +65,7 @@ struct Shared {
     admitted: Semaphore,
     slots: Semaphore,
     bodies_kib: Arc<Semaphore>,
-    complaints: LogThrottle,
+    log_throttle: LogThrottle,
 }
 
 /// Why a request ends here.
@@ -97,7 +97,7 @@ pub(super) fn new(
 ) -> impl HttpService {
     let shared = Arc::new(Shared {
         dispatcher,
-        offer: Offer { signing, key_manager: key_manager.is_some() },
+        served: ServedApis { signing, key_manager: key_manager.is_some() },
         key_manager,
         key_calls: Semaphore::new(KEY_CALLS_MAX),
         hosts,
@@ -105,7 +105,7 @@ pub(super) fn new(
         admitted: Semaphore::new(ADMITTED_MAX),
         slots: Semaphore::new(IN_FLIGHT_MAX),
         bodies_kib: Arc::new(Semaphore::new(BODIES_KIB_MAX)),
-        complaints: LogThrottle::default(),
+        log_throttle: LogThrottle::default(),
     });
     tower::service_fn(move |request| {
         let shared = shared.clone();
@@ -122,7 +122,7 @@ impl Shared {
             }
             Err(denied) => {
                 telemetry::request(denied.outcome());
-                self.complain(&denied);
+                self.log_denied(&denied);
                 denied.response()
             }
         }
@@ -132,19 +132,19 @@ impl Shared {
         let begun = Instant::now();
         let deadline = begun + self.deadline;
         let (head, body) = request.into_parts();
-        let passage = surface::judge(&head, self.hosts.as_ref(), self.offer)?;
-        if passage.manages_keys {
-            return self.manage_keys(passage, &head.headers, body).await;
+        let allowed = surface::check_request(&head, self.hosts.as_ref(), self.served)?;
+        if allowed.manages_keys {
+            return self.manage_keys(allowed, &head.headers, body).await;
         }
         let _admitted = self.admitted.try_acquire().map_err(|_full| Denied::Overloaded)?;
         announced(&head.headers, BODY_BYTES_MAX)?;
         let mut whole = Vec::new();
-        let _room = self.read(body, &mut whole, BODY_BYTES_MAX, deadline).await?;
-        let request = Request { headers: passed_on(&head.headers), passage, body: whole.into() };
+        let _memory = self.read(body, &mut whole, BODY_BYTES_MAX, deadline).await?;
+        let request = Request { headers: passed_on(&head.headers), allowed, body: whole.into() };
         // Looks do not queue behind duties: the client's health check must not fail because it signs a lot.
-        let _slot = match request.passage.patience {
-            Patience::OneRound => None,
-            Patience::UntilDeadline => {
+        let _slot = match request.allowed.retry {
+            RetryPolicy::OneRound => None,
+            RetryPolicy::UntilDeadline => {
                 let slot = timeout_at(deadline.into(), self.slots.acquire()).await;
                 Some(slot.map_err(|_elapsed| Denied::Overloaded)?)
             }
@@ -154,7 +154,12 @@ impl Shared {
         answer.map_err(|reasons| Denied::NoAnswer { deadline: self.deadline, reasons })
     }
 
-    async fn manage_keys(&self, passage: Passage, headers: &HeaderMap, body: Incoming) -> Result<Response, Denied> {
+    async fn manage_keys(
+        &self,
+        allowed: AllowedRequest,
+        headers: &HeaderMap,
+        body: Incoming,
+    ) -> Result<Response, Denied> {
         let key_manager = self.key_manager.as_ref().ok_or(Refusal::NoKeyManager)?;
         let length = announced(headers, KEY_BODY_BYTES_MAX)?;
         let begun = Instant::now();
@@ -162,8 +167,8 @@ impl Shared {
         let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
         // It holds passwords, and a buffer that grows leaves copies behind.
         let mut whole = Zeroizing::new(Vec::with_capacity(length));
-        let _room = self.read(body, &mut whole, KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME).await?;
-        let request = Request { headers: passed_on(headers), passage, body: Bytes::from_owner(whole) };
+        let _memory = self.read(body, &mut whole, KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME).await?;
+        let request = Request { headers: passed_on(headers), allowed, body: Bytes::from_owner(whole) };
         Ok(key_manager.ask(&request, begun + keymanager::DEADLINE).await?)
     }
 
@@ -175,30 +180,30 @@ impl Shared {
         bytes_max: usize,
         deadline: Instant,
     ) -> Result<Option<OwnedSemaphorePermit>, Denied> {
-        let mut room = None::<OwnedSemaphorePermit>;
+        let mut memory = None::<OwnedSemaphorePermit>;
         loop {
             let frame = timeout_at(deadline.into(), body.frame()).await.map_err(|_elapsed| Denied::Slow)?;
-            let Some(frame) = frame else { return Ok(room) };
+            let Some(frame) = frame else { return Ok(memory) };
             let Ok(data) = frame.map_err(|_broken| Denied::Broken)?.into_data() else { continue };
             if whole.len() + data.len() > bytes_max {
                 return Err(Denied::TooLarge(bytes_max));
             }
             let kib = u32::try_from(data.len().div_ceil(1 << 10)).unwrap_or(u32::MAX);
             let more = self.bodies_kib.clone().try_acquire_many_owned(kib).map_err(|_full| Denied::Overloaded)?;
-            match &mut room {
-                Some(room) => room.merge(more),
-                None => room = Some(more),
+            match &mut memory {
+                Some(memory) => memory.merge(more),
+                None => memory = Some(more),
             }
             whole.extend_from_slice(&data);
         }
     }
 
     /// A few lines per second, whatever happens. A path that does not exist here is the caller's slip and told to it.
-    fn complain(&self, denied: &Denied) {
+    fn log_denied(&self, denied: &Denied) {
         if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
             tracing::debug!(reason = %denied, "not passed");
-        } else if self.complaints.may_write() {
-            let (status, unsaid) = (denied.status().as_u16(), self.complaints.take_suppressed());
+        } else if self.log_throttle.may_write() {
+            let (status, unsaid) = (denied.status().as_u16(), self.log_throttle.take_suppressed());
             tracing::warn!(reason = %denied, status, unsaid, "not answered by a node");
         }
     }

@@ -1,7 +1,7 @@
 //! What passes from the plain side to the cluster: Web3Signer's signing surface, the key manager API where it is
 //! offered, and nothing that administers.
 //!
-//! A request becomes a [`Passage`], or a [`Refusal`] that is answered here. Whoever reaches the plain
+//! A request becomes a [`AllowedRequest`], or a [`Refusal`] that is answered here. Whoever reaches the plain
 //! socket speaks with the sidecar's certificate, so this list is a permission, not a convenience: neither `/admin`, nor
 //! a way to spell it differently. The cluster's policy applies on top of it.
 
@@ -21,14 +21,14 @@ const FETCHED_BY_A_PAGE: &str = "sec-fetch-site";
 
 /// What one listener serves, besides health checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Offer {
+pub(crate) struct ServedApis {
     pub(crate) signing: bool,
     pub(crate) key_manager: bool,
 }
 
 /// How long to go on asking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum RetryPolicy {
     /// Every node once: "no" is an answer, and monitors ask each second.
     OneRound,
     /// As long as the deadline allows: an election is over soon.
@@ -37,13 +37,13 @@ pub(crate) enum Patience {
 
 /// A request that passes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Passage {
+pub(crate) struct AllowedRequest {
     /// Towards the node.
     pub(crate) method: Method,
     /// Normalised, with its query.
     pub(crate) path: String,
     /// How long to go on.
-    pub(crate) patience: Patience,
+    pub(crate) retry: RetryPolicy,
     /// It goes with the key manager's credential, not with the signing certificate.
     pub(crate) manages_keys: bool,
 }
@@ -89,7 +89,11 @@ impl Refusal {
 }
 
 /// Judges a request head. `hosts` is `None` on a Unix socket, which no name leads to.
-pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>, offer: Offer) -> Result<Passage, Refusal> {
+pub(crate) fn check_request(
+    parts: &Parts,
+    hosts: Option<&HostAllowlist>,
+    served: ServedApis,
+) -> Result<AllowedRequest, Refusal> {
     if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(FETCHED_BY_A_PAGE) {
         return Err(Refusal::WebPage);
     }
@@ -97,7 +101,7 @@ pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>, offer: Offer) 
         check_host(&parts.headers, &parts.uri, hosts)?;
     }
     let path = normalised(parts.uri.path()).ok_or(Refusal::NoSuchPath)?;
-    let (methods, patience) = route(&path, offer)?;
+    let (methods, retry) = route(&path, served)?;
     let manages_keys = methods == GET_POST_AND_DELETE;
     let method = match parts.method {
         // The answer's body is left away on its way back.
@@ -110,23 +114,23 @@ pub(crate) fn judge(parts: &Parts, hosts: Option<&HostAllowlist>, offer: Offer) 
         Some(query) => format!("{path}?{query}"),
         None => path,
     };
-    Ok(Passage { method, path, patience, manages_keys })
+    Ok(AllowedRequest { method, path, retry, manages_keys })
 }
 
 const GET_ONLY: &str = "GET, HEAD";
 const GET_AND_POST: &str = "GET, HEAD, POST";
 const GET_POST_AND_DELETE: &str = "GET, HEAD, POST, DELETE";
 
-fn route(path: &str, offer: Offer) -> Result<(&'static str, Patience), Refusal> {
+fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), Refusal> {
     let is_key_manager = KEY_MANAGER.contains(&path);
     match path {
-        "/upcheck" | "/healthcheck" => Ok((GET_ONLY, Patience::OneRound)),
-        _ if is_key_manager && offer.key_manager => Ok((GET_POST_AND_DELETE, Patience::OneRound)),
+        "/upcheck" | "/healthcheck" => Ok((GET_ONLY, RetryPolicy::OneRound)),
+        _ if is_key_manager && served.key_manager => Ok((GET_POST_AND_DELETE, RetryPolicy::OneRound)),
         _ if is_key_manager => Err(Refusal::NoKeyManager),
-        _ if !offer.signing => Err(Refusal::OnlyKeyManager),
+        _ if !served.signing => Err(Refusal::OnlyKeyManager),
         // `GET` tells of the last reload; `POST` would start one.
-        "/reload" => Ok((GET_ONLY, Patience::OneRound)),
-        _ if path.starts_with(SIGNER) => Ok((GET_AND_POST, Patience::UntilDeadline)),
+        "/reload" => Ok((GET_ONLY, RetryPolicy::OneRound)),
+        _ if path.starts_with(SIGNER) => Ok((GET_AND_POST, RetryPolicy::UntilDeadline)),
         _ => Err(Refusal::NoSuchPath),
     }
 }
@@ -170,7 +174,7 @@ mod tests {
     use super::*;
     use http::Request;
 
-    const SIGNING: Offer = Offer { signing: true, key_manager: false };
+    const SIGNING: ServedApis = ServedApis { signing: true, key_manager: false };
 
     fn parts(method: &str, path: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = Request::builder().method(method).uri(path);
@@ -188,14 +192,18 @@ mod tests {
     fn the_signing_surface_passes_and_nothing_else() {
         let sign = "/api/v1/eth2/sign/0xab";
         let cases = [
-            ("POST", sign, Ok(("POST", sign, Patience::UntilDeadline))),
-            ("POST", "//api//v1/eth2/sign/0xab", Ok(("POST", sign, Patience::UntilDeadline))),
-            ("POST", "/api/v1/eth2/sign/0xab/", Ok(("POST", sign, Patience::UntilDeadline))),
-            ("GET", "/api/v1/eth2/publicKeys?a=b", Ok(("GET", "/api/v1/eth2/publicKeys?a=b", Patience::UntilDeadline))),
-            ("GET", "/upcheck", Ok(("GET", "/upcheck", Patience::OneRound))),
-            ("HEAD", "/upcheck", Ok(("GET", "/upcheck", Patience::OneRound))),
-            ("GET", "/healthcheck", Ok(("GET", "/healthcheck", Patience::OneRound))),
-            ("GET", "/reload", Ok(("GET", "/reload", Patience::OneRound))),
+            ("POST", sign, Ok(("POST", sign, RetryPolicy::UntilDeadline))),
+            ("POST", "//api//v1/eth2/sign/0xab", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
+            ("POST", "/api/v1/eth2/sign/0xab/", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
+            (
+                "GET",
+                "/api/v1/eth2/publicKeys?a=b",
+                Ok(("GET", "/api/v1/eth2/publicKeys?a=b", RetryPolicy::UntilDeadline)),
+            ),
+            ("GET", "/upcheck", Ok(("GET", "/upcheck", RetryPolicy::OneRound))),
+            ("HEAD", "/upcheck", Ok(("GET", "/upcheck", RetryPolicy::OneRound))),
+            ("GET", "/healthcheck", Ok(("GET", "/healthcheck", RetryPolicy::OneRound))),
+            ("GET", "/reload", Ok(("GET", "/reload", RetryPolicy::OneRound))),
             ("POST", "/reload", Err(Refusal::Method(GET_ONLY))),
             ("POST", "/upcheck", Err(Refusal::Method(GET_ONLY))),
             ("DELETE", sign, Err(Refusal::Method(GET_AND_POST))),
@@ -216,18 +224,18 @@ mod tests {
             ("GET", "/API/v1/eth2/publicKeys", Err(Refusal::NoSuchPath)),
         ];
         for (method, path, expected) in cases {
-            let judged = judge(&parts(method, path, &[("host", "localhost:9900")]), Some(&hosts()), SIGNING);
-            let expected = expected
-                .map(|(method, path, patience): (&str, &str, _)| (method.to_owned(), path.to_owned(), patience));
-            let judged = judged.map(|passage| (passage.method.to_string(), passage.path, passage.patience));
-            assert_eq!(judged, expected, "{method} {path}");
+            let checked = check_request(&parts(method, path, &[("host", "localhost:9900")]), Some(&hosts()), SIGNING);
+            let expected =
+                expected.map(|(method, path, retry): (&str, &str, _)| (method.to_owned(), path.to_owned(), retry));
+            let checked = checked.map(|allowed| (allowed.method.to_string(), allowed.path, allowed.retry));
+            assert_eq!(checked, expected, "{method} {path}");
         }
     }
 
     #[test]
     fn the_key_managers_credential_goes_to_its_paths_only() {
-        let both = Offer { key_manager: true, ..SIGNING };
-        let alone = Offer { signing: false, key_manager: true };
+        let both = ServedApis { key_manager: true, ..SIGNING };
+        let alone = ServedApis { signing: false, key_manager: true };
         let cases = [
             ("DELETE", "//eth/v1/keystores/", both, Ok(true)),
             ("POST", "/eth/v1/remotekeys", alone, Ok(true)),
@@ -239,9 +247,9 @@ mod tests {
             ("GET", "/admin/v1/keys", both, Err(Refusal::NoSuchPath)),
             ("GET", "/eth/v1/keystores/../../../admin/v1/keys", both, Err(Refusal::NoSuchPath)),
         ];
-        for (method, path, offer, expected) in cases {
-            let judged = judge(&parts(method, path, &[]), None, offer);
-            assert_eq!(judged.map(|passage| passage.manages_keys), expected, "{method} {path}");
+        for (method, path, served, expected) in cases {
+            let checked = check_request(&parts(method, path, &[]), None, served);
+            assert_eq!(checked.map(|allowed| allowed.manages_keys), expected, "{method} {path}");
         }
     }
 
@@ -262,17 +270,17 @@ mod tests {
             (&[("host", "localhost"), ("sec-fetch-site", "cross-site")], Err(Refusal::WebPage)),
         ];
         for (headers, expected) in cases {
-            let judged = judge(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
-            assert_eq!(judged.map(|_| ()), *expected, "{headers:?}");
+            let checked = check_request(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
+            assert_eq!(checked.map(|_| ()), *expected, "{headers:?}");
         }
         let keys = parts("GET", "/api/v1/eth2/publicKeys", &[]);
-        assert_eq!(judge(&keys, Some(&hosts()), SIGNING), Err(Refusal::NoHost), "only health needs no host");
+        assert_eq!(check_request(&keys, Some(&hosts()), SIGNING), Err(Refusal::NoHost), "only health needs no host");
     }
 
     #[test]
     fn a_unix_socket_has_no_host_but_pages_stay_out() {
-        assert!(judge(&parts("GET", "/upcheck", &[]), None, SIGNING).is_ok());
+        assert!(check_request(&parts("GET", "/upcheck", &[]), None, SIGNING).is_ok());
         let page = parts("GET", "/upcheck", &[("origin", "https://evil.example")]);
-        assert_eq!(judge(&page, None, SIGNING), Err(Refusal::WebPage));
+        assert_eq!(check_request(&page, None, SIGNING), Err(Refusal::WebPage));
     }
 }

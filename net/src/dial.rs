@@ -60,7 +60,7 @@ pub(crate) async fn while_trusted<E: Display>(
 }
 
 /// The configuration with another protocol offered, so that no caller can pair a client with the wrong one.
-pub(crate) fn speaking(config: &ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
+pub(crate) fn with_alpn(config: &ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
     let mut config = config.clone();
     config.alpn_protocols = vec![protocol.to_vec()];
     Arc::new(config)

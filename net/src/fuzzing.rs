@@ -55,7 +55,7 @@ pub fn pkcs12(bytes: &[u8]) {
 
 /// A PROXY header; true if it would be believed.
 pub fn proxy(bytes: &[u8]) -> bool {
-    crate::door::proxy::is_believed(bytes)
+    crate::door::proxy::is_valid(bytes)
 }
 
 /// A fixed key set and what is expected of tokens.

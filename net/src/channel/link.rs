@@ -29,17 +29,17 @@ const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 const CONNECT_ROUND_TRIPS: u32 = 3;
 
 /// A connection in use.
-pub(super) struct Conn {
+pub(super) struct Connection {
     pub(super) sender: Sender,
     /// What the server showed on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
-    waiting: Mutex<Waiting>,
+    latency: Mutex<Latency>,
     /// When a way without a detour is looked for again; `None` if there is no detour.
     direct_due: Option<Mutex<Instant>>,
 }
 
 /// How long a connection keeps its callers waiting.
-struct Waiting {
+struct Latency {
     /// Since when requests have been sent without any answer; `None` while answers come.
     since: Option<Instant>,
     /// How long that lasted lately, at most.
@@ -48,43 +48,42 @@ struct Waiting {
     round_trip: Duration,
 }
 
-impl Conn {
+impl Connection {
     pub(super) fn asked(&self, now: Instant) {
-        lock(&self.waiting).since.get_or_insert(now);
+        lock(&self.latency).since.get_or_insert(now);
     }
 
     pub(super) fn answered(&self) {
-        let mut waiting = lock(&self.waiting);
-        if let Some(since) = waiting.since.take() {
+        let mut latency = lock(&self.latency);
+        if let Some(since) = latency.since.take() {
             // A single quick answer is no reason to expect the next one as soon.
-            waiting.usual = since.elapsed().max(waiting.usual * 15 / 16);
+            latency.usual = since.elapsed().max(latency.usual * 15 / 16);
         }
     }
 
     pub(super) fn call_took(&self, took: Duration) {
-        let mut waiting = lock(&self.waiting);
-        waiting.round_trip = waiting.round_trip.min(took);
+        let mut latency = lock(&self.latency);
+        latency.round_trip = latency.round_trip.min(took);
     }
 
     /// Whether requests have been sent for so long without any answer that none is to be expected.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
-        let waiting = lock(&self.waiting);
+        let latency = lock(&self.latency);
         // A busy connection is never silent for long, however far it leads. But one lost packet stops it for a round trip or
         // two, and a new connection takes longer than that.
-        let patience =
-            (waiting.usual.max(waiting.round_trip * CONNECT_ROUND_TRIPS) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
-        waiting.since.is_some_and(|since| now.duration_since(since) >= patience)
+        let limit = (latency.usual.max(latency.round_trip * CONNECT_ROUND_TRIPS) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
+        latency.since.is_some_and(|since| now.duration_since(since) >= limit)
     }
 }
 
-type Attempt = watch::Receiver<Option<Result<Arc<Conn>, ChannelError>>>;
+type Attempt = watch::Receiver<Option<Result<Arc<Connection>, ChannelError>>>;
 
 #[derive(Default)]
 enum Phase {
     #[default]
     Down,
     Connecting(Attempt),
-    Up(Arc<Conn>),
+    Up(Arc<Connection>),
 }
 
 /// Why a connection is of no more use.
@@ -95,7 +94,7 @@ pub(super) enum End {
 }
 
 #[derive(Default)]
-struct State {
+struct LinkState {
     phase: Phase,
     /// Why the newest connection was retired, if it was.
     end: Option<End>,
@@ -107,13 +106,13 @@ struct State {
 /// The one connection to one node.
 pub(super) struct Link {
     target: Target,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
     /// Held by the one patient attempt.
     patient: tokio::sync::Mutex<()>,
 }
 
 enum Step {
-    Use(Arc<Conn>),
+    Use(Arc<Connection>),
     Await(Attempt),
     Pause(ChannelError, Instant),
 }
@@ -145,7 +144,7 @@ impl Link {
         self: &Arc<Self>,
         until: Instant,
         deadline: Duration,
-    ) -> Result<Arc<Conn>, ChannelError> {
+    ) -> Result<Arc<Connection>, ChannelError> {
         let late = || ChannelError::Deadline { addr: self.addr().clone(), deadline, sent: false };
         loop {
             let step = self.step();
@@ -165,7 +164,7 @@ impl Link {
     }
 
     /// Forgets a connection that is of no more use; calls that still run on it end by themselves.
-    pub(super) fn retire(&self, conn: &Conn, end: End) {
+    pub(super) fn retire(&self, conn: &Connection, end: End) {
         let mut state = lock(&self.state);
         if matches!(&state.phase, Phase::Up(current) if std::ptr::eq(&**current, conn)) {
             state.end = Some(end);
@@ -217,7 +216,7 @@ impl Link {
     }
 
     /// Goes back to the direct way once there is one.
-    fn try_direct(self: &Arc<Self>, conn: &Conn) {
+    fn try_direct(self: &Arc<Self>, conn: &Connection) {
         let Some(due) = &conn.direct_due else { return };
         let mut due = lock(due);
         let now = Instant::now();
@@ -235,14 +234,14 @@ impl Link {
         });
     }
 
-    fn finished(&self, result: Result<Connected, ChannelError>) -> Result<Arc<Conn>, ChannelError> {
+    fn finished(&self, result: Result<Connected, ChannelError>) -> Result<Arc<Connection>, ChannelError> {
         let mut state = lock(&self.state);
         match result {
             Ok(Connected { sender, server, took, is_detour }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
-                let waiting = Mutex::new(Waiting { since: None, usual: took, round_trip: took / CONNECT_ROUND_TRIPS });
-                let conn = Arc::new(Conn { sender, server, waiting, direct_due });
-                *state = State { phase: Phase::Up(conn.clone()), ..State::default() };
+                let latency = Mutex::new(Latency { since: None, usual: took, round_trip: took / CONNECT_ROUND_TRIPS });
+                let conn = Arc::new(Connection { sender, server, latency, direct_due });
+                *state = LinkState { phase: Phase::Up(conn.clone()), ..LinkState::default() };
                 Ok(conn)
             }
             Err(failure) => {

@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::dial;
 use crate::peer::PeerCertificate;
 use connect::Target;
-use link::{Conn, End, Link};
+use link::{Connection, End, Link};
 
 /// A client for one other node. Clones share the connection.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ impl PeerChannel {
             return Err(unusable("no port".to_owned()));
         }
         let server_name = ServerName::try_from(server_name).map_err(|why| unusable(why.to_string()))?;
-        let target = Target { addr, server_name, tls: dial::speaking(&tls, b"h2"), detour: None };
+        let target = Target { addr, server_name, tls: dial::with_alpn(&tls, b"h2"), detour: None };
         Ok(Self { link: Link::new(target), authority })
     }
 
@@ -195,7 +195,7 @@ impl PeerChannel {
 
     async fn exchange(
         &self,
-        conn: &Conn,
+        conn: &Connection,
         request: Request<Full<Bytes>>,
         limit: usize,
     ) -> Result<Response<Bytes>, Failure> {
@@ -215,7 +215,7 @@ impl PeerChannel {
         Ok(Response::from_parts(head, body))
     }
 
-    fn broken(&self, conn: &Conn, error: hyper::Error) -> ChannelError {
+    fn broken(&self, conn: &Connection, error: hyper::Error) -> ChannelError {
         // A stream that was reset leaves the connection usable; anything else ended it.
         if !conn.sender.is_closed() && !is_io(&error) {
             return self.http(error);

@@ -30,7 +30,7 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(tls: Arc<ClientConfig>, max_idle_per_host: usize) -> Self {
-        Self { tls: dial::speaking(&tls, b"http/1.1"), max_idle_per_host, idle: Mutex::new(HashMap::new()) }
+        Self { tls: dial::with_alpn(&tls, b"http/1.1"), max_idle_per_host, idle: Mutex::new(HashMap::new()) }
     }
 
     /// The most recently used idle connection that is still open.

@@ -19,14 +19,14 @@ use tokio_util::io::{InspectReader, InspectWriter};
 use tower::ServiceExt as _;
 
 use super::addresses::HealthOnly;
+use super::established::ConnectionSlot;
 use super::handshake::{Established, Stream};
 use super::limits::DoorLimits;
+use super::recheck::revoked;
 use super::refusal::{RefusalKind, Refused};
-use super::room::Seat;
 use super::service::HttpService;
 use super::shared::Shared;
-use super::standing::revoked;
-use super::supervision::{Activity, InFlight, Verdict, Watch};
+use super::timeouts::{Activity, InFlight, Timeouts, Verdict};
 use crate::peer::Peer;
 
 /// After a graceful close has begun, a connection without requests gets this long to flush what hyper still buffers.
@@ -42,7 +42,7 @@ pub(super) async fn serve(
     let slot = shared.established.enter(&peer);
     let slot = slot.ok_or_else(|| Refused::new(RefusalKind::Full, "too many open connections"))?;
     if is_http2 {
-        slot.activity.is_http2();
+        slot.activity.set_http2();
     }
     let peer = Arc::new(ArcSwap::from_pointee(peer));
     let why = tokio::select! {
@@ -62,7 +62,7 @@ async fn serve_http(
     shared: &Arc<Shared>,
     io: impl Stream,
     peer: &Arc<ArcSwap<Peer>>,
-    slot: &Seat,
+    slot: &ConnectionSlot,
     service: impl HttpService,
 ) -> Option<String> {
     let activity = &slot.activity;
@@ -73,7 +73,7 @@ async fn serve_http(
             request.extensions_mut().insert(HealthOnly);
         }
         if request.version() == Version::HTTP_2 {
-            activity.is_http2();
+            activity.set_http2();
         }
         request.extensions_mut().insert(Peer::clone(&peer.load()));
         let in_flight = InFlight::begin(activity.clone());
@@ -86,14 +86,14 @@ async fn serve_http(
     });
     let protocol = protocol(&shared.limits);
     let mut connection = pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), answer));
-    let mut watch = Watch::new(Instant::now());
-    let mut tick = interval(Watch::tick(&shared.limits));
+    let mut timeouts = Timeouts::new(Instant::now());
+    let mut tick = interval(Timeouts::tick(&shared.limits));
     loop {
         tokio::select! {
             result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
             () = shared.draining.cancelled() => break,
-            () = slot.wanted() => break,
-            _ = tick.tick() => match watch.look(Instant::now(), activity, &shared.limits) {
+            () = slot.evicted() => break,
+            _ = tick.tick() => match timeouts.check(Instant::now(), activity, &shared.limits) {
                 Verdict::Keep if !is_expired(&peer.load()) => {}
                 Verdict::Keep | Verdict::Close => break,
                 Verdict::Cut(reason) => {
@@ -105,9 +105,9 @@ async fn serve_http(
     }
     connection.as_mut().graceful_shutdown();
     tokio::select! {
-        why = close(connection, activity, watch, &shared.limits) => why,
+        why = close(connection, activity, timeouts, &shared.limits) => why,
         // It has lost its slot: a request that it begins now must not keep it open.
-        () = async { slot.wanted().await; sleep(CLOSE_GRACE).await } => Some("others waited".to_owned()),
+        () = async { slot.evicted().await; sleep(CLOSE_GRACE).await } => Some("others waited".to_owned()),
     }
 }
 
@@ -115,7 +115,7 @@ async fn serve_http(
 async fn close(
     mut connection: Pin<&mut impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>>>,
     activity: &Activity,
-    mut watch: Watch,
+    mut timeouts: Timeouts,
     limits: &DoorLimits,
 ) -> Option<String> {
     let mut tick = interval(CLOSE_GRACE / 10);
@@ -128,7 +128,7 @@ async fn close(
         let now = Instant::now();
         if activity.in_flight() > 0 {
             quiet_since = None;
-            if let Verdict::Cut(reason) = watch.look(now, activity, limits) {
+            if let Verdict::Cut(reason) = timeouts.check(now, activity, limits) {
                 return Some(reason.to_owned());
             }
         } else if now.duration_since(*quiet_since.get_or_insert(now)) >= CLOSE_GRACE {
@@ -148,7 +148,7 @@ fn protocol(limits: &DoorLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        // See `supervision`: hyper's timeout would also close idle connections.
+        // See `timeouts`: hyper's timeout would also close idle connections.
         .header_read_timeout(None)
         .max_buf_size(limits.http1_buffer_bytes)
         .http2()

@@ -10,11 +10,11 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
-use super::lobby::Place;
+use super::pending::PendingSlot;
 use super::proxy;
+use super::recheck::ClientProof;
 use super::refusal::{RefusalKind, Refused};
 use super::shared::Shared;
-use super::standing::ClientProof;
 use crate::channel::Tunnel;
 use crate::peer::{self, Peer, PeerCertificate};
 use crate::tls::trust::PRESENTED_LEAF;
@@ -44,7 +44,7 @@ pub(super) async fn over_tcp(
     shared: &Shared,
     mut stream: TcpStream,
     addr: &mut SocketAddr,
-    waiting: Place,
+    waiting: PendingSlot,
 ) -> Result<Established, Refused> {
     let full = |reason| Err(Refused::new(RefusalKind::Full, reason));
     let limit = shared.limits.handshake_timeout;
@@ -59,7 +59,7 @@ pub(super) async fn over_tcp(
         arrived = arriving => arrived?,
         () = waiting.evicted() => return full("silent, and others waited"),
     }
-    waiting.has_spoken();
+    waiting.mark_active();
     let Some(tls) = &shared.tls else {
         let peer = Peer { addr: *addr, certificate: None };
         return Ok(Established { io: Box::new(stream), peer, proof: None, is_http2: false });

@@ -11,16 +11,16 @@
 mod addresses;
 mod connection;
 mod counters;
+mod established;
 mod handshake;
 mod limits;
-mod lobby;
+mod pending;
 pub(crate) mod proxy;
+mod recheck;
 mod refusal;
-mod room;
 mod service;
 mod shared;
-mod standing;
-mod supervision;
+mod timeouts;
 
 pub use addresses::{AddressRules, Balancers, HealthOnly, IpAllowlist};
 pub use counters::{Counter, DoorCounters};
@@ -42,6 +42,7 @@ use tokio_util::task::TaskTracker;
 use crate::channel::Tunnel;
 use crate::tls::ReloadableTls;
 use counters::OpenGuard;
+use pending::PendingSlot;
 use shared::Shared;
 
 /// The pause after an accept error such as a lack of descriptors: trying again at once would burn a core.
@@ -193,7 +194,7 @@ async fn serve_tcp(
     shared: Arc<Shared>,
     stream: TcpStream,
     mut addr: SocketAddr,
-    waiting: lobby::Place,
+    waiting: PendingSlot,
     _open: OpenGuard,
     service: impl HttpService,
 ) {

@@ -8,10 +8,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::{AddressRules, Balancers, IpAllowlist};
 use super::counters::DoorCounters;
+use super::established::ConnectionPool;
 use super::limits::{DoorLimits, HANDSHAKE_GRACE};
-use super::lobby::Lobby;
+use super::pending::PendingPool;
 use super::refusal::{OnRefusal, Refusal, RefusalKind, Refused};
-use super::room::Room;
 use crate::throttle::LogThrottle;
 use crate::tls::ReloadableTls;
 
@@ -23,9 +23,9 @@ pub(super) struct Shared {
     pub(super) balancers: Option<Balancers>,
     pub(super) on_refusal: Option<OnRefusal>,
     /// Connections before their first byte.
-    pub(super) waiting: Arc<Lobby>,
-    pub(super) handshaking: Arc<Lobby>,
-    pub(super) established: Arc<Room>,
+    pub(super) waiting: Arc<PendingPool>,
+    pub(super) handshaking: Arc<PendingPool>,
+    pub(super) established: Arc<ConnectionPool>,
     pub(super) counters: Arc<DoorCounters>,
     /// Cancelled when the shutdown begins: requests in flight may finish.
     pub(super) draining: CancellationToken,
@@ -41,9 +41,9 @@ impl Shared {
             addresses: AddressRules::new(IpAllowlist::default()),
             balancers: None,
             on_refusal: None,
-            waiting: Lobby::new(limits.waiting_max, Duration::ZERO),
-            handshaking: Lobby::new(limits.handshakes_max, HANDSHAKE_GRACE),
-            established: Room::new(limits.connections_max),
+            waiting: PendingPool::new(limits.waiting_max, Duration::ZERO),
+            handshaking: PendingPool::new(limits.handshakes_max, HANDSHAKE_GRACE),
+            established: ConnectionPool::new(limits.connections_max),
             counters: Arc::default(),
             draining: CancellationToken::new(),
             cut: CancellationToken::new(),

@@ -109,7 +109,7 @@ impl TokenVerifier {
         // Read before the keys, which a fetch stores first: a fetch that heals in between must not blame the token.
         let mut is_outdated = lock(&self.error).is_some();
         let mut verdict = self.verify_now(token);
-        if matches!(verdict, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_look_again() {
+        if matches!(verdict, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
             let is_late = timeout(REFETCH_WAIT, fetches.changed()).await.is_err();
             is_outdated = is_late || lock(&self.error).is_some();
             verdict = self.verify_now(token);
@@ -145,7 +145,7 @@ impl TokenVerifier {
     }
 
     /// Whether a fetch for the sake of a token is under way, or may begin.
-    fn may_look_again(&self) -> bool {
+    fn may_refetch(&self) -> bool {
         let mut last = lock(&self.wanted_last);
         let now = Instant::now();
         let ended = *self.fetches.borrow();

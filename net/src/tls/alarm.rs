@@ -21,7 +21,7 @@ const LIST_LATE_S: i64 = 3600;
 
 /// How near the end is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Nearness {
+enum Urgency {
     Month,
     Week,
     Day,
@@ -31,60 +31,60 @@ enum Nearness {
 
 /// Remembers what was said about which end.
 #[derive(Default)]
-pub(super) struct Alarm {
-    said: HashMap<Expiry, (i64, Nearness)>,
+pub(super) struct ExpiryAlarm {
+    logged: HashMap<Expiry, (i64, Urgency)>,
 }
 
-impl Alarm {
+impl ExpiryAlarm {
     /// Sets the gauges, and writes the lines that are due.
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
-    pub(super) fn look(&mut self, door: &str, ends: &[Expiry], now: i64) {
+    pub(super) fn check(&mut self, door: &str, ends: &[Expiry], now: i64) {
         for what in What::ALL {
             if let Some(first) = ends.iter().filter(|end| end.what == what).map(|end| end.unix).min() {
                 let labels = [("door", door.to_owned()), ("what", what.label().to_owned())];
                 metrics::gauge!("consigner_tls_certificate_expiry_seconds", &labels).set(first as f64);
             }
         }
-        for (end, nearness) in self.due(ends, now) {
-            say(door, end, nearness, (end.unix - now) / DAY);
+        for (end, urgency) in self.due(ends, now) {
+            log_expiry(door, end, urgency, (end.unix - now) / DAY);
         }
     }
 
     /// The ends that are to be spoken of: each once per day, and at once when it comes nearer.
-    fn due<'e>(&mut self, ends: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Nearness)> {
-        self.said.retain(|end, _| ends.contains(end));
+    fn due<'e>(&mut self, ends: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Urgency)> {
+        self.logged.retain(|end, _| ends.contains(end));
         let mut due = Vec::new();
         for end in ends {
-            let Some(nearness) = nearness(end.what, end.unix - now) else { continue };
-            let is_said = self.said.get(end).is_some_and(|(at, said)| now - at < DAY && *said >= nearness);
-            if !is_said {
-                self.said.insert(end.clone(), (now, nearness));
-                due.push((end, nearness));
+            let Some(urgency) = urgency(end.what, end.unix - now) else { continue };
+            let is_logged = self.logged.get(end).is_some_and(|(at, logged)| now - at < DAY && *logged >= urgency);
+            if !is_logged {
+                self.logged.insert(end.clone(), (now, urgency));
+                due.push((end, urgency));
             }
         }
         due
     }
 }
 
-fn nearness(what: What, left: i64) -> Option<Nearness> {
+fn urgency(what: What, left: i64) -> Option<Urgency> {
     match left {
-        i64::MIN..0 => Some(Nearness::Over),
-        left if what == What::Crl => (left < LIST_LATE_S).then_some(Nearness::Hour),
-        left if left <= ALARM_DAYS * DAY => Some(Nearness::Day),
-        left if left <= WARNING_DAYS * DAY => Some(Nearness::Week),
-        left if left <= NOTICE_DAYS * DAY => Some(Nearness::Month),
+        i64::MIN..0 => Some(Urgency::Over),
+        left if what == What::Crl => (left < LIST_LATE_S).then_some(Urgency::Hour),
+        left if left <= ALARM_DAYS * DAY => Some(Urgency::Day),
+        left if left <= WARNING_DAYS * DAY => Some(Urgency::Week),
+        left if left <= NOTICE_DAYS * DAY => Some(Urgency::Month),
         _far => None,
     }
 }
 
-fn say(door: &str, end: &Expiry, nearness: Nearness, days: i64) {
+fn log_expiry(door: &str, end: &Expiry, urgency: Urgency, days: i64) {
     let (what, subject) = (end.what.label(), &end.subject);
-    match nearness {
-        Nearness::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
-        Nearness::Hour => tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list"),
-        Nearness::Day => tracing::error!(door = %door, what, subject, days, "expires within a day: renew it now"),
-        Nearness::Week => tracing::warn!(door = %door, what, subject, days, "expires within a week: renew it"),
-        Nearness::Month => tracing::warn!(door = %door, what, subject, days, "expires within 30 days"),
+    match urgency {
+        Urgency::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
+        Urgency::Hour => tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list"),
+        Urgency::Day => tracing::error!(door = %door, what, subject, days, "expires within a day: renew it now"),
+        Urgency::Week => tracing::warn!(door = %door, what, subject, days, "expires within a week: renew it"),
+        Urgency::Month => tracing::warn!(door = %door, what, subject, days, "expires within 30 days"),
     }
 }
 
@@ -102,34 +102,34 @@ mod tests {
     fn every_end_is_spoken_of_once_per_day_and_when_it_comes_nearer() {
         let (far, near) = (end(31), end(8));
         let ends = [far.clone(), near.clone()];
-        let mut alarm = Alarm::default();
+        let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| {
             alarm.due(&ends, NOW + seconds).into_iter().map(|(end, near)| (end.clone(), near)).collect::<Vec<_>>()
         };
-        assert_eq!(at(0), [(near.clone(), Nearness::Month)]);
+        assert_eq!(at(0), [(near.clone(), Urgency::Month)]);
         assert_eq!(at(1), []);
         assert_eq!(at(DAY - 1), []);
-        assert_eq!(at(DAY), [(far.clone(), Nearness::Month), (near.clone(), Nearness::Week)]);
+        assert_eq!(at(DAY), [(far.clone(), Urgency::Month), (near.clone(), Urgency::Week)]);
         assert_eq!(at(2 * DAY - 1), []);
-        assert_eq!(at(7 * DAY)[1], (near.clone(), Nearness::Day));
-        assert_eq!(at(8 * DAY)[1], (near.clone(), Nearness::Day));
-        assert_eq!(at(8 * DAY + 1), [(near, Nearness::Over)]);
+        assert_eq!(at(7 * DAY)[1], (near.clone(), Urgency::Day));
+        assert_eq!(at(8 * DAY)[1], (near.clone(), Urgency::Day));
+        assert_eq!(at(8 * DAY + 1), [(near, Urgency::Over)]);
     }
 
     #[test]
     fn a_revocation_list_is_spoken_of_only_when_it_is_late() {
         let daily = [Expiry { what: What::Crl, ..end(1) }];
-        let mut alarm = Alarm::default();
+        let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| alarm.due(&daily, NOW + seconds).first().map(|(_, near)| *near);
         assert_eq!([at(0), at(DAY - LIST_LATE_S)], [None, None]);
-        assert_eq!([at(DAY - 60), at(DAY + 1)], [Some(Nearness::Hour), Some(Nearness::Over)]);
+        assert_eq!([at(DAY - 60), at(DAY + 1)], [Some(Urgency::Hour), Some(Urgency::Over)]);
     }
 
     #[test]
     fn a_renewed_certificate_is_forgotten() {
-        let mut alarm = Alarm::default();
+        let mut alarm = ExpiryAlarm::default();
         assert_eq!(alarm.due(&[end(3)], NOW).len(), 1);
         assert_eq!(alarm.due(&[end(300)], NOW).len(), 0);
-        assert_eq!(alarm.said.len(), 0);
+        assert_eq!(alarm.logged.len(), 0);
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Crls {
 }
 
 /// One list, and what decides whether it counts.
-pub(crate) struct List {
+pub(crate) struct Crl {
     der: CertificateRevocationListDer<'static>,
     /// Raw name.
     issuer: Vec<u8>,
@@ -61,12 +61,12 @@ enum Signer {
     /// A CA that is in no bundle, by the identifier that the list gives its key: webpki checks the signature later.
     Intermediate(Option<Vec<u8>>),
     /// Another key than those of the trusted CAs of this name.
-    Stranger,
+    UnknownKey,
 }
 
 impl Crls {
     /// Whom any of the lists names.
-    pub(super) fn named(&self) -> Named {
+    pub(super) fn named(&self) -> RevokedSerials {
         let mut named = HashSet::new();
         for der in self.choices.iter().flatten() {
             // `load` took no list that this cannot parse.
@@ -75,7 +75,7 @@ impl Crls {
             let of_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
             named.extend(list.iter_revoked_certificates().map(|revoked| of_issuer(revoked.raw_serial())));
         }
-        Named(named)
+        RevokedSerials(named)
     }
 }
 
@@ -85,9 +85,9 @@ type IssuerAndSerial = (Arc<[u8]>, Box<[u8]>);
 /// The certificates on revocation lists, found without any chain: what a client sends beside its certificate, or leaves
 /// out, changes nothing here.
 #[derive(Debug)]
-pub(super) struct Named(HashSet<IssuerAndSerial>);
+pub(super) struct RevokedSerials(HashSet<IssuerAndSerial>);
 
-impl Named {
+impl RevokedSerials {
     /// Whether a list names this certificate. One that cannot be parsed is on no list.
     pub(super) fn has(&self, leaf: &CertificateDer<'_>) -> bool {
         X509Certificate::from_der(leaf).is_ok_and(|(_, parsed)| {
@@ -118,18 +118,18 @@ pub(super) fn load(
     if !files.is_empty() {
         warn_of_uncovered(authorities, &found);
     }
-    let counting = newest(without_replaced_strangers(found));
+    let counting = newest(without_replaced_keys(found));
     let choices = choices(&counting);
     let ends = counting.into_iter().filter_map(|list| list.end.transpose());
     Ok(Crls { choices, expiries: ends.collect::<Result<_, _>>()? })
 }
 
 /// A CA's key may leave the bundle before its list leaves the files.
-fn without_replaced_strangers(mut lists: Vec<List>) -> Vec<List> {
-    let is_trusted = |list: &&List| matches!(list.signer, Signer::Trusted(_));
+fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
+    let is_trusted = |list: &&Crl| matches!(list.signer, Signer::Trusted(_));
     let trusted: HashSet<Vec<u8>> = lists.iter().filter(is_trusted).map(|list| list.issuer.clone()).collect();
     lists.retain(|list| match &list.end {
-        Err(why) if list.signer == Signer::Stranger && trusted.contains(&list.issuer) => {
+        Err(why) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
             tracing::warn!(%why, "left out: no trusted CA has its key, and the one of this name has another list");
             false
         }
@@ -140,12 +140,12 @@ fn without_replaced_strangers(mut lists: Vec<List>) -> Vec<List> {
 
 /// The newest list of each key and scope, of equal ones the last. The newest of all comes first, because webpki asks
 /// the first that fits.
-fn newest(mut lists: Vec<List>) -> Vec<List> {
+fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists.reverse();
     lists.sort_by_key(|list| Reverse(list.version.clone()));
-    let mut newest: Vec<List> = Vec::new();
+    let mut newest: Vec<Crl> = Vec::new();
     for list in lists {
-        let replaces = |newer: &List| {
+        let replaces = |newer: &Crl| {
             let is_alike = newer.issuer == list.issuer && newer.signer == list.signer && newer.scope == list.scope;
             is_alike && (newer.is_early <= list.is_early || list.end.is_err())
         };
@@ -161,19 +161,19 @@ fn newest(mut lists: Vec<List>) -> Vec<List> {
 /// verifiers as keys. So it is with lists of all certificates and of some, and with one that is dated ahead: the first that
 /// fits may be silent where the other revokes. Trusted and intermediate CAs take turns apart: a chain may need a list of
 /// both.
-fn choices(lists: &[List]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
-    let is_trusted = |list: &List| !matches!(list.signer, Signer::Intermediate(_));
+fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
+    let is_trusted = |list: &Crl| !matches!(list.signer, Signer::Intermediate(_));
     let turns = |of_trusted: bool| {
         let alike = lists.iter().filter(|list| is_trusted(list) == of_trusted);
-        alike.map(|list| voices(lists, &list.issuer).len()).max().unwrap_or(1)
+        alike.map(|list| groups(lists, &list.issuer).len()).max().unwrap_or(1)
     };
     let mut choices = Vec::new();
     for trusted in 0..turns(true) {
         for intermediate in 0..turns(false) {
-            let has_turn = |list: &&List| {
-                let voices = voices(lists, &list.issuer);
+            let has_turn = |list: &&Crl| {
+                let groups = groups(lists, &list.issuer);
                 let turn = if is_trusted(list) { trusted } else { intermediate };
-                voices.get(turn % voices.len()) == Some(&list.voice())
+                groups.get(turn % groups.len()) == Some(&list.group())
             };
             choices.push(lists.iter().filter(has_turn).map(|list| list.der.clone()).collect());
         }
@@ -181,22 +181,22 @@ fn choices(lists: &[List]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
     choices
 }
 
-impl List {
+impl Crl {
     /// Lists that differ in this are asked apart.
-    const fn voice(&self) -> (&Signer, bool, bool) {
+    const fn group(&self) -> (&Signer, bool, bool) {
         (&self.signer, self.scope.is_some(), self.is_early)
     }
 }
 
 /// The different voices of this issuer's lists.
-fn voices<'l>(lists: &'l [List], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> {
-    let mut voices = Vec::new();
-    for voice in lists.iter().filter(|list| list.issuer == issuer).map(List::voice) {
-        if !voices.contains(&voice) {
-            voices.push(voice);
+fn groups<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> {
+    let mut groups = Vec::new();
+    for group in lists.iter().filter(|list| list.issuer == issuer).map(Crl::group) {
+        if !groups.contains(&group) {
+            groups.push(group);
         }
     }
-    voices
+    groups
 }
 
 /// Checks everything about one list but whether it is the newest.
@@ -206,7 +206,7 @@ pub(crate) fn check(
     stale: StaleCrl,
     authorities: &Authorities,
     provider: &Arc<CryptoProvider>,
-) -> Result<List, TlsError> {
+) -> Result<Crl, TlsError> {
     let bad = |reason: String| TlsError::unusable("revocation list", path, reason);
     let (rest, parsed) = CertificateRevocationList::from_der(der).map_err(|why| bad(why.to_string()))?;
     if !rest.is_empty() {
@@ -219,10 +219,10 @@ pub(crate) fn check(
         .map_err(|why| bad(why.to_string()))?;
     let unsigned = || bad(format!("the signature is not that of {}", parsed.issuer()));
     let signer = signer(&parsed, authorities, provider).ok_or_else(unsigned)?;
-    let end = if signer == Signer::Stranger { Err(unsigned()) } else { end(path, &parsed, stale) };
+    let end = if signer == Signer::UnknownKey { Err(unsigned()) } else { end(path, &parsed, stale) };
     let issued = parsed.last_update().timestamp();
     let scope = parsed.tbs_cert_list.find_extension(&OID_X509_EXT_ISSUER_DISTRIBUTION_POINT);
-    Ok(List {
+    Ok(Crl {
         der: der.clone(),
         issuer: parsed.issuer().as_raw().to_vec(),
         signer,
@@ -267,7 +267,7 @@ fn signer(
         return Some(Signer::Trusted(public_key(ca)));
     }
     let is_theirs = namesakes.iter().any(|ca| ca.extensions().iter().find_map(own_key) == key);
-    (key.is_some() && !is_theirs).then_some(Signer::Stranger)
+    (key.is_some() && !is_theirs).then_some(Signer::UnknownKey)
 }
 
 /// The identifier of the key that signed what has this extension.
@@ -295,7 +295,7 @@ fn public_key(ca: &X509Certificate<'_>) -> Vec<u8> {
     ca.public_key().subject_public_key.data.to_vec()
 }
 
-fn warn_of_uncovered(authorities: &Authorities, lists: &[List]) {
+fn warn_of_uncovered(authorities: &Authorities, lists: &[Crl]) {
     for ca in &authorities.certificates {
         let Ok((_, parsed)) = X509Certificate::from_der(ca) else { continue };
         let signer = Signer::Trusted(public_key(&parsed));

@@ -22,7 +22,7 @@ use super::own::OwnCertificate;
 use super::protocol::provider;
 use super::reload::{Generation, Reloadable, TlsSettings, usage_lost};
 use super::settings::{ClientTls, OutgoingTls, StaleCrl};
-use super::trust::joined;
+use super::trust::combine_verdicts;
 use super::{capture, certificates, crl};
 
 /// Certificates expire without any reload, so an open connection checks its server's this often.
@@ -115,7 +115,9 @@ impl ServerProof {
         let Self { end_entity, intermediates, name, .. } = self;
         let generation = self.in_use.now();
         let verifiers = generation.side.verifiers.iter();
-        joined(verifiers.map(|verifier| verifier.verify_server_cert(end_entity, intermediates, name, &[], now)))
+        combine_verdicts(
+            verifiers.map(|verifier| verifier.verify_server_cert(end_entity, intermediates, name, &[], now)),
+        )
     }
 }
 

@@ -25,7 +25,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::capture;
 use super::certificates::{self, Authorities};
-use super::crl::{self, Crls, Named};
+use super::crl::{self, Crls, RevokedSerials};
 use super::expiry::Expiry;
 use super::known_clients::KnownClients;
 use super::{ClientAuth, DoorTls, StaleCrl, TlsError};
@@ -41,7 +41,7 @@ pub(crate) struct ClientVerifier {
     clients: Vec<Arc<dyn ClientCertVerifier>>,
     admins: Vec<Arc<dyn ClientCertVerifier>>,
     known: Option<KnownClients>,
-    pub(super) revoked: Named,
+    pub(super) revoked: RevokedSerials,
     /// Empty where certificates are pinned: a client that sees names of CAs shows no certificate of another issuer
     /// (Java does so).
     hints: Vec<DistinguishedName>,
@@ -96,7 +96,8 @@ impl ClientVerifier {
     /// Whether a CA of the administrators issued this chain, and has not revoked it.
     pub(crate) fn is_admin(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((leaf, intermediates)) = chain.split_first() else { return false };
-        joined(self.admins.iter().map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now()))).is_ok()
+        combine_verdicts(self.admins.iter().map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now())))
+            .is_ok()
     }
 }
 
@@ -143,7 +144,7 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
         let all = self.clients.iter().chain(&self.admins);
-        let by_ca = joined(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
+        let by_ca = combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
         let Err(why) = by_ca else { return Ok(ClientCertVerified::assertion()) };
         let Some(known) = &self.known else { return Err(why) };
         // No CA vouches, for a reason that the caller may have chosen (a junk intermediate is expired before anything is
@@ -184,7 +185,7 @@ impl ClientCertVerifier for ClientVerifier {
 
 /// One verdict out of those of several verifiers. Whoever revokes a certificate means it, also where another vouches or
 /// a name was forgotten in the file of known clients.
-pub(super) fn joined<V>(verdicts: impl Iterator<Item = Result<V, Error>>) -> Result<V, Error> {
+pub(super) fn combine_verdicts<V>(verdicts: impl Iterator<Item = Result<V, Error>>) -> Result<V, Error> {
     let mut accepted = None;
     let mut errors = Vec::new();
     for verdict in verdicts {
@@ -194,7 +195,7 @@ pub(super) fn joined<V>(verdicts: impl Iterator<Item = Result<V, Error>>) -> Res
             Err(why) => errors.push(why),
         }
     }
-    accepted.ok_or_else(|| most_telling(errors.into_iter()))
+    accepted.ok_or_else(|| most_specific(errors.into_iter()))
 }
 
 fn is_revoked(error: &Error) -> bool {
@@ -203,7 +204,7 @@ fn is_revoked(error: &Error) -> bool {
 
 /// What the issuing CA finds wrong says more than that another did not issue it (by name, or by key only), or that a
 /// list is of another key.
-fn most_telling(errors: impl Iterator<Item = Error>) -> Error {
+fn most_specific(errors: impl Iterator<Item = Error>) -> Error {
     let is_foreign = |error: &Error| {
         matches!(
             error,

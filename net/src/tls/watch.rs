@@ -7,7 +7,7 @@ use consigner_base::error::one_line;
 use consigner_base::time::now_secs;
 use tokio_util::sync::CancellationToken;
 
-use super::alarm::Alarm;
+use super::alarm::ExpiryAlarm;
 use super::error::TlsError;
 use super::expiry::{Expiry, What};
 use super::reload::{Reloadable, TlsSettings};
@@ -55,13 +55,13 @@ struct Watched {
     tls: TlsHandle,
     /// Why the last reload failed, if it did.
     error: Option<String>,
-    alarm: Alarm,
+    alarm: ExpiryAlarm,
 }
 
 impl TlsWatcher {
     /// `on_reload` hears of every reload, except a retry that fails for the same reason. It may block.
     pub fn new(handles: Vec<(String, TlsHandle)>, on_reload: impl Fn(&TlsReload) + Send + Sync + 'static) -> Arc<Self> {
-        let watched = |(name, tls)| Mutex::new(Watched { name, tls, error: None, alarm: Alarm::default() });
+        let watched = |(name, tls)| Mutex::new(Watched { name, tls, error: None, alarm: ExpiryAlarm::default() });
         Arc::new(Self { watched: handles.into_iter().map(watched).collect(), on_reload: Box::new(on_reload) })
     }
 
@@ -91,7 +91,7 @@ impl TlsWatcher {
         let watched = &mut *watched.lock().unwrap_or_else(PoisonError::into_inner);
         let now = now_secs().cast_signed();
         let reload = (is_forced || watched.is_due(now)).then(|| self.reload(watched, is_forced));
-        watched.alarm.look(&watched.name, &(watched.tls.expiries)(), now);
+        watched.alarm.check(&watched.name, &(watched.tls.expiries)(), now);
         let failed = metrics::gauge!("consigner_tls_reload_failed", "door" => watched.name.clone());
         failed.set(f64::from(watched.error.is_some()));
         reload

@@ -1,24 +1,24 @@
 use std::time::{Duration, Instant};
 
-use super::{Activity, Verdict, Watch};
+use super::{Activity, Timeouts, Verdict};
 use crate::door::DoorLimits;
 
 struct Case {
     now: Instant,
     activity: Activity,
-    watch: Watch,
+    timeouts: Timeouts,
     limits: DoorLimits,
 }
 
 impl Case {
     fn new() -> Self {
         let now = Instant::now();
-        Self { now, activity: Activity::default(), watch: Watch::new(now), limits: DoorLimits::default() }
+        Self { now, activity: Activity::default(), timeouts: Timeouts::new(now), limits: DoorLimits::default() }
     }
 
     fn after(&mut self, seconds: u64) -> Verdict {
         self.now += Duration::from_secs(seconds);
-        self.watch.look(self.now, &self.activity, &self.limits)
+        self.timeouts.check(self.now, &self.activity, &self.limits)
     }
 
     fn request(&self, bytes: usize) {
@@ -69,7 +69,7 @@ fn a_dripped_head_is_cut() {
 #[test]
 fn http2_pings_are_neither_a_head_nor_a_request() {
     let mut case = Case::new();
-    case.activity.is_http2();
+    case.activity.set_http2();
     for _ in 0..9 {
         case.activity.read(17);
         assert_eq!(case.after(10), Verdict::Keep);
@@ -94,7 +94,7 @@ fn a_request_in_flight_may_take_long_but_not_without_a_byte_for_ever() {
 #[test]
 fn an_answer_that_nobody_takes_is_cut_though_bytes_move() {
     let mut case = Case::new();
-    case.activity.is_http2();
+    case.activity.set_http2();
     for _ in 0..2 {
         case.activity.request_began();
         case.activity.answer_began();
@@ -114,7 +114,7 @@ fn an_answer_that_nobody_takes_is_cut_though_bytes_move() {
 #[test]
 fn a_long_computation_is_no_answer_that_nobody_takes() {
     let mut case = Case::new();
-    case.activity.is_http2();
+    case.activity.set_http2();
     case.activity.request_began();
     for _ in 0..20 {
         // The pings of HTTP/2.

@@ -44,7 +44,7 @@ impl Activity {
     }
 
     /// HTTP/2 frames flow without requests (pings, window updates), so bytes say nothing about a head there.
-    pub(super) fn is_http2(&self) {
+    pub(super) fn set_http2(&self) {
         self.http2.store(true, Ordering::Relaxed);
     }
 
@@ -85,7 +85,7 @@ impl Activity {
         Duration::from_millis(self.quiet_ms.load(Ordering::Relaxed))
     }
 
-    pub(super) fn is_quiet_for(&self, quiet: Duration) {
+    pub(super) fn set_idle_time(&self, quiet: Duration) {
         self.quiet_ms.store(u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -148,7 +148,7 @@ pub(super) enum Verdict {
 
 /// The memory of earlier looks at one connection.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct Timeouts {
     requests: u64,
     quiet_since: Instant,
     head_since: Option<Instant>,
@@ -158,7 +158,7 @@ pub(super) struct Watch {
     taken_since: Instant,
 }
 
-impl Watch {
+impl Timeouts {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             requests: 0,
@@ -178,7 +178,7 @@ impl Watch {
     }
 
     /// One look. Errs by at most one tick, on the generous side.
-    pub(super) fn look(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> Verdict {
+    pub(super) fn check(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> Verdict {
         let moved = activity.moved();
         let requests = activity.requests.load(Ordering::Relaxed);
         if moved != self.moved {
@@ -195,7 +195,7 @@ impl Watch {
             self.head_since = None;
         }
         if is_busy {
-            activity.is_quiet_for(Duration::ZERO);
+            activity.set_idle_time(Duration::ZERO);
             let stuck = now.duration_since(self.still_since) >= limits.stall_timeout;
             return if stuck { Verdict::Cut("no byte moved while a request was in flight") } else { Verdict::Keep };
         }
@@ -206,7 +206,7 @@ impl Watch {
             }
         }
         let quiet = now.duration_since(self.quiet_since);
-        activity.is_quiet_for(quiet);
+        activity.set_idle_time(quiet);
         if quiet >= limits.idle_timeout { Verdict::Close } else { Verdict::Keep }
     }
 
@@ -222,5 +222,5 @@ impl Watch {
 }
 
 #[cfg(test)]
-#[path = "supervision_tests.rs"]
+#[path = "timeouts_tests.rs"]
 mod tests;

@@ -4,7 +4,7 @@
 //! accept -> lobby "waiting" (first byte) -> lobby "shaking" (TLS handshake) -> the cap of open connections
 //! ```
 //!
-//! In: a source address. Out: a [`Place`], and for whoever had to make room the news of it. A newcomer is never turned
+//! In: a source address. Out: a [`PendingSlot`], and for whoever had to make room the news of it. A newcomer is never turned
 //! away for a silent caller: an honest one sends its first byte at once and shakes hands within milliseconds, so who
 //! has been here longest is who should go. One source holds at most a quarter of the places and beyond that competes
 //! with itself alone. Deliberately absent: sockets, TLS, addresses to block.
@@ -18,55 +18,55 @@ use tokio_util::sync::CancellationToken;
 
 /// One source holds at most this part of the places: a few sources together cannot fill a lobby, and a whole site
 /// behind one address still gets many.
-const SOURCE_PART: usize = 4;
+const SOURCE_SHARE: usize = 4;
 
 /// Places for unproved callers.
-pub(super) struct Lobby {
-    places_max: usize,
+pub(super) struct PendingPool {
+    capacity: usize,
     /// Who has been here for less is not asked to leave; zero: everybody may be.
     grace: Duration,
-    guests: Mutex<Guests>,
+    entries: Mutex<Entries>,
     left: Notify,
 }
 
 /// In order of arrival. A scan of a thousand entries takes about a microsecond, an accept takes ten.
 #[derive(Default)]
-struct Guests {
+struct Entries {
     next_id: u64,
-    all: Vec<Guest>,
+    all: Vec<Entry>,
 }
 
-struct Guest {
+struct Entry {
     id: u64,
     source: IpAddr,
     since: Instant,
-    has_spoken: bool,
+    is_active: bool,
     evicted: CancellationToken,
 }
 
 /// A place in a lobby, given back when dropped.
-pub(super) struct Place {
-    lobby: Arc<Lobby>,
+pub(super) struct PendingSlot {
+    pool: Arc<PendingPool>,
     id: u64,
     evicted: CancellationToken,
 }
 
-impl Lobby {
-    /// `places_max` is taken as one at least. Nobody is evicted within `grace` of entering.
-    pub(super) fn new(places_max: usize, grace: Duration) -> Arc<Self> {
-        Arc::new(Self { places_max: places_max.max(1), grace, guests: Mutex::default(), left: Notify::new() })
+impl PendingPool {
+    /// `capacity` is taken as one at least. Nobody is evicted within `grace` of entering.
+    pub(super) fn new(capacity: usize, grace: Duration) -> Arc<Self> {
+        Arc::new(Self { capacity: capacity.max(1), grace, entries: Mutex::default(), left: Notify::new() })
     }
 
     /// Takes a place, of the longest waiting if none is free; waits only while all that could go are within grace.
-    pub(super) async fn enter(self: &Arc<Self>, addr: IpAddr) -> Place {
+    pub(super) async fn enter(self: &Arc<Self>, addr: IpAddr) -> PendingSlot {
         loop {
             // Made before the look, so that no departure after it is missed.
             let left = self.left.notified();
             match self.try_enter(addr, Instant::now()) {
-                Ok(place) => return place,
-                Err(look_again) => tokio::select! {
+                Ok(slot) => return slot,
+                Err(retry_at) => tokio::select! {
                     () = left => {}
-                    () = tokio::time::sleep_until(look_again.into()) => {}
+                    () = tokio::time::sleep_until(retry_at.into()) => {}
                 },
             }
         }
@@ -74,80 +74,80 @@ impl Lobby {
 
     /// # Errors
     /// When to try again: nobody may be evicted before.
-    pub(super) fn try_enter(self: &Arc<Self>, addr: IpAddr, now: Instant) -> Result<Place, Instant> {
+    pub(super) fn try_enter(self: &Arc<Self>, addr: IpAddr, now: Instant) -> Result<PendingSlot, Instant> {
         let source = source_of(addr);
-        let mut guests = self.guests();
-        if let Some(victim) = guests.in_the_way_of(source, self.places_max) {
-            let may_go = guests.all[victim].since + self.grace;
-            if may_go > now {
-                return Err(may_go);
+        let mut entries = self.entries();
+        if let Some(victim) = entries.victim_for(source, self.capacity) {
+            let evictable_at = entries.all[victim].since + self.grace;
+            if evictable_at > now {
+                return Err(evictable_at);
             }
-            guests.all.remove(victim).evicted.cancel();
+            entries.all.remove(victim).evicted.cancel();
         }
-        guests.next_id += 1;
-        let (id, evicted) = (guests.next_id, CancellationToken::new());
-        guests.all.push(Guest { id, source, since: now, has_spoken: false, evicted: evicted.clone() });
-        Ok(Place { lobby: self.clone(), id, evicted })
+        entries.next_id += 1;
+        let (id, evicted) = (entries.next_id, CancellationToken::new());
+        entries.all.push(Entry { id, source, since: now, is_active: false, evicted: evicted.clone() });
+        Ok(PendingSlot { pool: self.clone(), id, evicted })
     }
 
-    fn guests(&self) -> MutexGuard<'_, Guests> {
-        self.guests.lock().unwrap_or_else(PoisonError::into_inner)
+    fn entries(&self) -> MutexGuard<'_, Entries> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     #[cfg(test)]
     fn len(&self) -> usize {
-        self.guests().all.len()
+        self.entries().all.len()
     }
 }
 
-impl Guests {
+impl Entries {
     /// Who must go before this source may enter: the silent before those who have spoken, the oldest of them; of the
     /// source itself if it has its part, else of the source that holds most.
-    fn in_the_way_of(&self, source: IpAddr, places_max: usize) -> Option<usize> {
-        let part = (places_max / SOURCE_PART).max(1);
+    fn victim_for(&self, source: IpAddr, capacity: usize) -> Option<usize> {
+        let part = (capacity / SOURCE_SHARE).max(1);
         let crowded = if self.held_by(source) >= part {
             source
-        } else if self.all.len() >= places_max {
-            self.greediest()?
+        } else if self.all.len() >= capacity {
+            self.largest_source()?
         } else {
             return None;
         };
-        let of_crowded = self.all.iter().enumerate().filter(|(_, guest)| guest.source == crowded);
-        of_crowded.min_by_key(|(_, guest)| (guest.has_spoken, guest.id)).map(|(index, _)| index)
+        let of_crowded = self.all.iter().enumerate().filter(|(_, entry)| entry.source == crowded);
+        of_crowded.min_by_key(|(_, entry)| (entry.is_active, entry.id)).map(|(index, _)| index)
     }
 
     fn held_by(&self, source: IpAddr) -> usize {
-        self.all.iter().filter(|guest| guest.source == source).count()
+        self.all.iter().filter(|entry| entry.source == source).count()
     }
 
     /// The source with most places; among equals the one that came first.
-    fn greediest(&self) -> Option<IpAddr> {
+    fn largest_source(&self) -> Option<IpAddr> {
         let mut counts = std::collections::HashMap::new();
-        for guest in &self.all {
-            counts.entry(guest.source).or_insert((0_usize, std::cmp::Reverse(guest.id))).0 += 1;
+        for entry in &self.all {
+            counts.entry(entry.source).or_insert((0_usize, std::cmp::Reverse(entry.id))).0 += 1;
         }
         counts.into_iter().max_by_key(|(_, rank)| *rank).map(|(source, _)| source)
     }
 }
 
-impl Place {
+impl PendingSlot {
     /// Once another caller got this place.
     pub(super) async fn evicted(&self) {
         self.evicted.cancelled().await;
     }
 
     /// The caller sent a byte: the silent go before it.
-    pub(super) fn has_spoken(&self) {
-        if let Some(guest) = self.lobby.guests().all.iter_mut().find(|guest| guest.id == self.id) {
-            guest.has_spoken = true;
+    pub(super) fn mark_active(&self) {
+        if let Some(entry) = self.pool.entries().all.iter_mut().find(|entry| entry.id == self.id) {
+            entry.is_active = true;
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for PendingSlot {
     fn drop(&mut self) {
-        self.lobby.guests().all.retain(|guest| guest.id != self.id);
-        self.lobby.left.notify_waiters();
+        self.pool.entries().all.retain(|entry| entry.id != self.id);
+        self.pool.left.notify_waiters();
     }
 }
 
@@ -160,5 +160,5 @@ pub(super) fn source_of(addr: IpAddr) -> IpAddr {
 }
 
 #[cfg(test)]
-#[path = "lobby_tests.rs"]
+#[path = "pending_tests.rs"]
 mod tests;

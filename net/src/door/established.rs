@@ -1,0 +1,124 @@
+//! Room for callers that were let in: when all seats are taken, who holds most of them gives one back that it does not use.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio_util::sync::CancellationToken;
+
+use super::pending::source_of;
+use super::timeouts::Activity;
+use crate::peer::Peer;
+
+/// Where it calls from, and the name in its certificate.
+type Owner = (IpAddr, String);
+
+/// The open connections of a door.
+pub(super) struct ConnectionPool {
+    capacity: usize,
+    table: Mutex<Slots>,
+}
+
+#[derive(Default)]
+struct Slots {
+    next_id: u64,
+    slots: BTreeMap<u64, (Owner, Arc<Activity>, CancellationToken)>,
+}
+
+/// One open connection; its seat is free when this is dropped.
+pub(super) struct ConnectionSlot {
+    pool: Arc<ConnectionPool>,
+    id: u64,
+    pub(super) activity: Arc<Activity>,
+    evicted: CancellationToken,
+}
+
+impl ConnectionPool {
+    pub(super) fn new(capacity: usize) -> Arc<Self> {
+        Arc::new(Self { capacity, table: Mutex::default() })
+    }
+
+    /// `None`: nobody has a seat too many.
+    pub(super) fn enter(self: &Arc<Self>, peer: &Peer) -> Option<ConnectionSlot> {
+        let owner = (source_of(peer.addr.ip()), peer.name());
+        let mut table = self.table();
+        if table.slots.len() >= self.capacity {
+            let (_, _, evicted) = table.victim_for(&owner).and_then(|id| table.slots.remove(&id))?;
+            evicted.cancel();
+        }
+        table.next_id += 1;
+        let id = table.next_id;
+        let activity = Arc::<Activity>::default();
+        let evicted = CancellationToken::new();
+        table.slots.insert(id, (owner, activity.clone(), evicted.clone()));
+        Some(ConnectionSlot { pool: self.clone(), id, activity, evicted })
+    }
+
+    fn table(&self) -> MutexGuard<'_, Slots> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Slots {
+    /// The longest idle connection of whoever holds most, be it the newcomer. Nobody makes room for one who would hold as
+    /// many afterwards.
+    fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
+        let mut held = HashMap::new();
+        for (owner, ..) in self.slots.values() {
+            *held.entry(owner).or_insert(0_usize) += 1;
+        }
+        let own = held.get(newcomer).copied().unwrap_or(0);
+        let idle = self.slots.iter().filter(|(_, (_, activity, _))| activity.is_idle());
+        let candidates = idle.filter(|(_, (owner, ..))| owner == newcomer || held[owner] > own + 1);
+        candidates
+            .max_by_key(|(id, (owner, activity, _))| (held[owner], activity.quiet(), u64::MAX - **id))
+            .map(|(id, _)| *id)
+    }
+}
+
+impl ConnectionSlot {
+    /// Once another caller got this seat.
+    pub(super) async fn evicted(&self) {
+        self.evicted.cancelled().await;
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        self.pool.table().slots.remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use super::*;
+
+    fn peer(last: u8) -> Peer {
+        Peer { addr: ([127, 0, 0, last], 1).into(), certificate: None }
+    }
+
+    #[test]
+    fn who_holds_most_makes_room_with_what_it_does_not_use() {
+        let pool = ConnectionPool::new(5);
+        let greedy: Vec<ConnectionSlot> = (0..4).map(|_| pool.enter(&peer(1)).unwrap()).collect();
+        let modest = pool.enter(&peer(2)).unwrap();
+        greedy[0].activity.request_began();
+        greedy[2].activity.set_idle_time(std::time::Duration::from_secs(9));
+        let newcomer = pool.enter(&peer(3)).unwrap();
+        assert!(greedy[2].evicted.is_cancelled(), "the longest idle");
+        let again = pool.enter(&peer(1)).unwrap();
+        assert!(greedy[1].evicted.is_cancelled(), "also for itself, the oldest first");
+        let second = pool.enter(&peer(3)).unwrap();
+        assert!(greedy[3].evicted.is_cancelled());
+        let _moved = pool.enter(&peer(2)).unwrap();
+        assert!(modest.evicted.is_cancelled(), "2, 2 and 1: only its own");
+        assert!(![&greedy[0], &newcomer, &again, &second].iter().any(|slot| slot.evicted.is_cancelled()));
+        drop((greedy, again, second));
+        let _fourth = pool.enter(&peer(4)).unwrap();
+        let _fifth = pool.enter(&peer(5)).unwrap();
+        let _first = pool.enter(&peer(1)).unwrap();
+        assert!(pool.enter(&peer(6)).is_none(), "nobody has one to spare");
+    }
+}
