@@ -78,7 +78,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// A look at one node, for its sake and the connection's.
+    /// Probes one node, which also keeps its connection warm.
     pub(super) async fn probe(&self, node: usize, path: &str, deadline: Duration) -> Result<StatusCode, ClientError> {
         let url = format!("{}{path}", self.nodes.url(node));
         let response = self.http().request(Method::GET, &url, &[], Bytes::new(), deadline).await;
@@ -90,7 +90,7 @@ impl Dispatcher {
     /// Asks until a node answers or `deadline` passes; then returns the last 5xx, or else why each node failed.
     pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, String> {
         if !self.nodes.pin().settled(deadline).await {
-            return Err("not every endpoint was looked at yet".to_owned());
+            return Err("not every endpoint has been probed yet".to_owned());
         }
         let mut dispatch =
             Dispatch { all: self, request, deadline, extra: Vec::new(), not_now: None, reasons: BTreeMap::new() };
@@ -155,7 +155,7 @@ impl Dispatcher {
         (node, hedge, tried)
     }
 
-    /// A signature of another cluster must not get out, not even from a node that changed sides since it was looked at.
+    /// A signature of another cluster must not get out, not even from a node that changed sides since its last probe.
     fn checked(&self, node: usize, response: Response, path: &str) -> AttemptResult {
         let seen = SeenInstance::of(&response.headers);
         self.nodes.note(node, seen);
@@ -282,7 +282,7 @@ impl Dispatch<'_> {
     }
 }
 
-/// What an answer is for us. 4xx is the cluster's verdict on the request, 412 above all: asking another node could not
+/// 4xx is the cluster's verdict on the request, 412 above all: asking another node could not
 /// change it and must not.
 fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;

@@ -1,7 +1,7 @@
 //! Calls of the key manager API: each goes to one node, with the key manager's credential.
 //!
 //! A change is never sent twice. The second answer would call a key a `duplicate` or `not_active`, and a late copy could
-//! undo what the caller did next. So a node is looked at first, and the call follows on the same connection. That is
+//! undo what the caller did next. So a node is probed first, and the call follows on the same connection. That is
 //! HTTP/2: a node gives an import ten minutes there, and pings tell a slow node from a dead one.
 
 use super::credential::{Credential, CredentialFiles};
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 /// Of a whole call: a node answers within 600 s, if only to say that it is not done.
 pub(super) const DEADLINE: Duration = Duration::from_secs(660);
 
-/// A node that needs longer for a look is not given a change.
+/// A node that needs longer for a probe is not given a change.
 const PROBE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// How often every node is tried. With the pauses between, that outlasts an election.
@@ -70,7 +70,7 @@ impl KeyManager {
     /// The answer of the first node that takes the call.
     pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, Unanswered> {
         if !self.signing.nodes.pin().settled(deadline).await {
-            return Err(Unanswered::NotTaken("not every endpoint was looked at yet".to_owned()));
+            return Err(Unanswered::NotTaken("not every endpoint has been probed yet".to_owned()));
         }
         let credential = self.credential.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut reasons = BTreeMap::new();
@@ -105,7 +105,7 @@ impl KeyManager {
     }
 
     /// A connection to the node, if it answers for our cluster. One that cannot sign may still manage keys, or say why
-    /// not: it does as the `last_resort`.
+    /// not, so it serves as the `last_resort`.
     async fn probe(&self, node: usize, credential: &Credential, last_resort: bool) -> Result<PeerChannel, String> {
         let addr = self.nodes.label(node);
         let host = addr.rsplit_once(':').map_or("", |(host, _port)| host).trim_matches(['[', ']']).to_owned();

@@ -1,25 +1,24 @@
 //! `consigner connect`: the sidecar beside a validator client that has no client certificate.
 //!
 //! ```text
-//! validator client --plain HTTP, loopback--> door | unix -> service -> dispatch --mutual TLS--> nodes
-//!                                                              |          |  ^
-//!                                                           surface     plan nodes <- ping
+//! validator client --plain HTTP, loopback--> listen | unix -> service -> dispatch --mutual TLS--> nodes
+//!                                                                |          |  ^
+//!                                                             surface     plan nodes <- ping
 //! ```
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `options`, `listen` | the settings, and the listeners without TLS |
-//! | `surface` | what passes, and what never does |
+//! | `options`, `listen`, `unix` | the settings, and the listeners without TLS |
+//! | `surface` | which requests are forwarded |
 //! | `service` | HTTP towards the client, limits |
-//! | `plan` | whom to ask next and when: retries, hedges, redirects; pure |
-//! | `dispatch` | asking, and what answers mean |
-//! | `keymanager`, `credential` | calls of the key manager API, which are never repeated, and what they show |
-//! | `nodes`, `ping` | who answers and who leads |
-//! | `pin` | which cluster is asked, and no other |
-//! | `unix`, `telemetry` | the socket file, the counters |
+//! | `plan` | which node to ask next and when: retries, hedges, redirects; pure |
+//! | `dispatch` | sends the attempts and classifies the answers |
+//! | `keymanager`, `credential` | calls of the key manager API, which are never repeated |
+//! | `nodes`, `ping` | which nodes answer, and which one leads |
+//! | `pin` | keeps to one cluster |
 //!
 //! Repeating a request to sign is safe: the cluster repeats the signature of a root that it has signed, and refuses another.
-//! Deliberately absent: keys, signatures, any judgement of a message; slashing protection is the cluster's alone.
+//! The sidecar holds no validator key and judges no message; slashing protection is the cluster's alone.
 
 mod credential;
 mod dispatch;

@@ -1,8 +1,7 @@
-//! The configured nodes: which one to ask first, and which ones seem to be gone.
+//! The configured nodes: which one to ask first, and which ones seem to be down.
 //!
-//! In: what became of tries and pings. Out: an order. Nothing here is a verdict: a node that is marked down is asked
-//! last, never left out, so that a wrong mark costs a hop and no duty. Who is left out is the business of [`InstancePin`].
-//! Deliberately absent: sockets.
+//! A node that is marked down is asked last but never left out, so a wrong mark costs a hop and no duty. Only
+//! [`InstancePin`] excludes nodes.
 
 use super::pin::{ForeignEndpoint, InstancePin, SeenInstance};
 use http::Uri;
@@ -72,7 +71,7 @@ impl Nodes {
         &self.pin
     }
 
-    /// Notes whose answer this was. Another cluster behind an endpoint is said once.
+    /// Records which instance a node named, and logs once if it is a foreign one.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) {
         for ForeignEndpoint { node, instance, other, pinned } in self.pin.note(node, seen) {
             let node = self.url(node);
@@ -125,7 +124,7 @@ impl Nodes {
         order
     }
 
-    /// This node answered for the cluster, or said that it leads. Whether that is news.
+    /// This node answered for the cluster, or said that it leads. Returns whether that is a change.
     pub(crate) fn prefer(&self, node: usize) -> bool {
         node < self.all.len() && self.preferred.swap(node, Ordering::Relaxed) != node
     }
@@ -134,7 +133,7 @@ impl Nodes {
         self.all.get(node).is_some_and(|node| node.down.load(Ordering::Relaxed))
     }
 
-    /// Notes whether a node answers. Whether that is news.
+    /// Notes whether a node answers. Returns whether that is a change.
     pub(crate) fn mark(&self, node: usize, down: bool) -> bool {
         self.all.get(node).is_some_and(|node| node.down.swap(down, Ordering::Relaxed) != down)
     }
@@ -142,7 +141,6 @@ impl Nodes {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     fn nodes(urls: &[&str]) -> Result<Nodes, String> {

@@ -1,8 +1,8 @@
-//! Keeps to one instance: several clusters may hold the same keys by mistake, and each of them would sign.
+//! Keeps to one cluster instance: several clusters may hold the same keys by mistake, and each of them would sign.
 //!
-//! Nobody is asked before every endpoint was looked at once. Then the instance that most of them name is the one, until
-//! the process ends, if it has at least half of all: who is silent now may be another cluster, which another sidecar keeps
-//! to. Among equals there is none. A cluster that has no instance id yet is served until an instance has that many.
+//! No node is asked before every endpoint has been probed once. The instance that most endpoints name is then pinned until
+//! the process ends, if at least half of all name it: silent endpoints may be another cluster, which another sidecar uses. A
+//! tie pins nothing. A cluster without an instance id is served until an instance reaches that number.
 
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::primitives::InstanceId;
@@ -16,7 +16,7 @@ use tokio::time::timeout_at;
 /// What a node's last answer named.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SeenInstance {
-    /// Not looked at yet.
+    /// Not probed yet.
     Pending,
     /// It never answered.
     Silent,
@@ -36,7 +36,7 @@ impl SeenInstance {
 #[derive(Debug)]
 pub(crate) struct InstancePin {
     known: Mutex<PinState>,
-    /// Whether every endpoint was looked at.
+    /// Whether every endpoint has been probed.
     settled: watch::Sender<bool>,
 }
 
@@ -62,11 +62,11 @@ impl InstancePin {
         Self { known: Mutex::new(known), settled: watch::Sender::new(nodes == 0) }
     }
 
-    /// Notes what a node's answer named. Returns the strangers that are news.
+    /// Notes what a node's answer named. Returns the endpoints newly found to be foreign.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
         let mut known = self.lock();
         let Some(before) = known.seen.get_mut(node) else { return Vec::new() };
-        // A node that is gone for a while is still whose it was.
+        // A node that is down for a while keeps its instance.
         if *before == seen || (seen == SeenInstance::Silent && *before != SeenInstance::Pending) {
             return Vec::new();
         }
@@ -160,7 +160,6 @@ impl PinState {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     const A: SeenInstance = SeenInstance::Instance(InstanceId([0xa; 16]));

@@ -1,6 +1,6 @@
-//! Keeps a warm connection to every node, and learns meanwhile who answers, for which cluster, and who leads.
+//! Keeps a warm connection to every node, and learns which ones answer, for which cluster, and which one leads.
 //!
-//! Without it a frozen node would be noticed by a duty. Deliberately absent: verdicts; see [`super::nodes`].
+//! Without it, a duty would be the first to notice a frozen node.
 
 use super::dispatch::Dispatcher;
 use consigner_base::error::one_line;
@@ -8,13 +8,13 @@ use http::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at one node: the leader changed at most so long ago without our knowing.
+/// Between two probes of one node; a change of leader goes unnoticed for at most this long.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// A node that needs longer for a look is not one to ask first.
+/// A node that needs longer for a probe is not one to ask first.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Looks at one node for ever.
+/// Probes one node for ever.
 pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
     loop {
         probe(&dispatcher, node).await;

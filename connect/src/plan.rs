@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Requests may be repeated at will: a signing request that was committed before gives the same signature again, and
-//! everything else only looks. Deliberately absent: sockets, what an answer means, which answer wins (the first).
+//! everything else only reads. The first answer wins.
 
 use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;

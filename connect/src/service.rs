@@ -46,11 +46,11 @@ const ADMITTED_MAX: usize = 2048;
 /// Requests that nodes are being asked for at one time; the rest waits its turn within its own deadline.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// Of a request pass these headers. Not `Authorization`: the sidecar's credential speaks. Not `User-Agent`, by which a
+/// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not `User-Agent`, by which a
 /// follower would choose to redirect: it should hold the request through an election instead.
 const PASSED_ON: [HeaderName; 2] = [ACCEPT, CONTENT_TYPE];
 
-/// Of an answer pass these.
+/// The response headers that are passed back.
 const PASSED_BACK: [HeaderName; 4] = [CONTENT_TYPE, RETRY_AFTER, ALLOW, CACHE_CONTROL];
 
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("consigner-connect/", env!("CARGO_PKG_VERSION")));
@@ -141,7 +141,7 @@ impl Shared {
         let mut whole = Vec::new();
         let _memory = self.read(body, &mut whole, BODY_BYTES_MAX, deadline).await?;
         let request = Request { headers: passed_on(&head.headers), allowed, body: whole.into() };
-        // Looks do not queue behind duties: the client's health check must not fail because it signs a lot.
+        // Health checks do not queue behind duties: the client's health check must not fail because it signs a lot.
         let _slot = match request.allowed.retry {
             RetryPolicy::OneRound => None,
             RetryPolicy::UntilDeadline => {
@@ -172,7 +172,7 @@ impl Shared {
         Ok(key_manager.ask(&request, begun + keymanager::DEADLINE).await?)
     }
 
-    /// Reads a body into `whole`, and returns the room that it takes.
+    /// Reads a body into `whole`, and returns its share of the memory budget.
     async fn read(
         &self,
         mut body: Incoming,
@@ -198,7 +198,7 @@ impl Shared {
         }
     }
 
-    /// A few lines per second, whatever happens. A path that does not exist here is the caller's slip and told to it.
+    /// At most a few lines per second. A wrong path or method is only answered.
     fn log_denied(&self, denied: &Denied) {
         if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
             tracing::debug!(reason = %denied, "not passed");

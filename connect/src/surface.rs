@@ -170,7 +170,6 @@ fn check_host(headers: &HeaderMap, uri: &Uri, hosts: &HostAllowlist) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use http::Request;
 

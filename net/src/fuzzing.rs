@@ -1,6 +1,6 @@
 //! What `net/fuzz` calls: every reader of bytes from outside, without the file or socket around it.
 //!
-//! Each function must return for any input, and soon. Deliberately absent from programs: the feature `fuzzing` is off.
+//! Each function must return for any input, and soon. Programs are built without the feature `fuzzing`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub fn pkcs12(bytes: &[u8]) {
     let _key = pkcs12::certified_key_in(Path::new("fuzz.p12"), bytes, "changeit", &aws_lc_rs::default_provider());
 }
 
-/// A PROXY header; true if it would be believed.
+/// A PROXY header; true if it would be accepted.
 pub fn proxy(bytes: &[u8]) -> bool {
     crate::door::proxy::is_valid(bytes)
 }
@@ -77,7 +77,7 @@ impl Jwt {
         Some(Self { keys: Keys::parse(key_set).ok()?, expected })
     }
 
-    /// The same bytes as a token, as the claims of a verified one, and as a key set. True if the token is believed.
+    /// The same bytes as a token, as the claims of a verified one, and as a key set. True if the token is accepted.
     pub fn read(&self, bytes: &[u8]) -> bool {
         let now = i64::try_from(NOW).unwrap_or_default();
         if let Ok(claims) = crate::oauth::claims(bytes, &self.expected, now) {

@@ -2,7 +2,7 @@
 //!
 //! A defence against DNS rebinding, not an IP filter: a caller writes whatever Host it likes. Web3Signer's rules
 //! (`--http-host-allowlist`): the port is ignored, letters compare without case, `*` or `all` alone allows any host,
-//! `none` alone allows nothing. Deliberately absent: the 403, which `api` answers.
+//! `none` alone allows nothing.
 
 use std::net::IpAddr;
 

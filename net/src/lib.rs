@@ -1,20 +1,17 @@
-//! `consigner-net`: lets in who may come in, on every door.
-//!
-//! Every listening and every outgoing socket of the program, and its TLS, live here; no other crate names
-//! tokio-rustls. In flow: files with certificates, addresses, a `tower` service. Out flow: requests that carry an
-//! authenticated [`Peer`] in their extensions, answers of other nodes, one WARN line for each caller turned away.
+//! Sockets, TLS, caller identities and connection limits. No other crate names tokio-rustls.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | [`tls`] | certificates and keys from PEM files, TLS configurations without session resumption, revocation, hot reload |
+//! | [`tls`] | certificates and keys, TLS configurations without session resumption, revocation, hot reload |
 //! | [`peer`] | who is at the other end, as the TLS handshake proved it |
-//! | [`door`] | the accept loop: addresses, PROXY headers, handshake deadline, caps, idle and slow connections, shutdown |
+//! | [`door`] | the accept loop: address rules, PROXY headers, limits, idle and slow connections, shutdown |
 //! | [`channel`] | one HTTP/2 connection to one other node |
-//! | [`client`] | an HTTPS client for the command line, the bench and tests |
-//! | [`oauth`] | access tokens (JWT) of an issuer, verified |
-//! | [`host`] | the Host header allowlist, as a pure function |
+//! | [`client`] | an HTTPS client for the command line, the sidecar and the bench |
+//! | [`oauth`] | verification of access tokens (JWT) |
+//! | [`host`] | the Host header allowlist |
+//! | [`prometheus`], [`wire`] | what nodes and the sidecar both serve: metrics, error bodies |
 //!
-//! Deliberately absent: what a request means, HTTP error answers, permissions. Those belong to `rules` and `api`.
+//! What a request means and who may make it is decided in `rules` and `api`.
 
 mod body;
 mod causes;

@@ -1,7 +1,4 @@
 //! Who is at the other end of a connection, as the TLS handshake proved it.
-//!
-//! In: the verified leaf certificate. Out: a [`Peer`] that rides in the extensions of every request. Verification
-//! itself is done in [`crate::tls`]; what a peer may do is decided elsewhere.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,11 +16,10 @@ use crate::error::Invalid;
 /// The caller of a request. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Address and port of the other end of the TCP connection; behind one of the door's configured balancers, those
+    /// Address and port of the other end of the TCP connection; behind one of the listener's configured balancers, those
     /// of the client that it named.
     pub addr: SocketAddr,
-    /// The verified client certificate; `None` on a door without TLS, and of a client that shows none on a door where
-    /// that is optional.
+    /// The verified client certificate; `None` without TLS, or if the client showed none where that is allowed.
     pub certificate: Option<Arc<PeerCertificate>>,
 }
 
@@ -51,7 +47,7 @@ pub struct PeerCertificate {
     pub fingerprint_sha256: [u8; 32],
     /// End of validity, in seconds since 1970.
     pub not_after_unix: i64,
-    /// Whether the door's CA for administrators ([`crate::tls::DoorTls::admin_ca`]) issued it. False where there is
+    /// Whether the listener's CA for administrators ([`crate::tls::DoorTls::admin_ca`]) issued it. False where there is
     /// none. A reload judges it anew: a connection that loses the mark is cut, one that gains it has it from its next
     /// request on.
     pub from_admin_ca: bool,
@@ -67,7 +63,7 @@ impl PeerCertificate {
     /// [`Self::from_admin_ca`] stays false.
     ///
     /// # Errors
-    /// A certificate whose names are malformed or ambiguous; such a caller is turned away.
+    /// A certificate whose names are malformed or ambiguous; such a caller is refused.
     pub fn parse(leaf: &CertificateDer<'_>) -> Result<Self, Invalid> {
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| malformed(&why))?;
         let (dns_names, uris) = alternative_names(&parsed)?;

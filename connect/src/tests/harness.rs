@@ -1,4 +1,4 @@
-//! Nodes behind real TLS doors that do as they are told, a sidecar before them, a plain client.
+//! Nodes behind real TLS listeners that do as they are told, a sidecar before them, a plain client.
 
 use super::certificates::CertificateDir;
 use crate::{ConnectOptions, Listen, Sidecar};

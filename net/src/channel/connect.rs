@@ -52,7 +52,7 @@ const FRAME_SIZE: u32 = 64 << 10;
 /// Calls dropped at one time whose late answers are still recognised and thrown away.
 const RESET_STREAMS: usize = 1024;
 
-/// A direct connection that takes longer gets company: the detour is tried, too, and the first to succeed is used.
+/// A direct connection that takes longer is raced against the detour.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 /// Bytes in both directions inside the connection to another node.
@@ -74,9 +74,9 @@ pub(super) type Sender = http2::SendRequest<Full<Bytes>>;
 /// A connection, and the verified certificate that the server showed on it.
 pub(super) struct Connected {
     pub(super) sender: Sender,
-    /// `None` if its names are malformed or ambiguous: then the server is nobody by name.
+    /// `None` if its names are malformed or ambiguous.
     pub(super) server: Option<Arc<PeerCertificate>>,
-    /// How long its making took: a few round trips.
+    /// How long connecting took: a few round trips.
     pub(super) took: Duration,
     /// Whether it leads through another node.
     pub(super) is_detour: bool,
@@ -91,7 +91,8 @@ pub(super) struct Target {
     pub(super) detour: Option<Detour>,
 }
 
-/// Connects, by the detour if the address does not answer, or refuses again: whoever dies is to be noticed at once.
+/// Uses the detour if the address is slow, or fails a second time. A first refusal is returned at once, so that a dead
+/// node is noticed without delay.
 pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected, ChannelError> {
     let mut direct = pin!(connect_over(target, tcp(target, CONNECT_TIMEOUT), GREETING_TIMEOUT));
     let Some(detour) = &target.detour else { return direct.await };

@@ -124,9 +124,6 @@ impl PeerChannel {
 
     /// As [`PeerChannel::call`]; returns the headers of the answer too, and the certificate of the server that gave it:
     /// `None` if its names are malformed or ambiguous.
-    ///
-    /// # Errors
-    /// As [`PeerChannel::call`].
     pub async fn call_whole(
         &self,
         path: &str,
@@ -139,9 +136,6 @@ impl PeerChannel {
     }
 
     /// As [`PeerChannel::call_whole`], with any method.
-    ///
-    /// # Errors
-    /// As [`PeerChannel::call`].
     pub async fn send(
         &self,
         method: Method,

@@ -70,9 +70,6 @@ impl HttpsClient {
 
     /// Closes the idle connections to the server of `url`: the next request makes a new one, which a balancer may send to
     /// another machine.
-    ///
-    /// # Errors
-    /// [`ClientError::Url`].
     pub fn forget_idle(&self, url: &str) -> Result<(), ClientError> {
         self.pool.forget(&Target::parse(url)?);
         Ok(())

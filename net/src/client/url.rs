@@ -65,8 +65,6 @@ impl fmt::Display for Target {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::Target;
 
     #[test]

@@ -14,7 +14,7 @@ use crate::error::Invalid;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct IpAllowlist(Option<Vec<IpNet>>);
 
-/// The layer-4 balancers that stand before a door and tell in a PROXY header (version 2) for whom they connect.
+/// The layer-4 balancers that stand before a listener and tell in a PROXY header (version 2) for whom they connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Balancers(Vec<IpNet>);
 
@@ -25,9 +25,6 @@ pub struct HealthOnly;
 
 impl IpAllowlist {
     /// Reads the entries of a configuration: addresses, networks, or `*` (`any`) alone. An empty list allows nothing.
-    ///
-    /// # Errors
-    /// See [`Invalid`].
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let mut networks = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
@@ -50,9 +47,6 @@ impl IpAllowlist {
 
 impl Balancers {
     /// Reads the entries of a configuration: addresses and networks.
-    ///
-    /// # Errors
-    /// See [`Invalid`].
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let any =
             || Invalid("balancers must be listed one by one: any address could else claim to be any other".into());
@@ -94,7 +88,7 @@ impl Balancers {
     }
 }
 
-/// The addresses that a door accepts: the node's own list and the cluster's policy, both of which must agree.
+/// The addresses that a listener accepts: the node's own list and the cluster's policy, both of which must agree.
 #[derive(Debug)]
 pub struct AddressRules {
     own: IpAllowlist,
@@ -158,8 +152,6 @@ fn network(entry: &str) -> Result<IpNet, Invalid> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     fn allows(entries: &[&str], addr: &str) -> bool {

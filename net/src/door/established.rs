@@ -1,4 +1,4 @@
-//! Room for callers that were let in: when all seats are taken, who holds most of them gives one back that it does not use.
+//! Slots for established connections. When all are taken, the client that holds most gives up an idle one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use crate::peer::Peer;
 /// Where it calls from, and the name in its certificate.
 type Owner = (IpAddr, String);
 
-/// The open connections of a door.
+/// The open connections of a listener.
 pub(super) struct ConnectionPool {
     capacity: usize,
     table: Mutex<Slots>,
@@ -25,7 +25,7 @@ struct Slots {
     slots: BTreeMap<u64, (Owner, Arc<Activity>, CancellationToken)>,
 }
 
-/// One open connection; its seat is free when this is dropped.
+/// One open connection; its slot is free when this is dropped.
 pub(super) struct ConnectionSlot {
     pool: Arc<ConnectionPool>,
     id: u64,
@@ -38,7 +38,7 @@ impl ConnectionPool {
         Arc::new(Self { capacity, table: Mutex::default() })
     }
 
-    /// `None`: nobody has a seat too many.
+    /// `None` if the pool is full and no connection may be evicted.
     pub(super) fn enter(self: &Arc<Self>, peer: &Peer) -> Option<ConnectionSlot> {
         let owner = (source_of(peer.addr.ip()), peer.name());
         let mut table = self.table();
@@ -60,8 +60,8 @@ impl ConnectionPool {
 }
 
 impl Slots {
-    /// The longest idle connection of whoever holds most, be it the newcomer. Nobody makes room for one who would hold as
-    /// many afterwards.
+    /// The longest idle connection of the client that holds most, which may be the newcomer. Another client gives one up
+    /// only if it still holds at least as many as the newcomer afterwards.
     fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
         let mut held = HashMap::new();
         for (owner, ..) in self.slots.values() {
@@ -77,7 +77,7 @@ impl Slots {
 }
 
 impl ConnectionSlot {
-    /// Once another caller got this seat.
+    /// Returns once another caller has taken this slot.
     pub(super) async fn evicted(&self) {
         self.evicted.cancelled().await;
     }
@@ -91,8 +91,6 @@ impl Drop for ConnectionSlot {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     fn peer(last: u8) -> Peer {

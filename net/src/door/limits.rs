@@ -1,11 +1,11 @@
-//! Every limit of a door, each with its reason.
+//! Every limit of a listener, each with its reason.
 
 use std::time::Duration;
 
 /// A handshake is left alone for this long, two round trips between continents; after that it yields to a waiting one.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 
-/// Limits of one door. `Default` suits validator clients and operators, [`DoorLimits::peer`] other nodes.
+/// Limits of one listener. `Default` suits validator clients and operators, [`DoorLimits::peer`] other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DoorLimits {
     /// Open connections of callers that were let in; further ones are closed at once.

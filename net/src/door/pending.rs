@@ -1,13 +1,8 @@
-//! Room for callers who have proved nothing yet, so shared that nobody can keep the others out.
+//! Slots for connections that have not finished their handshake, shared so that nobody can keep the others out.
 //!
-//! ```text
-//! accept -> lobby "waiting" (first byte) -> lobby "shaking" (TLS handshake) -> the cap of open connections
-//! ```
-//!
-//! In: a source address. Out: a [`PendingSlot`], and for whoever had to make room the news of it. A newcomer is never turned
-//! away for a silent caller: an honest one sends its first byte at once and shakes hands within milliseconds, so who
-//! has been here longest is who should go. One source holds at most a quarter of the places and beyond that competes
-//! with itself alone. Deliberately absent: sockets, TLS, addresses to block.
+//! A newcomer is never refused in favour of a silent caller: an honest client sends its first byte at once and finishes its
+//! handshake within milliseconds, so the oldest connection is evicted. One source holds at most a quarter of the slots;
+//! beyond that it evicts only its own connections.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,14 +11,14 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// One source holds at most this part of the places: a few sources together cannot fill a lobby, and a whole site
+/// One source holds at most one in this many slots: a few sources together cannot fill a pool, and a whole site
 /// behind one address still gets many.
 const SOURCE_SHARE: usize = 4;
 
-/// Places for unproved callers.
+/// A bounded set of pending connections.
 pub(super) struct PendingPool {
     capacity: usize,
-    /// Who has been here for less is not asked to leave; zero: everybody may be.
+    /// A connection younger than this is not evicted.
     grace: Duration,
     entries: Mutex<Entries>,
     left: Notify,
@@ -44,7 +39,7 @@ struct Entry {
     evicted: CancellationToken,
 }
 
-/// A place in a lobby, given back when dropped.
+/// A slot in a pool, given back when dropped.
 pub(super) struct PendingSlot {
     pool: Arc<PendingPool>,
     id: u64,
@@ -57,10 +52,10 @@ impl PendingPool {
         Arc::new(Self { capacity: capacity.max(1), grace, entries: Mutex::default(), left: Notify::new() })
     }
 
-    /// Takes a place, of the longest waiting if none is free; waits only while all that could go are within grace.
+    /// Takes a free slot, or evicts a connection. Waits only while that connection is within its grace period.
     pub(super) async fn enter(self: &Arc<Self>, addr: IpAddr) -> PendingSlot {
         loop {
-            // Made before the look, so that no departure after it is missed.
+            // Created before the check, so that no departure after it is missed.
             let left = self.left.notified();
             match self.try_enter(addr, Instant::now()) {
                 Ok(slot) => return slot,
@@ -72,8 +67,7 @@ impl PendingPool {
         }
     }
 
-    /// # Errors
-    /// When to try again: nobody may be evicted before.
+    /// Fails with the time at which an eviction becomes possible.
     pub(super) fn try_enter(self: &Arc<Self>, addr: IpAddr, now: Instant) -> Result<PendingSlot, Instant> {
         let source = source_of(addr);
         let mut entries = self.entries();
@@ -85,7 +79,8 @@ impl PendingPool {
             entries.all.remove(victim).evicted.cancel();
         }
         entries.next_id += 1;
-        let (id, evicted) = (entries.next_id, CancellationToken::new());
+        let id = entries.next_id;
+        let evicted = CancellationToken::new();
         entries.all.push(Entry { id, source, since: now, is_active: false, evicted: evicted.clone() });
         Ok(PendingSlot { pool: self.clone(), id, evicted })
     }
@@ -101,8 +96,8 @@ impl PendingPool {
 }
 
 impl Entries {
-    /// Who must go before this source may enter: the silent before those who have spoken, the oldest of them; of the
-    /// source itself if it has its part, else of the source that holds most.
+    /// The connection to evict, if one must go: of `source` itself if it has its share, else of the largest source.
+    /// Silent connections go first, and of those the oldest.
     fn victim_for(&self, source: IpAddr, capacity: usize) -> Option<usize> {
         let part = (capacity / SOURCE_SHARE).max(1);
         let crowded = if self.held_by(source) >= part {
@@ -120,7 +115,7 @@ impl Entries {
         self.all.iter().filter(|entry| entry.source == source).count()
     }
 
-    /// The source with most places; among equals the one that came first.
+    /// The source with most slots; among equals the one that came first.
     fn largest_source(&self) -> Option<IpAddr> {
         let mut counts = std::collections::HashMap::new();
         for entry in &self.all {
@@ -131,12 +126,12 @@ impl Entries {
 }
 
 impl PendingSlot {
-    /// Once another caller got this place.
+    /// Returns once another caller has taken this slot.
     pub(super) async fn evicted(&self) {
         self.evicted.cancelled().await;
     }
 
-    /// The caller sent a byte: the silent go before it.
+    /// The caller sent a byte: silent connections are evicted before it.
     pub(super) fn mark_active(&self) {
         if let Some(entry) = self.pool.entries().all.iter_mut().find(|entry| entry.id == self.id) {
             entry.is_active = true;
@@ -151,7 +146,7 @@ impl Drop for PendingSlot {
     }
 }
 
-/// Whom an address stands for: the owner of one IPv6 address has at least the whole /64 (RFC 6177).
+/// The source that an address counts for: the owner of one IPv6 address has at least the whole /64 (RFC 6177).
 pub(super) fn source_of(addr: IpAddr) -> IpAddr {
     match addr.to_canonical() {
         IpAddr::V4(addr) => IpAddr::V4(addr),

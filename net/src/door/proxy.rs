@@ -1,11 +1,11 @@
-//! The PROXY protocol, version 2: a balancer's word on who is behind it.
+//! The PROXY protocol, version 2: by which a balancer names its client.
 //!
 //! ```text
 //! 12 bytes signature | 0x20 LOCAL or 0x21 PROXY | family | length, big endian | addresses, then extensions
 //! ```
 //!
 //! Source: <https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt>, section 2.2. Strict: only TCP over IPv4 and
-//! IPv6 names a client. Deliberately absent: version 1 (text, unbounded to parse), the extensions' contents.
+//! IPv6 names a client. Version 1 (text) is refused, and extensions are skipped.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -41,7 +41,7 @@ enum Origin {
     Client(SocketAddr),
 }
 
-/// Why a header is not believed.
+/// Why a header is not accepted.
 #[derive(Debug, thiserror::Error, Clone, Copy, PartialEq, Eq)]
 enum HeaderError {
     #[error("no PROXY header (version 2), which is required of a balancer")]
@@ -150,7 +150,7 @@ fn broken(error: io::Error) -> Refused {
     Refused::because(format!("PROXY header broke off: {error}"))
 }
 
-/// Whether a header with these bytes would be believed.
+/// Whether a header with these bytes would be accepted.
 #[cfg(feature = "fuzzing")]
 pub(crate) fn is_valid(bytes: &[u8]) -> bool {
     let Some((head, body)) = bytes.split_first_chunk::<HEAD_BYTES>() else { return false };

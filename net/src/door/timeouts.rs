@@ -1,4 +1,4 @@
-//! Decides when a connection has been held long enough.
+//! Decides when a connection is idle, slow or stuck.
 //!
 //! hyper's own header timeout is not used: it also runs while a kept-alive connection waits for its next request, so
 //! it cannot be short for a dripped head and long for an idle client. Here the socket counts bytes, the service counts
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::limits::DoorLimits;
 
-/// A connection is looked at a few times per limit, at least this often ...
+/// A connection is checked a few times per limit, at least this often ...
 const TICK_MAX: Duration = Duration::from_secs(5);
 
 /// ... and at most this often.
@@ -30,7 +30,7 @@ pub(super) struct Activity {
     /// How often a part of an answer was handed over, or an answer ended.
     answer_steps: AtomicU64,
     http2: AtomicBool,
-    /// How long no request had been in flight at the last look, in milliseconds.
+    /// How long no request had been in flight at the last check, in milliseconds.
     quiet_ms: AtomicU64,
 }
 
@@ -80,7 +80,7 @@ impl Activity {
         self.in_flight() == 0 && !self.head_began()
     }
 
-    /// How long it was idle at the last look.
+    /// How long it was idle at the last check.
     pub(super) fn quiet(&self) -> Duration {
         Duration::from_millis(self.quiet_ms.load(Ordering::Relaxed))
     }
@@ -146,7 +146,7 @@ pub(super) enum Verdict {
     Cut(&'static str),
 }
 
-/// The memory of earlier looks at one connection.
+/// What earlier checks of one connection have seen.
 #[derive(Debug)]
 pub(super) struct Timeouts {
     requests: u64,
@@ -171,13 +171,13 @@ impl Timeouts {
         }
     }
 
-    /// How often to look.
+    /// How often to check.
     pub(super) fn tick(limits: &DoorLimits) -> Duration {
         let shortest = limits.head_timeout.min(limits.idle_timeout).min(limits.stall_timeout);
         (shortest / 4).clamp(TICK_MIN, TICK_MAX)
     }
 
-    /// One look. Errs by at most one tick, on the generous side.
+    /// A timeout fires up to one tick late, never early.
     pub(super) fn check(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> Verdict {
         let moved = activity.moved();
         let requests = activity.requests.load(Ordering::Relaxed);

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use crate::tls::TlsError;
 
-/// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a door's whole head may have 64 KiB.
+/// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a listener's whole head may have 64 KiB.
 pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// Why a token is not believed. Neither text holds any of the token, so both may be logged and sent back.
+/// Why a token is not accepted. Neither text holds any of the token, so both may be logged and sent back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     /// Longer than any token should be.

@@ -1,5 +1,4 @@
-//! Access tokens of an OAuth 2.0 or OpenID Connect issuer (JWT, RFC 7519 and 9068), verified without asking the issuer
-//! about each.
+//! Verifies access tokens of an OAuth 2.0 or OpenID Connect issuer (JWT, RFC 7519 and 9068) with its published keys.
 //!
 //! ```text
 //! key set: file (watched) or URL (refreshed) -> keys in use ------\
@@ -7,10 +6,10 @@
 //!                                     \-> unknown key id: the key set is fetched once more, rarely
 //! ```
 //!
-//! In: the text of a token, the clock. Out: [`Claims`], or the reason why not, which never contains any of the token.
-//! Strict: RS256, ES256 and Ed25519 only, the algorithm is that of the key, every name at most once, every date in
-//! range. Deliberately absent: what a claim permits (`rules`), opaque tokens and introspection, encrypted tokens,
-//! discovery documents, HMAC: with a shared secret everybody who can verify a token can make one.
+//! Strict: RS256, ES256 and Ed25519 only, the key decides the algorithm, no name occurs twice, every date is in range. HMAC
+//! is refused, because whoever can verify such a token can also forge one. No error contains any part of a token.
+//!
+//! The crate `jsonwebtoken` is no substitute: it does not know the algorithm name `Ed25519` (RFC 9864).
 
 mod error;
 mod fetch;

@@ -14,15 +14,15 @@ pub const LEEWAY_MAX: Duration = Duration::from_secs(300);
 /// More often would be a load test of the issuer.
 pub const REFRESH_MIN: Duration = Duration::from_secs(10);
 
-/// A key that the issuer withdrew is believed for as long as this at most while the issuer can be reached.
+/// A key that the issuer withdrew is accepted for as long as this at most while the issuer can be reached.
 pub const REFRESH_MAX: Duration = Duration::from_secs(86_400);
 
-/// Whose tokens are believed.
+/// Whose tokens are accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OAuth {
     /// `iss` of every token, compared byte by byte.
     pub issuer: String,
-    /// A token must name one of these in its `aud`. At least one: a token for somebody else must not open this door.
+    /// A token must name one of these in its `aud`. At least one: a token for somebody else must not open this listener.
     pub audiences: Vec<String>,
     /// Where the issuer's public keys are.
     pub keys: KeySet,

@@ -18,7 +18,7 @@ use super::{JwtError, KeySet, OAuth, OAuthError};
 use crate::file_watch::FileWatch;
 use crate::tls::anonymous_client;
 
-/// While the issuer cannot be reached its keys are believed for this long: an outage over a day is rare, and a key that
+/// While the issuer cannot be reached its keys are accepted for this long: an outage over a day is rare, and a key that
 /// was stolen and withdrawn must not live as long as somebody can keep us from hearing of it.
 pub const KEYS_AGE_MAX: Duration = Duration::from_secs(86_400);
 
@@ -68,9 +68,6 @@ pub struct OAuthStatus {
 impl TokenVerifier {
     /// Checks the settings and reads the file. A URL is first asked by [`Self::run`]: an issuer that is away must not
     /// keep a node from starting. Reads files: not for a thread of the runtime.
-    ///
-    /// # Errors
-    /// See [`OAuthError`].
     pub fn new(settings: OAuth) -> Result<Arc<Self>, OAuthError> {
         settings.check()?;
         let current = match &settings.keys {
@@ -102,11 +99,11 @@ impl TokenVerifier {
     /// most every 10 s for all callers together; only then this waits.
     ///
     /// # Errors
-    /// Why the token is not believed, without any of it.
+    /// Why the token is not accepted, without any of it.
     pub async fn verify(&self, token: &str) -> Result<Claims, JwtError> {
-        // Taken before the look, so that no fetch after it is missed.
+        // Subscribed before the check, so that no fetch after it is missed.
         let mut fetches = self.fetches.subscribe();
-        // Read before the keys, which a fetch stores first: a fetch that heals in between must not blame the token.
+        // Read before the keys, which a fetch stores first: if a fetch succeeds in between, the token is not to blame.
         let mut is_outdated = lock(&self.error).is_some();
         let mut verdict = self.verify_now(token);
         if matches!(verdict, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
@@ -244,8 +241,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     #[test]

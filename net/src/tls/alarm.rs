@@ -1,4 +1,4 @@
-//! Says in time that certificates and revocation lists will end: as a metric always, as a log line once per day.
+//! Warns before certificates and revocation lists expire: always as a metric, once a day in the log.
 
 use std::collections::HashMap;
 
@@ -29,7 +29,7 @@ enum Urgency {
     Over,
 }
 
-/// Remembers what was said about which end.
+/// Remembers when each expiry was logged, and how urgently.
 #[derive(Default)]
 pub(super) struct ExpiryAlarm {
     logged: HashMap<Expiry, (i64, Urgency)>,
@@ -50,7 +50,7 @@ impl ExpiryAlarm {
         }
     }
 
-    /// The ends that are to be spoken of: each once per day, and at once when it comes nearer.
+    /// The expiries to log now: each once a day, and at once when it becomes more urgent.
     fn due<'e>(&mut self, ends: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Urgency)> {
         self.logged.retain(|end, _| ends.contains(end));
         let mut due = Vec::new();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn every_end_is_spoken_of_once_per_day_and_when_it_comes_nearer() {
+    fn every_expiry_is_logged_once_per_day_and_when_it_comes_nearer() {
         let (far, near) = (end(31), end(8));
         let ends = [far.clone(), near.clone()];
         let mut alarm = ExpiryAlarm::default();
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revocation_list_is_spoken_of_only_when_it_is_late() {
+    fn a_revocation_list_is_logged_only_when_it_is_late() {
         let daily = [Expiry { what: What::Crl, ..end(1) }];
         let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| alarm.due(&daily, NOW + seconds).first().map(|(_, near)| *near);

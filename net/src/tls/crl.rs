@@ -1,7 +1,7 @@
 //! Revocation lists from PEM files, checked as far as possible before they decide about anybody.
 //!
 //! webpki checks a list's signature only when a certificate of its issuer is verified: a damaged list would pass here
-//! and then lock out everybody. So a list whose issuer is one of the door's CAs must bear that CA's signature now.
+//! and then lock out everybody. So a list whose issuer is one of the listener's CAs must bear that CA's signature now.
 //!
 //! A list belongs to the key that signed it: a CA may be renewed with another key under its old name. Of all lists of
 //! one key and scope only the newest counts.
@@ -65,7 +65,7 @@ enum Signer {
 }
 
 impl Crls {
-    /// Whom any of the lists names.
+    /// The certificates that any of the lists revokes.
     pub(super) fn named(&self) -> RevokedSerials {
         let mut named = HashSet::new();
         for der in self.choices.iter().flatten() {
@@ -182,13 +182,13 @@ fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
 }
 
 impl Crl {
-    /// Lists that differ in this are asked apart.
+    /// Lists that differ in this need separate verifiers.
     const fn group(&self) -> (&Signer, bool, bool) {
         (&self.signer, self.scope.is_some(), self.is_early)
     }
 }
 
-/// The different voices of this issuer's lists.
+/// The different groups of this issuer's lists.
 fn groups<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> {
     let mut groups = Vec::new();
     for group in lists.iter().filter(|list| list.issuer == issuer).map(Crl::group) {

@@ -1,14 +1,14 @@
 //! TLS configurations from files, and their renewal while connections stand.
 //!
 //! ```text
-//! files -> settings -> one generation (identity, CAs, revocation lists, known clients) -> doors, outgoing connections
+//! files -> settings -> one generation (identity, CAs, revocation lists, known clients) -> listeners, outgoing connections
 //!   ^------ watch: polled, SIGHUP, /reload ------'   all of it or nothing       \-> live connections verified again
 //! ```
 //!
 //! The aws-lc-rs provider is passed explicitly, so no process-wide default is needed. TLS 1.2 stays on beside 1.3 because
 //! Teku pins `TLSv1.2` and Nimbus offers nothing newer.
 //!
-//! Deliberately absent: **session resumption**, on both sides. rustls copies the client chain of the first handshake
+//! **Session resumption is off** on both sides. rustls copies the client chain of the first handshake
 //! into a resumed session without verifying it again, so a resumed session would outlive a certificate check.
 
 mod alarm;
@@ -45,7 +45,7 @@ pub use rustls::{ClientConfig, ServerConfig};
 pub use settings::{ClientAuth, ClientTls, ClientTrust, DoorTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl};
 pub use watch::{TLS_POLL_INTERVAL, TlsHandle, TlsReload, TlsWatcher};
 
-/// ALPN for doors that speak to validator clients and operators: HTTP/2 or HTTP/1.1.
+/// ALPN for listeners that speak to validator clients and operators: HTTP/2 or HTTP/1.1.
 pub const ALPN_API: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 /// ALPN between nodes: HTTP/2 only.

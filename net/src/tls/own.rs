@@ -12,7 +12,7 @@ use crate::peer::PeerCertificate;
 /// What other sides judge our certificate by.
 #[derive(Debug, Clone)]
 pub struct OwnCertificate {
-    /// The common name, else the fingerprint: what a door calls it.
+    /// The common name, else the fingerprint: what a listener calls it.
     pub name: String,
     /// Its DNS names and addresses.
     pub hosts: Vec<String>,

@@ -1,8 +1,8 @@
 //! A server identity out of a PKCS#12 file, as Web3Signer's users have it (`--tls-keystore-file`).
 //!
-//! The password lies in a file of its own, on the first line. Deliberately absent: writing such files, client CAs in
-//! them (Java's trust stores), several keys in one file. The reader keeps a copy of the key in memory that is freed but
-//! not wiped; rustls keeps the key as long as the door is open anyway.
+//! The password lies in a file of its own, on the first line. The file must hold exactly one key.
+//! The library leaves a copy of the key in memory that is freed but
+//! not wiped; rustls keeps the key as long as the listener is open anyway.
 
 use std::path::Path;
 

@@ -126,8 +126,6 @@ fn iana_name(suite: CipherSuite) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
 
     const NEW: &str = "TLS_AES_256_GCM_SHA384";

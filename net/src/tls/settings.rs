@@ -1,4 +1,4 @@
-//! What a door or an outgoing connection is told about TLS: files and choices, nothing read yet.
+//! What a listener or an outgoing connection is told about TLS: files and choices, nothing read yet.
 
 use std::path::PathBuf;
 
@@ -15,10 +15,10 @@ pub struct ServerTls {
     pub client_ca: PathBuf,
 }
 
-/// Whether a door insists on a client certificate.
+/// Whether a listener insists on a client certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// Without a valid one the handshake fails. Every door but one kind.
+    /// Without a valid one the handshake fails. Every listener but one kind.
     Required,
     /// A client may show none and is then nobody until it proves itself otherwise (a token); one that is shown must be
     /// valid. For a listener of the key manager's own only.
@@ -40,7 +40,7 @@ pub struct ClientTls {
 /// `DoorTls { crls, ..files.into() }`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DoorTls {
-    /// The certificate that the door shows.
+    /// The certificate that the listener shows.
     pub identity: ServerIdentity,
     /// Which client certificates are good.
     pub trust: ClientTrust,
@@ -61,7 +61,7 @@ pub struct DoorTls {
     pub suites: CipherSuites,
 }
 
-/// Where a door's own certificate and key come from.
+/// Where a listener's own certificate and key come from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerIdentity {
     /// Two PEM files: the chain, leaf first, and the key (PKCS#8, PKCS#1 or SEC1), not encrypted.
@@ -80,7 +80,7 @@ pub enum ServerIdentity {
     },
 }
 
-/// Which client certificates a door accepts.
+/// Which client certificates a listener accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientTrust {
     /// Those issued by a CA in this PEM bundle. Only these: no system store.
