@@ -14,7 +14,6 @@
 //! What a request means and who may make it is decided in `rules` and `api`.
 
 mod body;
-mod causes;
 pub mod channel;
 pub mod client;
 mod dial;

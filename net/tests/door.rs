@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientTls, DoorConfig, DoorLimits, HttpsClient, Peer};
+use consigner_net::{ClientTls, DoorConfig, DoorLimits, HttpsClient};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use support::pki::{Identity, LONG, Pki};

@@ -211,7 +211,7 @@ fn bad_files_are_named_with_the_reason() {
     let with = |change: &dyn Fn(&mut ServerTls)| {
         let mut files = good.clone();
         change(&mut files);
-        consigner_net::with_causes(&ReloadableTls::load(files, ALPN_API).expect_err("should be refused"))
+        consigner_base::error::one_line(&ReloadableTls::load(files, ALPN_API).expect_err("should be refused"))
     };
     for (error, words) in [
         (with(&|f| f.cert = missing.clone()), "cannot read "),

@@ -114,7 +114,8 @@ impl AddressRules {
     /// Returns once the address is not allowed.
     pub(super) async fn denied(&self, addr: IpAddr) {
         // This holds the sender, so the channel cannot close.
-        let _denied = self.policy.subscribe().wait_for(|policy| !(self.own.allows(addr) && policy.allows(addr))).await;
+        let mut changes = self.policy.subscribe();
+        let _denied = changes.wait_for(|policy| !(self.own.allows(addr) && policy.allows(addr))).await;
     }
 }
 

@@ -18,6 +18,7 @@ use super::{certificates, pkcs12};
 /// The TLS configuration of a listener, taken anew for every accepted connection.
 pub type ReloadableTls = Reloadable<DoorTls>;
 
+/// What a listener needs of one generation.
 pub struct ServerSide {
     config: Arc<ServerConfig>,
     pub(crate) clients: Arc<ClientVerifier>,

@@ -36,6 +36,7 @@ tokio::task_local! {
 /// The TLS identity of outgoing connections, and the servers that they trust.
 pub type ReloadableClientTls = Reloadable<OutgoingTls>;
 
+/// What outgoing connections need of one generation.
 pub struct ClientSide {
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
     key: Arc<CertifiedKey>,

@@ -105,7 +105,7 @@ impl TlsWatcher {
         let outcome = if reload.result.is_ok() { "reloaded" } else { "failed" };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
         let previous = std::mem::replace(error, reload.result.clone().err());
-        if let Some(reason) = error {
+        if let Some(reason) = error.as_ref() {
             tls.files.failed();
             if is_retry && previous.as_ref() == Some(reason) {
                 return reload;
