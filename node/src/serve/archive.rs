@@ -1,7 +1,4 @@
-//! The exporter of this node, if it has an archive in a database.
-//!
-//! In: the configuration. Out: what the HTTP surface asks, and a task until the stop. Its end is no reason to end the
-//! node: signing does not need it.
+//! Starts the exporter of a node that has an archive in a database. Signing does not need it, so its end is not fatal.
 
 use crate::config::Config;
 use consigner_api::ArchiveAccess;

@@ -1,19 +1,19 @@
-//! The parts that exist before the cluster does, and what the cluster and the API are told about them.
+//! Builds the [`Parts`] of a node, and from them the options of the cluster and the API.
 
 use super::audit::NodeAudit;
 use super::describe::describer;
+use super::error::{OnFatal, ServeError};
+use super::parts::Parts;
 use super::perimeter::Perimeter;
 use super::preflight::Secrets;
 use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
 use super::token::TokenFile;
-use super::{OnFatal, ServeError, join_token, key_feed, network};
+use super::{join_token, key_feed, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
 use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions};
-use consigner_net::oauth::TokenVerifier;
-use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::restore::floor_of_running_epoch;
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention};
 use consigner_rules::Network;
@@ -21,28 +21,6 @@ use consigner_rules::command::ClusterIdentity;
 use consigner_storage::AuditError;
 use std::num::NonZeroU32;
 use std::sync::Arc;
-
-/// Keys in memory, and their way there.
-pub(super) struct Parts {
-    pub keyring: Arc<Keyring>,
-    pub custody: Arc<Custody>,
-    /// Shared by sources and key manager API, so that together they stay within its bounds.
-    pub decrypt: Arc<DecryptPool>,
-    /// Where sources and API tell what they do.
-    pub audit: Auditor,
-    /// Its lines on disk; `None`: the configuration wants none.
-    pub node_audit: Option<Arc<NodeAudit>>,
-    /// What each listener shows and trusts, by section.
-    pub door_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
-    /// The identity towards the other nodes.
-    pub peer_tls: Arc<ReloadableClientTls>,
-    /// From where the doors are reached.
-    pub perimeter: Arc<Perimeter>,
-    /// Of the key manager API.
-    pub token: Option<TokenFile>,
-    /// What verifies access tokens.
-    pub oauth: Option<Arc<TokenVerifier>>,
-}
 
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self, ServeError> {
@@ -92,7 +70,9 @@ pub(super) fn cluster_options(
     on_fatal: OnFatal,
 ) -> ClusterOptions {
     let clock = network::clock(&config.network, chain);
-    let (fed, settling, perimeter) = (parts.custody.clone(), parts.custody.clone(), parts.perimeter.clone());
+    let fed = parts.custody.clone();
+    let settling = parts.custody.clone();
+    let perimeter = parts.perimeter.clone();
     ClusterOptions {
         node_id: config.node.id,
         cluster_id: config.cluster_id,
@@ -175,7 +155,7 @@ pub(super) fn app(
     }
 }
 
-/// Whether administrators have a CA of their own somewhere. A door without it then has no administrators.
+/// Whether administrators have a CA of their own somewhere. A listener without it then has no administrators.
 fn admin_ca_required(config: &Config) -> bool {
     config.client_listeners().iter().any(|listener| listener.section != "token-door" && listener.tls.admin_ca.is_some())
 }

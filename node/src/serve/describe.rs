@@ -1,7 +1,4 @@
-//! What this process tells in `cluster status` beside its part in the cluster.
-//!
-//! In: custody, readiness, the identity towards other nodes. Out: a [`Description`], made anew for every question.
-//! Deliberately absent: the disk, which the cluster's own guard measures.
+//! What `cluster status` shows of this process beside its part in the cluster: keys, readiness, certificates.
 
 use super::readiness::Readiness;
 use consigner_api::describe_custody;

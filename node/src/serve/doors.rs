@@ -1,20 +1,15 @@
-//! The doors of a node: API, key manager, administrators, tokens, peers, metrics.
-//!
-//! In: configuration and the services behind the doors. Out: open doors that serve until they are stopped.
+//! The listeners of a node: API, key manager, administrators, tokens, peers, metrics.
 
-use super::audit::{self, NodeAudit};
+use super::error::{OnFatal, ServeError};
 use super::farewell::{Farewell, IsReady};
-use super::perimeter::Perimeter;
+use super::parts::Parts;
 use super::readiness::Readiness;
-use super::telemetry;
 use super::token::TokenFile;
-use super::{OnFatal, ServeError, assembly, refusals};
+use super::{assembly, logging, refusals, telemetry};
 use crate::config::{Config, Listener};
-use consigner_api::audit::Auditor;
 use consigner_api::{AdminDoor, AdminProof, App, KeyManagerDoor, KeyManagerProof, TokenDoor};
-use consigner_net::door::{AddressRules, Balancers, Door, DoorConfig, DoorCounters, DoorLimits};
-use consigner_net::tls::{ClientAuth, TlsHandle};
-use consigner_net::{DoorError, ReloadableTls, prometheus};
+use consigner_net::tls::ClientAuth;
+use consigner_net::{Door, DoorConfig, DoorCounters, DoorLimits, HttpService, ReloadableTls, prometheus};
 use consigner_raft::PeerService;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,35 +22,31 @@ const OPERATOR_CONNECTIONS_MAX: usize = 64;
 /// Prometheus, and somebody who looks.
 const METRICS_CONNECTIONS_MAX: usize = 64;
 
-/// All doors of a node.
+/// All listeners of a node.
 pub(super) struct Doors {
-    /// Those through which clients and operators ask; they close first.
+    /// Those of clients and operators; they close first.
     pub asked: Vec<Serving>,
     pub peer: Serving,
     pub metrics: Option<Serving>,
-    /// The certificates of the doors, to be reloaded.
-    pub tls: Vec<(String, TlsHandle)>,
 }
 
-/// A door that serves.
+/// A listener that serves.
 pub(super) struct Serving {
     stop: CancellationToken,
     task: JoinHandle<usize>,
 }
 
 impl Serving {
-    /// Spawns a door. One that ends before it is told to leaves a node that looks alive and answers nobody: fatal.
-    fn spawn<F>(name: &'static str, on_fatal: &OnFatal, serve: impl FnOnce(CancellationToken) -> F) -> Self
-    where
-        F: Future<Output = usize> + Send + 'static,
-    {
+    /// A listener that ends before it is told to is fatal: the node would look alive and answer nobody.
+    fn spawn(name: &'static str, socket: Door, service: impl HttpService, on_fatal: &OnFatal) -> Self {
         let stop = CancellationToken::new();
-        let serving = serve(stop.clone());
-        let (on_fatal, stopped) = (OnFatal::clone(on_fatal), stop.clone());
+        let serving = socket.serve(service, stop.clone());
+        let on_fatal = on_fatal.clone();
+        let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let ended = tokio::spawn(serving).await;
             if !stopped.is_cancelled() {
-                on_fatal(&format!("the {name} door ended: {ended:?}"));
+                on_fatal(&format!("the {name} listener ended: {ended:?}"));
             }
             ended.unwrap_or_default()
         });
@@ -68,127 +59,105 @@ impl Serving {
         match self.task.await {
             Ok(0) => {}
             Ok(cut) => tracing::warn!(cut, "connections were cut"),
-            Err(error) => tracing::error!(%error, "a door ended badly"),
+            Err(error) => tracing::error!(%error, "a listener failed"),
         }
     }
 }
 
-/// What the doors need beside the configuration.
-pub(super) struct Behind<'a> {
-    pub(super) app: &'a Arc<App>,
-    pub(super) peers: PeerService,
-    pub(super) tls: &'a [(&'static str, Arc<ReloadableTls>)],
-    pub(super) perimeter: &'a Perimeter,
-    pub(super) token: Option<&'a TokenFile>,
-    pub(super) readiness: &'a Readiness,
-    pub(super) audit: Option<&'a Arc<NodeAudit>>,
-    pub(super) on_fatal: &'a OnFatal,
-}
+/// Binds all listeners before the first one serves, so that a taken port stops the start.
+pub(super) async fn open_doors(
+    config: &Config,
+    parts: &Parts,
+    app: &Arc<App>,
+    peers: PeerService,
+    readiness: &Readiness,
+    on_fatal: &OnFatal,
+) -> Result<Doors, ServeError> {
+    let mut binder = Binder { parts, counters: Vec::new() };
+    let api_limits = DoorLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) };
+    let api = binder.bind(&config.api.listener, api_limits).await?;
+    let peer = binder.bind(&config.peer.listener, DoorLimits::peer()).await?;
+    let keymanager = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
+    let keymanager = binder.bind_optional(keymanager, OPERATOR_CONNECTIONS_MAX).await?;
+    let admin = binder.bind_optional(config.admin.as_ref(), OPERATOR_CONNECTIONS_MAX).await?;
+    let token_door = binder.bind_optional(config.token_door.as_ref(), config.api.connections_max).await?;
 
-/// Binds all doors before the first one serves, so that a taken port stops the start.
-pub(super) async fn open_doors(config: &Config, behind: Behind<'_>) -> Result<Doors, ServeError> {
-    let Behind { app, peers, tls, perimeter, token, audit, readiness, on_fatal } = behind;
-    let mut opening = Opening { audit: &app.audit, tls, counters: Vec::new() };
-    let api = opening.api(config, perimeter).await?;
-    let peer = opening.peer(config, perimeter).await?;
-    let own = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
-    let keymanager = opening.own("keymanager", own, &perimeter.keymanager.rules, OPERATOR_CONNECTIONS_MAX).await?;
-    let admin = opening.own("admin", config.admin.as_ref(), &perimeter.admin.rules, OPERATOR_CONNECTIONS_MAX).await?;
-    let (own, connections) = (config.token_door.as_ref(), config.api.connections_max);
-    let token_door = opening.own("token-door", own, &perimeter.token_door.rules, connections).await?;
-    let Opening { counters, .. } = opening;
-
-    let custody = app.custody.clone();
+    let custody = parts.custody.clone();
     let ready = readiness.for_api(move || custody.not_ready());
-    let metrics = serve_metrics(config, app, counters, perimeter, audit, ready.clone(), on_fatal).await?;
-    let (cluster, node_ready) = (app.cluster.clone(), ready.clone());
+    let mut metrics = None;
+    if let Some(settings) = &config.metrics {
+        let socket = binder.socket("metrics", settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
+        let scrape = telemetry::before_scrape(app.clone(), ready.clone(), parts.node_audit.clone(), binder.counters);
+        let service = prometheus::service(settings.host_allowlist.clone(), logging::dropped, scrape);
+        metrics = Some(Serving::spawn("metrics", socket, service, on_fatal));
+    }
+    let cluster = app.cluster.clone();
+    let node_ready = ready.clone();
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
     let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
     let routes = Farewell::new(routes, readiness.clone(), is_ready.clone());
-    let mut asked = vec![Serving::spawn("api", on_fatal, |stop| api.serve(routes, stop))];
-    if let Some((door, own)) = keymanager {
-        let routes = consigner_api::keymanager_router(app.clone(), keymanager_door(config, own, token));
-        asked.push(Serving::spawn("keymanager", on_fatal, |stop| door.serve(routes, stop)));
+    let mut asked = vec![Serving::spawn("api", api, routes, on_fatal)];
+    if let Some((socket, own)) = keymanager {
+        let routes = consigner_api::keymanager_router(app.clone(), keymanager_door(config, own, parts.token.as_ref()));
+        asked.push(Serving::spawn(own.section, socket, routes, on_fatal));
     }
-    if let Some((door, own)) = admin {
+    if let Some((socket, own)) = admin {
         let proof = if is_optional(own) { AdminProof::Optional } else { AdminProof::Certificate };
         let routes = consigner_api::admin_router(app.clone(), AdminDoor { hosts: own.host_allowlist.clone(), proof });
-        asked.push(Serving::spawn("admin", on_fatal, |stop| door.serve(routes, stop)));
+        asked.push(Serving::spawn(own.section, socket, routes, on_fatal));
     }
-    if let Some((door, own)) = token_door {
+    if let Some((socket, own)) = token_door {
         let hosts = own.host_allowlist.clone();
         let routes = consigner_api::token_router(app.clone(), TokenDoor { hosts }, ready);
         let routes = Farewell::new(routes, readiness.clone(), is_ready);
-        asked.push(Serving::spawn("token-door", on_fatal, |stop| door.serve(routes, stop)));
+        asked.push(Serving::spawn(own.section, socket, routes, on_fatal));
     }
     let peers = peers.with_entrance(peer.entrance());
-    let peer = Serving::spawn("peer", on_fatal, |stop| {
-        // Also where nobody reads metrics: what is recorded is kept until then.
-        tokio::spawn(stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
-        peer.serve(peers, stop)
-    });
-    let tls = tls.iter().map(|(door, tls)| ((*door).to_owned(), tls.clone().into())).collect();
-    Ok(Doors { asked, peer, metrics, tls })
+    let peer = Serving::spawn("peer", peer, peers, on_fatal);
+    // Also where nobody reads metrics: they are recorded all the same.
+    tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
+    Ok(Doors { asked, peer, metrics })
 }
 
-/// What every door is opened with, and what is collected meanwhile.
-struct Opening<'a> {
-    audit: &'a Auditor,
-    tls: &'a [(&'static str, Arc<ReloadableTls>)],
+fn limited_to(connections_max: usize) -> DoorLimits {
+    DoorLimits { connections_max, ..DoorLimits::default() }
+}
+
+/// Binds listeners, and collects their counters for the metrics.
+struct Binder<'a> {
+    parts: &'a Parts,
     counters: Vec<(&'static str, Arc<DoorCounters>)>,
 }
 
-impl Opening<'_> {
-    async fn api(&mut self, config: &Config, perimeter: &Perimeter) -> Result<Door, ServeError> {
-        let limits = DoorLimits {
-            connections_max: config.api.connections_max,
-            idle_timeout: config.api.idle_timeout,
-            ..DoorLimits::default()
-        };
-        let addr = config.api.listener.listen;
-        let rules = perimeter.api.rules.clone();
-        Ok(self
-            .bind("api", addr, Some(self.tls_of("api")?), limits, rules, config.api.listener.balancers.clone())
-            .await?)
-    }
-
-    async fn peer(&mut self, config: &Config, perimeter: &Perimeter) -> Result<Door, ServeError> {
-        let (addr, rules) = (config.peer.listener.listen, perimeter.peer.clone());
-        Ok(self.bind("peer", addr, Some(self.tls_of("peer")?), DoorLimits::peer(), rules, None).await?)
-    }
-
-    async fn own<'c>(
+impl Binder<'_> {
+    async fn bind_optional<'c>(
         &mut self,
-        name: &'static str,
-        own: Option<&'c Listener>,
-        rules: &Arc<AddressRules>,
+        listener: Option<&'c Listener>,
         connections_max: usize,
     ) -> Result<Option<(Door, &'c Listener)>, ServeError> {
-        let Some(own) = own else { return Ok(None) };
-        let limits = DoorLimits { connections_max, ..DoorLimits::default() };
-        let door =
-            self.bind(name, own.listen, Some(self.tls_of(name)?), limits, rules.clone(), own.balancers.clone()).await?;
-        Ok(Some((door, own)))
+        let Some(listener) = listener else { return Ok(None) };
+        Ok(Some((self.bind(listener, limited_to(connections_max)).await?, listener)))
     }
 
-    fn tls_of(&self, door: &'static str) -> Result<Arc<ReloadableTls>, ServeError> {
-        let found = self.tls.iter().find(|(section, _)| *section == door);
-        found.map(|(_, tls)| tls.clone()).ok_or(ServeError::NoTls(door))
+    async fn bind(&mut self, listener: &Listener, limits: DoorLimits) -> Result<Door, ServeError> {
+        let name = listener.section;
+        let loaded = self.parts.door_tls.iter().find(|(section, _)| *section == name);
+        let (_, tls) = loaded.ok_or(ServeError::NotPrepared(name))?;
+        let socket = self.socket(name, listener.listen, Some(tls.clone()), limits).await?;
+        Ok(socket.with_balancers(listener.balancers.clone()))
     }
 
-    async fn bind(
+    async fn socket(
         &mut self,
         name: &'static str,
         addr: SocketAddr,
         tls: Option<Arc<ReloadableTls>>,
         limits: DoorLimits,
-        rules: Arc<AddressRules>,
-        balancers: Option<Balancers>,
-    ) -> Result<Door, DoorError> {
-        let door = Door::bind(DoorConfig { name: name.to_owned(), addr, tls, limits }).await?;
-        let door = door.with_addresses(rules).on_refusal(refusals::to_audit(self.audit.clone(), name));
-        self.counters.push((name, door.counters()));
-        Ok(door.with_balancers(balancers))
+    ) -> Result<Door, ServeError> {
+        let rules = self.parts.perimeter.of(name).ok_or(ServeError::NotPrepared(name))?;
+        let socket = Door::bind(DoorConfig { name: name.to_owned(), addr, tls, limits }).await?;
+        self.counters.push((name, socket.counters()));
+        Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name)))
     }
 }
 
@@ -206,38 +175,4 @@ fn keymanager_door(config: &Config, own: &Listener, token: Option<&TokenFile>) -
         (false, token) => KeyManagerProof::AdminCertificate { token },
     };
     KeyManagerDoor { hosts: own.host_allowlist.clone(), proof, rate }
-}
-
-async fn serve_metrics(
-    config: &Config,
-    app: &Arc<App>,
-    doors: Vec<(&'static str, Arc<DoorCounters>)>,
-    perimeter: &Perimeter,
-    audit: Option<&Arc<NodeAudit>>,
-    ready: consigner_api::NodeReadiness,
-    on_fatal: &OnFatal,
-) -> Result<Option<Serving>, ServeError> {
-    let Some(metrics) = &config.metrics else { return Ok(None) };
-    let mut opening = Opening { audit: &app.audit, tls: &[], counters: doors };
-    let limits = DoorLimits { connections_max: METRICS_CONNECTIONS_MAX, ..DoorLimits::default() };
-    let rules = perimeter.metrics.rules.clone();
-    let door = opening.bind("metrics", metrics.listen, None, limits, rules, None).await?;
-    prometheus::recorder();
-    consigner_api::describe_metrics();
-    telemetry::describe();
-    telemetry::record_cluster(config.cluster_id);
-    audit::describe();
-    let (app, doors, audit) = (app.clone(), opening.counters, audit.cloned());
-    let idle = consigner_api::IdleGauges::default();
-    let before = move || {
-        consigner_api::record_gauges(&app);
-        consigner_api::record_ready(&app, &ready);
-        telemetry::record_keyring(&app.keyring);
-        telemetry::record_custody(&app.custody.status());
-        audit.iter().for_each(|audit| audit.record());
-        doors.iter().for_each(|(door, counters)| counters.record(door));
-        idle.record(&app)
-    };
-    let service = prometheus::service(metrics.host_allowlist.clone(), super::logging::dropped, before);
-    Ok(Some(Serving::spawn("metrics", on_fatal, |stop| door.serve(service, stop))))
 }

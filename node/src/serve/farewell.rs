@@ -1,10 +1,8 @@
-//! While the node stops, each answer on HTTP/1.1 is the last on its connection, so that clients that keep connections
-//! come back through their balancer, to another node, before the door closes. So is each 503 of a node that is not
-//! ready: its balancer knows better nodes.
+//! Adds `Connection: close` to HTTP/1.1 answers while the node stops, and to each 503 of a node that is not ready.
 //!
-//! In: answers. Out: the same, with `Connection: close`. Without it a client could send its next request on a
-//! connection that is being closed at that moment. Deliberately absent: HTTP/2, which says goodbye by itself (GOAWAY),
-//! and 503 of a node that is ready: it is busy, and handshakes would make it busier.
+//! Clients that keep connections then come back through their balancer, to another node, and do not send a request on a
+//! connection that is just being closed. HTTP/2 has GOAWAY for this. A 503 of a ready node keeps its connection: the node is
+//! busy, and handshakes would make it busier.
 
 use super::readiness::Readiness;
 use http::header::CONNECTION;
@@ -15,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tower::Service;
 
-/// A door's service, with the farewell around it.
+/// A listener's service, wrapped to close connections.
 #[derive(Clone)]
 pub(super) struct Farewell<S> {
     inner: S,
@@ -46,13 +44,14 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        let keeps = request.version() <= Version::HTTP_11;
-        let (readiness, is_ready) = (self.readiness.clone(), self.is_ready.clone());
+        let is_http1 = request.version() <= Version::HTTP_11;
+        let readiness = self.readiness.clone();
+        let is_ready = self.is_ready.clone();
         let answering = self.inner.call(request);
         Box::pin(async move {
             let mut response = answering.await?;
-            let is_of_no_use = || response.status() == StatusCode::SERVICE_UNAVAILABLE && !is_ready();
-            if keeps && (readiness.is_stopping() || is_of_no_use()) {
+            let cannot_serve = || response.status() == StatusCode::SERVICE_UNAVAILABLE && !is_ready();
+            if is_http1 && (readiness.is_stopping() || cannot_serve()) {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response)
@@ -62,7 +61,6 @@ where
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use std::convert::Infallible;
     use tower::{ServiceExt as _, service_fn};

@@ -34,8 +34,6 @@ pub(super) fn read(file: &Path, reader: &Reader) -> Result<[u8; 32], String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use crate::files;
 

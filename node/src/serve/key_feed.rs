@@ -1,7 +1,4 @@
-//! From the replicated state to custody: every change of the keys and data keys that the cluster holds.
-//!
-//! In: [`KeyFeed`]s, called synchronously by `apply`, in log order. Out: the same, as custody takes it. Deliberately
-//! absent: waiting and opening; custody does both elsewhere.
+//! Passes every change of the replicated keys and data keys on to the keyring. Called by `apply`, in log order; never waits.
 
 use consigner_keys::Custody;
 use consigner_raft::KeyFeed;

@@ -1,24 +1,25 @@
 //! One node: builds each part once, wires them, serves, drains.
 //!
 //! ```text
-//! sealers -> custody <- key feed <- raft/cluster <- peer door
+//! sealers -> custody <- key feed <- raft/cluster <- peer listener
 //!               \--> keyring <- api router ---/  \---> importer, sources
 //!                                   |
-//!             readiness -> API door, key manager door        metrics door
+//!             readiness -> API and key manager listeners        metrics listener
 //! ```
-//! In: what [`preflight`] loaded. Out: a running [`Node`]. Deliberately absent: every decision; this file only connects.
 
 mod archive;
 mod assembly;
 pub mod audit;
 mod describe;
 mod doors;
+mod error;
 mod farewell;
 pub mod import;
 mod join_token;
 pub mod key_feed;
 pub mod logging;
 pub mod network;
+mod parts;
 mod perimeter;
 mod pid_file;
 pub mod preflight;
@@ -32,16 +33,15 @@ mod telemetry;
 pub mod token;
 
 use crate::config::Config;
-use assembly::{Parts, app, cluster_options, key_floor};
+use assembly::{app, cluster_options, key_floor};
 use audit::NodeAudit;
 use consigner_api::App;
 use consigner_keys::Keyring;
-use consigner_net::DoorError;
-use consigner_raft::{Cluster, PeerService};
+use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
-use consigner_storage::AuditError;
-use doors::{Behind, Doors, Serving, open_doors};
+use doors::{Doors, Serving, open_doors};
 use import::Importer;
+use parts::Parts;
 use pid_file::PidFile;
 use preflight::Prepared;
 use readiness::Readiness;
@@ -51,6 +51,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
+pub use error::{OnFatal, ServeError};
 pub use stop::until_stopped;
 
 /// Everything after the requests in flight: a last hand-over, Raft, storage.
@@ -66,41 +67,12 @@ const STEP_ASIDE: Duration = Duration::from_secs(1);
 /// How long the stop waits for the cluster to note where the audit ends.
 const LAST_ANCHOR: Duration = Duration::from_secs(1);
 
-/// Called with the reason when the node must not go on; must not return to normal operation.
-pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
-
-/// Why a node cannot run.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// No signing threads.
-    #[error("signing threads cannot be started")]
-    Keyring(#[source] std::io::Error),
-    /// Cannot happen after the preflight; a listener must never open without its TLS.
-    #[error("the TLS files of the {0} door were not loaded")]
-    NoTls(&'static str),
-    /// The data must not be used, or Raft does not start.
-    #[error("the node's data: {0}")]
-    Open(consigner_base::error::Error),
-    /// The audit cannot be written.
-    #[error("the audit of this node")]
-    Audit(#[from] AuditError),
-    /// A port is taken.
-    #[error(transparent)]
-    Door(#[from] DoorError),
-    /// The pid file.
-    #[error("node.pid-file: {} cannot be written", .0.display())]
-    PidFile(std::path::PathBuf, #[source] std::io::Error),
-    /// Signals cannot be caught.
-    #[error("signals cannot be caught")]
-    Signals(#[source] std::io::Error),
-}
-
 /// A running node.
 pub struct Node {
     cluster: Cluster,
     keyring: Arc<Keyring>,
     readiness: Readiness,
-    /// The doors through which clients and operators ask.
+    /// The listeners through which clients and operators ask.
     asked: Vec<Serving>,
     peer: Serving,
     metrics: Option<Serving>,
@@ -113,7 +85,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node; returns when all doors are open. It becomes ready later, with its cluster.
+    /// Starts a node; returns when all listeners are open. It becomes ready later, with its cluster.
     ///
     /// # Errors
     /// See [`ServeError`]; nothing is left open.
@@ -135,8 +107,8 @@ impl Node {
         let sources = Sources::new(&config, cluster.clone(), &parts, key_floor.clone());
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
         let app = Arc::new(app(&config, &parts, &reload, key_floor, cluster.clone(), chain, identity));
-        let opened = open(&config, &parts, &app, peers, &readiness, &on_fatal).await;
-        let (doors, pid_file) = match opened {
+        let opened = open_doors(&config, &parts, &app, peers, &readiness, &on_fatal).await;
+        let (doors, pid_file) = match opened.and_then(|doors| Ok((doors, write_pid_file(&config)?))) {
             Ok(opened) => opened,
             Err(error) => {
                 background.cancel();
@@ -149,7 +121,9 @@ impl Node {
         spawn_needed("tries the sealers", parts.custody.clone().watch(), &background, &on_fatal);
         start_import(&config, &parts, &app, &readiness, &background);
         spawn_needed("reads key sources", sources.run(), &background, &on_fatal);
-        let Doors { asked, peer, metrics, mut tls } = doors;
+        let Doors { asked, peer, metrics } = doors;
+        let mut tls: Vec<_> =
+            parts.door_tls.iter().map(|(name, tls)| ((*name).to_owned(), tls.clone().into())).collect();
         tls.push(("peer-outgoing".to_owned(), parts.peer_tls.clone().into()));
         spawn_needed("watches TLS files", reload.watch(tls).run(background.clone()), &background, &on_fatal);
         if let Some(oauth) = parts.oauth.clone() {
@@ -189,19 +163,19 @@ impl Node {
         &self.cluster
     }
 
-    /// Reads the TLS files of all doors and of the connections to other nodes, and the key manager's token again, changed
-    /// or not. What cannot be used stays as it was; the log says so.
+    /// Reads the TLS files and the key manager's token again, changed or not.
+    /// What cannot be used stays as it was; the log says so.
     pub async fn reload_files(&self) {
         self.reload.files().await;
     }
 
     /// Stops in order: not ready, leadership moves, balancers notice, no new requests, requests in flight finish, peers are
-    /// told, storage is closed, the other doors close.
+    /// told, storage is closed, the other listeners close.
     pub async fn stop(self) {
         let begun = Instant::now();
         self.readiness.set_stopping();
         self.background.cancel();
-        // While every door is open: requests that come meanwhile wait for the successor here, and are signed here.
+        // While every listener is open: requests that come meanwhile wait for the successor here, and are signed here.
         self.cluster.step_aside(STEP_ASIDE).await;
         // Still serving: whoever asks `/ready` sends clients elsewhere from now on.
         tokio::time::sleep(self.drain_delay).await;
@@ -227,21 +201,6 @@ impl Node {
     }
 }
 
-/// Everything that needs the cluster, up to the pid file.
-async fn open(
-    config: &Config,
-    parts: &Parts,
-    app: &Arc<App>,
-    peers: PeerService,
-    readiness: &Readiness,
-    on_fatal: &OnFatal,
-) -> Result<(Doors, Option<PidFile>), ServeError> {
-    let (perimeter, token, audit) = (&*parts.perimeter, parts.token.as_ref(), parts.node_audit.as_ref());
-    let tls = &parts.door_tls;
-    let doors = open_doors(config, Behind { app, peers, tls, perimeter, token, audit, readiness, on_fatal }).await?;
-    Ok((doors, write_pid_file(config)?))
-}
-
 fn write_pid_file(config: &Config) -> Result<Option<PidFile>, ServeError> {
     let write = |file: &std::path::Path| PidFile::write(file).map_err(|why| ServeError::PidFile(file.to_owned(), why));
     config.node.pid_file.as_deref().map(write).transpose()
@@ -254,7 +213,8 @@ fn spawn_needed(
     background: &CancellationToken,
     on_fatal: &OnFatal,
 ) {
-    let (on_fatal, stopped) = (OnFatal::clone(on_fatal), background.clone());
+    let on_fatal = on_fatal.clone();
+    let stopped = background.clone();
     let run = tokio::spawn(background.clone().run_until_cancelled_owned(run));
     tokio::spawn(async move {
         let ended = run.await;

@@ -46,9 +46,6 @@ pub enum ChainError {
 }
 
 /// Reads a network by name or file; with its genesis validators root.
-///
-/// # Errors
-/// See [`ChainError`].
 pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
     let network = read(&config.name_or_file)?;
     let root = config.genesis_validators_root.or(network.genesis_validators_root());
@@ -161,9 +158,6 @@ pub fn spec(config: &NetworkConfig, network: &Network) -> NetworkSpec {
 }
 
 /// A network by its name in any case, or from its file.
-///
-/// # Errors
-/// See [`ChainError`].
 pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
     if let Some(network) = Network::by_name(name_or_file) {
         return Ok(network);
@@ -180,7 +174,6 @@ pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

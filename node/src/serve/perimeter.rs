@@ -1,63 +1,55 @@
-//! From which addresses each door is reached: the node's own lists, and the policy's.
+//! The addresses from which each listener may be reached: the node's own lists, narrowed by the policy's.
 //!
-//! In: configuration; the replicated state whenever the policy changes. Out: [`AddressRules`] per door, which exist
-//! before the cluster does, because it tells of the policy while it starts. Deliberately absent: what a policy says about
-//! single requests (`api`), and the doors themselves.
+//! The rules exist before the cluster does, because the cluster reports its policy while it starts.
 
-use crate::config::{Config, Listener};
+use crate::config::Config;
 use consigner_api::{AddressGroup, policy_addresses};
-use consigner_net::{AddressRules, IpAllowlist};
+use consigner_net::AddressRules;
 use consigner_rules::State;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The address rules of all doors.
-pub(super) struct Perimeter {
-    pub(super) api: Guarded,
-    pub(super) keymanager: Guarded,
-    pub(super) admin: Guarded,
-    pub(super) token_door: Guarded,
-    pub(super) metrics: Guarded,
-    /// No policy narrows these: the nodes must find each other whatever it says.
-    pub(super) peer: Arc<AddressRules>,
-}
-
-/// The rules of a door, and what is served there.
-pub(super) struct Guarded {
-    pub(super) rules: Arc<AddressRules>,
-    groups: Vec<AddressGroup>,
-}
+/// The address rules of all listeners, by name, each with the groups of requests that it serves.
+pub(super) struct Perimeter(BTreeMap<&'static str, (Arc<AddressRules>, Vec<AddressGroup>)>);
 
 impl Perimeter {
     pub(super) fn new(config: &Config) -> Arc<Self> {
-        use AddressGroup::{Admin, KeyManager, Metrics, Sign};
-        let keymanager = config.keymanager.as_ref().map(|keymanager| keymanager.listener.as_ref());
-        let mut served = vec![Sign];
-        // Whoever may reach one of the groups that a port serves is let in there; requests are told apart later.
-        served.extend(matches!(keymanager, Some(None)).then_some(KeyManager));
-        served.extend(config.admin.is_none().then_some(Admin));
-        let own = |door: Option<&Listener>| door.map(|door| door.ip_allowlist.clone()).unwrap_or_default();
-        let metrics = config.metrics.as_ref().map(|metrics| metrics.ip_allowlist.clone()).unwrap_or_default();
-        Arc::new(Self {
-            api: Guarded::new(config.api.listener.ip_allowlist.clone(), served),
-            keymanager: Guarded::new(own(keymanager.flatten()), vec![KeyManager]),
-            admin: Guarded::new(own(config.admin.as_ref()), vec![Admin]),
-            token_door: Guarded::new(own(config.token_door.as_ref()), vec![Sign]),
-            metrics: Guarded::new(metrics, vec![Metrics]),
-            peer: AddressRules::new(config.peer.listener.ip_allowlist.clone()),
-        })
+        let with_tls = config.listeners().into_iter().map(|listener| (listener.section, &listener.ip_allowlist));
+        let lists = with_tls.chain(config.metrics.iter().map(|metrics| ("metrics", &metrics.ip_allowlist)));
+        Arc::new(Self(
+            lists.map(|(name, own)| (name, (AddressRules::new(own.clone()), groups(config, name)))).collect(),
+        ))
     }
 
-    /// Takes the lists of the policy of this state. Open connections from elsewhere are cut. Called under the lock of the
-    /// state: it only reads a few lists.
+    pub(super) fn of(&self, listener: &str) -> Option<Arc<AddressRules>> {
+        self.0.get(listener).map(|(rules, _)| rules.clone())
+    }
+
+    /// Applies the lists of this state's policy; open connections from other addresses are cut. Runs under the lock of the
+    /// state.
     pub(super) fn follow(&self, state: &State) {
-        for guarded in [&self.api, &self.keymanager, &self.admin, &self.token_door, &self.metrics] {
-            guarded.rules.set_policy(policy_addresses(state, &guarded.groups));
+        for (rules, groups) in self.0.values().filter(|(_, groups)| !groups.is_empty()) {
+            rules.set_policy(policy_addresses(state, groups));
         }
     }
 }
 
-impl Guarded {
-    fn new(own: IpAllowlist, groups: Vec<AddressGroup>) -> Self {
-        Self { rules: AddressRules::new(own), groups }
+/// An address that may reach one of a listener's groups may connect; its requests are told apart later.
+fn groups(config: &Config, listener: &str) -> Vec<AddressGroup> {
+    use AddressGroup::{Admin, KeyManager, Metrics, Sign};
+    match listener {
+        "api" => {
+            let has_keymanager = config.keymanager.as_ref().is_some_and(|keymanager| keymanager.listener.is_none());
+            let mut groups = vec![Sign];
+            groups.extend(has_keymanager.then_some(KeyManager));
+            groups.extend(config.admin.is_none().then_some(Admin));
+            groups
+        }
+        "keymanager" => vec![KeyManager],
+        "admin" => vec![Admin],
+        "token-door" => vec![Sign],
+        "metrics" => vec![Metrics],
+        // No policy narrows the peer listener: the nodes must find each other whatever it says.
+        _ => Vec::new(),
     }
 }

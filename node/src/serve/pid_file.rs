@@ -9,9 +9,6 @@ pub struct PidFile(PathBuf);
 
 impl PidFile {
     /// Writes the file, over one that a killed node left behind.
-    ///
-    /// # Errors
-    /// What the system said.
     pub fn write(path: &Path) -> std::io::Result<Self> {
         files::replace(path, format!("{}\n", std::process::id()).as_bytes(), files::PUBLIC)?;
         Ok(Self(path.to_owned()))

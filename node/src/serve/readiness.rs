@@ -1,8 +1,7 @@
 //! Whether this process is ready: not before its keys are imported and open, and not once it is stopping.
 //!
-//! In: what the assembly and custody know. A key that is open stays open whatever happens to its sealer, so a sealer
-//! that goes down later changes nothing here (L2). Out: the reason why not, for the health endpoints of `api`.
-//! Deliberately absent: the cluster's own readiness, which `api` asks the cluster for.
+//! An open key stays open, so a sealer that goes down later changes nothing here. `api` asks the cluster for its readiness
+//! separately.
 
 use consigner_api::NodeReadiness;
 use std::sync::Arc;
@@ -35,18 +34,18 @@ impl Readiness {
         self.0.stopping.load(Ordering::Acquire)
     }
 
-    /// In the form that `api` asks for; `trouble` says why the keys keep this node from serving.
+    /// In the form that `api` asks for; `keys_not_ready` says why the keys keep this node from serving.
     #[must_use]
-    pub fn for_api(&self, trouble: impl Fn() -> Option<String> + Send + Sync + 'static) -> NodeReadiness {
+    pub fn for_api(&self, keys_not_ready: impl Fn() -> Option<String> + Send + Sync + 'static) -> NodeReadiness {
         let readiness = self.clone();
-        Arc::new(move || match readiness.reason().map(str::to_owned).or_else(&trouble) {
+        Arc::new(move || match readiness.reason().map(str::to_owned).or_else(&keys_not_ready) {
             Some(why) => Err(why),
             None => Ok(()),
         })
     }
 
     pub(super) fn reason(&self) -> Option<&'static str> {
-        if self.0.stopping.load(Ordering::Acquire) {
+        if self.is_stopping() {
             Some("the node is stopping")
         } else if self.0.importing.load(Ordering::Acquire) {
             Some("keys are being imported")
@@ -65,8 +64,8 @@ mod tests {
         let readiness = Readiness::default();
         let keys_open = Arc::new(AtomicBool::new(true));
         let seen = keys_open.clone();
-        let trouble = move || (!seen.load(Ordering::Relaxed)).then(|| "2 keys wait".to_owned());
-        let asked = readiness.for_api(trouble);
+        let keys_not_ready = move || (!seen.load(Ordering::Relaxed)).then(|| "2 keys wait".to_owned());
+        let asked = readiness.for_api(keys_not_ready);
         assert_eq!(asked(), Ok(()));
         readiness.set_importing(true);
         assert_eq!(asked(), Err("keys are being imported".to_owned()));

@@ -1,10 +1,10 @@
-//! Refused connections, from the doors to the audit.
+//! Refused connections, from the listeners to the audit.
 
 use consigner_api::audit::{Actor, Auditor, Event, Flood, Operation, Outcome, Proof};
 use consigner_net::{OnRefusal, Refusal, RefusalKind};
 use std::sync::Arc;
 
-/// Tells of every connection that this door turns away, within what the audit takes from strangers.
+/// Audits every connection that this listener refuses, within the rate limits for unauthenticated callers.
 pub(super) fn to_audit(audit: Auditor, door: &'static str) -> OnRefusal {
     Arc::new(move |refusal: &Refusal<'_>| {
         let Refusal { addr, reason, certificate, kind, .. } = *refusal;
@@ -19,7 +19,7 @@ pub(super) fn to_audit(audit: Auditor, door: &'static str) -> OnRefusal {
         match kind {
             RefusalKind::Address | RefusalKind::Full => audit.record_within(Flood::Connections, &event),
             RefusalKind::Unproved => audit.record_within(Flood::Credentials, &event),
-            // Only who was in is put out: no stranger can cause this.
+            // Only an accepted client can be expelled, so strangers cannot flood this.
             RefusalKind::Expelled => audit.record(&event),
         }
     })

@@ -1,8 +1,6 @@
 //! What SIGHUP and `POST /reload` read again: TLS files, the token of the key manager API, key sources.
 //!
-//! In: the wish. Out: new generations of what could be read; what could not stays as it was, and the log and `GET
-//! /reload` say so. TLS files that change are noticed without this. Deliberately absent: the rest of the configuration,
-//! which needs a restart.
+//! What cannot be read stays as it was, and the log and `GET /reload` say so. The rest of the configuration needs a restart.
 
 use super::sources::Sources;
 use super::token::TokenFile;
@@ -20,12 +18,12 @@ pub(super) struct Reload {
     sources: Option<Arc<Sources>>,
     token: Option<TokenFile>,
     audit: Auditor,
-    /// Set once the doors are open.
+    /// Set once the listeners are open.
     tls: OnceLock<Arc<TlsWatcher>>,
     files: Mutex<Files>,
 }
 
-/// How it went with the files.
+/// The state of the last reload of TLS files and token.
 #[derive(Default)]
 struct Files {
     is_running: bool,
@@ -39,10 +37,10 @@ impl Reload {
         Arc::new(Self { sources, token, audit, tls: OnceLock::new(), files: Mutex::default() })
     }
 
-    /// Takes the doors that are open, and watches their files from now on.
+    /// Takes the listeners that are open, and watches their files from now on.
     pub(super) fn watch(&self, handles: Vec<(String, TlsHandle)>) -> Arc<TlsWatcher> {
         let audit = self.audit.clone();
-        let made = || TlsWatcher::new(handles, move |reload| told(&audit, reload));
+        let made = || TlsWatcher::new(handles, move |reload| audit_tls_reload(&audit, reload));
         self.tls.get_or_init(made).clone()
     }
 
@@ -75,7 +73,7 @@ impl Reload {
     }
 }
 
-/// For `POST /reload`: what is told of both is told as one.
+/// For `POST /reload`: reports files and key sources as one reload.
 pub(super) struct OnRequest(pub(super) Arc<Reload>);
 
 impl Reloader for OnRequest {
@@ -129,10 +127,10 @@ impl Files {
     }
 }
 
-fn told(audit: &Auditor, reload: &TlsReload) {
+fn audit_tls_reload(audit: &Auditor, reload: &TlsReload) {
     let (outcome, reason) = match &reload.result {
-        Ok(()) => (Outcome::Done, format!("the {} door: TLS files read again", reload.door)),
-        Err(why) => (Outcome::Failed, format!("the {} door: {why}; the old files stay in use", reload.door)),
+        Ok(()) => (Outcome::Done, format!("the {} listener: TLS files read again", reload.door)),
+        Err(why) => (Outcome::Failed, format!("the {} listener: {why}; the old files stay in use", reload.door)),
     };
     audit.record(&Event::new(&Actor::node(), Operation::TlsReload, outcome, &reason));
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// A stop takes at most this long (DESIGN 10: "exit 0 within 10 s"); what hangs longer is cut.
+/// A stop takes at most this long, so that the process ends within the promised 10 s; what hangs longer is cut.
 const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 
 /// Runs a node until it is asked to stop, then stops it in order.

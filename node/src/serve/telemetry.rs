@@ -1,8 +1,10 @@
 //! The metrics that a node sets just before each scrape.
 
-use consigner_keys::{CustodyStatus, Keyring};
-use consigner_rules::primitives::ClusterId;
+use super::audit::{self, NodeAudit};
+use consigner_api::{App, NodeReadiness};
+use consigner_net::{DoorCounters, prometheus};
 use metrics::{describe_counter, describe_gauge, gauge};
+use std::sync::Arc;
 
 const CLUSTER_INFO: &str = "consigner_cluster_info";
 const SIGNING_QUEUE: &str = "consigner_signing_queue";
@@ -10,8 +12,31 @@ const MEMORY_LOCKED: &str = "consigner_key_memory_locked";
 const SEALER_UP: &str = "consigner_sealer_up";
 const KEYS_CLOSED: &str = "consigner_keys_closed";
 
-/// Registers the help texts of what this crate counts.
-pub fn describe() {
+/// Registers all help texts, and returns what is to run before each scrape.
+pub(super) fn before_scrape(
+    app: Arc<App>,
+    ready: NodeReadiness,
+    audit: Option<Arc<NodeAudit>>,
+    listeners: Vec<(&'static str, Arc<DoorCounters>)>,
+) -> impl Fn() -> String + Send + Sync + 'static {
+    prometheus::recorder();
+    consigner_api::describe_metrics();
+    audit::describe();
+    describe();
+    gauge!(CLUSTER_INFO, "cluster_id" => app.identity.cluster_id.to_string()).set(1.0);
+    let idle = consigner_api::IdleGauges::default();
+    move || {
+        consigner_api::record_gauges(&app);
+        consigner_api::record_ready(&app, &ready);
+        record_keys(&app);
+        audit.iter().for_each(|audit| audit.record());
+        listeners.iter().for_each(|(name, counters)| counters.record(name));
+        idle.record(&app)
+    }
+}
+
+fn describe() {
+    describe_gauge!(CLUSTER_INFO, "Always 1; the label names this node's cluster");
     describe_gauge!(SIGNING_QUEUE, "Permits that wait for a signing thread");
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
     describe_gauge!(SEALER_UP, "0 while a sealer does not open its data keys, or would not after a restart");
@@ -20,24 +45,13 @@ pub fn describe() {
     describe_counter!("consigner_source_keys_total", "Keys of this node's sources, by what became of them");
 }
 
-/// Names the node's cluster, so that alerts can tell clusters apart.
-pub fn record_cluster(id: ClusterId) {
-    describe_gauge!(CLUSTER_INFO, "Always 1; the label names this node's cluster");
-    gauge!(CLUSTER_INFO, "cluster_id" => id.to_string()).set(1.0);
-}
-
-/// How the keyring stands.
-#[expect(clippy::cast_precision_loss, reason = "the queue is bounded far below 2^52")]
-pub fn record_keyring(keyring: &Keyring) {
-    gauge!(SIGNING_QUEUE).set(keyring.queued() as f64);
-    gauge!(MEMORY_LOCKED).set(f64::from(u8::from(keyring.is_memory_locked())));
-}
-
-/// Whether the sealers work, and how many keys are closed.
-#[expect(clippy::cast_precision_loss, reason = "keys are far fewer than 2^52")]
-pub fn record_custody(status: &CustodyStatus) {
+#[expect(clippy::cast_precision_loss, reason = "keys and queued permits are far fewer than 2^52")]
+fn record_keys(app: &App) {
+    gauge!(SIGNING_QUEUE).set(app.keyring.queued() as f64);
+    gauge!(MEMORY_LOCKED).set(f64::from(app.keyring.is_memory_locked()));
+    let status = app.custody.status();
     for (kind, error) in &status.sealers {
-        gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(u8::from(error.is_none())));
+        gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(error.is_none()));
     }
     gauge!(KEYS_CLOSED).set(status.closed_keys() as f64);
 }

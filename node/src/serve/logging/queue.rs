@@ -63,9 +63,9 @@ impl Queue {
         self.lock().dropped
     }
 
-    /// Writes lines for ever. Once it is catching up, `tell` hears how many were dropped.
-    pub fn write_to(&self, mut out: impl Write, tell: impl Fn(u64)) {
-        let mut told = 0;
+    /// Writes lines for ever. Once it is catching up, it calls `report_dropped`.
+    pub fn write_to(&self, mut out: impl Write, report_dropped: impl Fn(u64)) {
+        let mut reported = 0;
         loop {
             let written = out.write_all(&self.next());
             let mut state = self.lock();
@@ -73,9 +73,9 @@ impl Queue {
             let dropped = state.dropped;
             let flows = written.is_ok() && state.bytes < BYTES_MAX / 2;
             drop(state);
-            if flows && dropped > told {
-                tell(dropped - told);
-                told = dropped;
+            if flows && dropped > reported {
+                report_dropped(dropped - reported);
+                reported = dropped;
             }
         }
     }
@@ -126,7 +126,6 @@ impl Write for &Queue {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use std::io::{BufRead as _, BufReader};
     use std::sync::Arc;

@@ -8,7 +8,7 @@ mod fingerprint;
 pub mod memory;
 mod run;
 
-use super::assembly::Parts;
+use super::parts::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{AlreadyRunning, BulkLoad, KeyFloor, ReloadState, ReloadStatus, Reloader};

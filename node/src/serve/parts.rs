@@ -1,0 +1,32 @@
+//! The parts of a node that exist before its cluster does.
+
+use super::audit::NodeAudit;
+use super::perimeter::Perimeter;
+use super::token::TokenFile;
+use consigner_api::audit::Auditor;
+use consigner_keys::{Custody, DecryptPool, Keyring};
+use consigner_net::oauth::TokenVerifier;
+use consigner_net::{ReloadableClientTls, ReloadableTls};
+use std::sync::Arc;
+
+/// Keys, audit and credentials.
+pub(super) struct Parts {
+    pub keyring: Arc<Keyring>,
+    pub custody: Arc<Custody>,
+    /// Shared by sources and key manager API, so that together they stay within its bounds.
+    pub decrypt: Arc<DecryptPool>,
+    /// Where key sources and the API record what they do.
+    pub audit: Auditor,
+    /// Its lines on disk; `None`: the configuration wants none.
+    pub node_audit: Option<Arc<NodeAudit>>,
+    /// What each listener shows and trusts, by section.
+    pub door_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
+    /// The identity towards the other nodes.
+    pub peer_tls: Arc<ReloadableClientTls>,
+    /// From where the listeners are reached.
+    pub perimeter: Arc<Perimeter>,
+    /// Of the key manager API.
+    pub token: Option<TokenFile>,
+    /// What verifies access tokens.
+    pub oauth: Option<Arc<TokenVerifier>>,
+}
