@@ -55,7 +55,7 @@ pub fn pkcs12(bytes: &[u8]) {
 
 /// A PROXY header; true if it would be accepted.
 pub fn proxy(bytes: &[u8]) -> bool {
-    crate::door::proxy::is_valid(bytes)
+    crate::listener::proxy::is_valid(bytes)
 }
 
 /// A fixed key set and what is expected of tokens.

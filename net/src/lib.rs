@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`tls`] | certificates and keys, TLS configurations without session resumption, revocation, hot reload |
 //! | [`peer`] | who is at the other end, as the TLS handshake proved it |
-//! | [`door`] | the accept loop: address rules, PROXY headers, limits, idle and slow connections, shutdown |
+//! | [`Door`] | the accept loop: address rules, PROXY headers, limits, idle and slow connections, shutdown |
 //! | [`channel`] | one HTTP/2 connection to one other node |
 //! | [`client`] | an HTTPS client for the command line, the sidecar and the bench |
 //! | [`oauth`] | verification of access tokens (JWT) |
@@ -17,13 +17,13 @@ mod body;
 pub mod channel;
 pub mod client;
 mod dial;
-pub mod door;
 mod error;
 mod file_watch;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod host;
+mod listener;
 pub mod oauth;
 pub mod peer;
 pub mod prometheus;
@@ -33,12 +33,12 @@ pub mod wire;
 
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
-pub use door::{
-    AddressRules, Balancers, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HealthOnly, HttpService,
-    IpAllowlist, OnRefusal, Refusal, RefusalKind,
-};
 pub use error::Invalid;
 pub use host::HostAllowlist;
+pub use listener::{
+    AddressRules, Balancers, Counter, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HANDSHAKE_GRACE,
+    HealthOnly, HttpService, IpAllowlist, OnRefusal, Refusal, RefusalKind,
+};
 pub use peer::{Peer, PeerCertificate};
 pub use throttle::LogThrottle;
 pub use tls::{ClientTls, ReloadableClientTls, ReloadableTls, ServerTls, TlsError, TlsReload, TlsWatcher};

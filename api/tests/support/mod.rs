@@ -176,7 +176,7 @@ impl Ask {
 
     /// As a balancer asks for itself, from an address that the lists do not hold.
     pub fn health_only(mut self) -> Self {
-        self.request = self.request.extension(consigner_net::door::HealthOnly);
+        self.request = self.request.extension(consigner_net::HealthOnly);
         self
     }
 

@@ -3,10 +3,10 @@
 use super::certificates::CertificateDir;
 use crate::{ConnectOptions, Listen, Sidecar};
 use bytes::Bytes;
-use consigner_net::door::{Door, DoorConfig, DoorLimits};
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls};
+use consigner_net::{Door, DoorConfig, DoorLimits};
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};

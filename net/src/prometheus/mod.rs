@@ -14,8 +14,8 @@ use hyper::body::Incoming;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 
-use crate::door::HttpService;
 use crate::host::HostAllowlist;
+use crate::listener::HttpService;
 use crate::wire::{error_response, response};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);

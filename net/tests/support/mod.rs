@@ -102,7 +102,7 @@ pub async fn open(config: DoorConfig) -> Open {
 pub async fn echo(request: Request<Incoming>) -> Response<Full<Bytes>> {
     let peer = request.extensions().get::<Peer>().expect("every request carries its peer").clone();
     let (host, path) = (request.headers().get("host").cloned(), request.uri().path().to_owned());
-    let is_health_only = request.extensions().get::<consigner_net::door::HealthOnly>().is_some();
+    let is_health_only = request.extensions().get::<consigner_net::HealthOnly>().is_some();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let mut response = Response::new(Full::new(body));
     response.headers_mut().insert("peer", peer.name().parse().unwrap());

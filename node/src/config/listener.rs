@@ -2,10 +2,10 @@
 
 use super::resolve::Resolver;
 use super::values;
-use consigner_net::door::{Balancers, IpAllowlist};
 use consigner_net::tls::{
     CipherSuites, ClientAuth, ClientTrust, DoorTls, OutgoingTls, ServerIdentity, StaleCrl, TlsVersion, TlsVersions,
 };
+use consigner_net::{Balancers, IpAllowlist};
 use consigner_net::{ClientTls, HostAllowlist, ServerTls};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,10 @@
 //! Builds the [`Parts`] of a node, and from them the options of the cluster and the API.
 
+use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
 use super::describe::describer;
 use super::error::{OnFatal, ServeError};
 use super::parts::Parts;
-use super::perimeter::Perimeter;
 use super::preflight::Secrets;
 use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self, ServeError> {
         let Secrets { certificates, sealers, token, oauth } = secrets;
-        let door_tls = certificates.doors;
+        let listener_tls = certificates.doors;
         let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
             tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
@@ -34,9 +34,9 @@ impl Parts {
         let custody = Custody::new(keyring.clone(), sealers, config.cluster_id);
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
-        let perimeter = Perimeter::new(config);
+        let address_rules = ListenerRules::new(config);
         let (audit, node_audit) = open_audit(config).await?;
-        Ok(Self { keyring, custody, decrypt, audit, node_audit, door_tls, peer_tls, perimeter, token, oauth })
+        Ok(Self { keyring, custody, decrypt, audit, node_audit, listener_tls, peer_tls, address_rules, token, oauth })
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn cluster_options(
     let clock = network::clock(&config.network, chain);
     let fed = parts.custody.clone();
     let settling = parts.custody.clone();
-    let perimeter = parts.perimeter.clone();
+    let address_rules = parts.address_rules.clone();
     ClusterOptions {
         node_id: config.node.id,
         cluster_id: config.cluster_id,
@@ -94,11 +94,11 @@ pub(super) fn cluster_options(
             let custody = settling.clone();
             Box::pin(async move { custody.settled().await })
         }),
-        on_policy: Arc::new(move |state| perimeter.follow(state)),
+        on_policy: Arc::new(move |state| address_rules.follow(state)),
         describe: describer(
             parts.custody.clone(),
             parts.peer_tls.clone(),
-            parts.door_tls.clone(),
+            parts.listener_tls.clone(),
             readiness.clone(),
             config.preferred_leader,
         ),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(super) fn describer(
     custody: Arc<Custody>,
     peer_tls: Arc<ReloadableClientTls>,
-    door_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
+    listener_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
     readiness: Readiness,
     prefers_to_lead: bool,
 ) -> Describe {
@@ -20,7 +20,7 @@ pub(super) fn describer(
         let keys = describe_custody(&custody);
         Description {
             not_ready: readiness.reason().map(str::to_owned).or(keys.not_ready),
-            certificate: first(&peer_tls, &door_tls),
+            certificate: first(&peer_tls, &listener_tls),
             prefers_to_lead,
             ..keys
         }

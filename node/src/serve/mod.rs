@@ -7,20 +7,20 @@
 //!             readiness -> API and key manager listeners        metrics listener
 //! ```
 
+mod address_rules;
 mod archive;
 mod assembly;
 pub mod audit;
 mod describe;
-mod doors;
 mod error;
-mod farewell;
+mod graceful_close;
 pub mod import;
 mod join_token;
 pub mod key_feed;
+mod listeners;
 pub mod logging;
 pub mod network;
 mod parts;
-mod perimeter;
 mod pid_file;
 pub mod preflight;
 pub mod readiness;
@@ -39,8 +39,8 @@ use consigner_api::App;
 use consigner_keys::Keyring;
 use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
-use doors::{Doors, Serving, open_doors};
 use import::Importer;
+use listeners::{Listeners, RunningListener, open_listeners};
 use parts::Parts;
 use pid_file::PidFile;
 use preflight::Prepared;
@@ -59,7 +59,7 @@ const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
 
 /// Since the signal: stepping aside, the balancers' delay, and whatever is left of it for requests in flight. With
 /// [`LAST_ANCHOR`] and [`CLUSTER_STOP`] the stop ends before it would be cut.
-const DOORS_CLOSED_BY: Duration = Duration::from_secs(6);
+const LISTENERS_CLOSED_BY: Duration = Duration::from_secs(6);
 
 /// How long a leader that stops looks for a successor while it still serves; the usual time is some 20 ms.
 const STEP_ASIDE: Duration = Duration::from_secs(1);
@@ -73,9 +73,9 @@ pub struct Node {
     keyring: Arc<Keyring>,
     readiness: Readiness,
     /// The listeners through which clients and operators ask.
-    asked: Vec<Serving>,
-    peer: Serving,
-    metrics: Option<Serving>,
+    clients: Vec<RunningListener>,
+    peer: RunningListener,
+    metrics: Option<RunningListener>,
     reload: Arc<Reload>,
     audit: Option<Arc<NodeAudit>>,
     background: CancellationToken,
@@ -107,8 +107,8 @@ impl Node {
         let sources = Sources::new(&config, cluster.clone(), &parts, key_floor.clone());
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
         let app = Arc::new(app(&config, &parts, &reload, key_floor, cluster.clone(), chain, identity));
-        let opened = open_doors(&config, &parts, &app, peers, &readiness, &on_fatal).await;
-        let (doors, pid_file) = match opened.and_then(|doors| Ok((doors, write_pid_file(&config)?))) {
+        let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
+        let (listeners, pid_file) = match opened.and_then(|listeners| Ok((listeners, write_pid_file(&config)?))) {
             Ok(opened) => opened,
             Err(error) => {
                 background.cancel();
@@ -117,21 +117,21 @@ impl Node {
                 return Err(error);
             }
         };
-        spawn_needed("opens keys", parts.custody.clone().run(), &background, &on_fatal);
-        spawn_needed("tries the sealers", parts.custody.clone().watch(), &background, &on_fatal);
+        spawn_essential("opens keys", parts.custody.clone().run(), &background, &on_fatal);
+        spawn_essential("tries the sealers", parts.custody.clone().watch(), &background, &on_fatal);
         start_import(&config, &parts, &app, &readiness, &background);
-        spawn_needed("reads key sources", sources.run(), &background, &on_fatal);
-        let Doors { asked, peer, metrics } = doors;
+        spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
+        let Listeners { clients, peer, metrics } = listeners;
         let mut tls: Vec<_> =
-            parts.door_tls.iter().map(|(name, tls)| ((*name).to_owned(), tls.clone().into())).collect();
+            parts.listener_tls.iter().map(|(name, tls)| ((*name).to_owned(), tls.clone().into())).collect();
         tls.push(("peer-outgoing".to_owned(), parts.peer_tls.clone().into()));
-        spawn_needed("watches TLS files", reload.watch(tls).run(background.clone()), &background, &on_fatal);
+        spawn_essential("watches TLS files", reload.watch(tls).run(background.clone()), &background, &on_fatal);
         if let Some(oauth) = parts.oauth.clone() {
-            spawn_needed("follows an issuer's keys", oauth.run(background.clone()), &background, &on_fatal);
+            spawn_essential("follows an issuer's keys", oauth.run(background.clone()), &background, &on_fatal);
         }
         if let (Some(audit), Some(settings)) = (&parts.node_audit, &config.audit) {
             let anchoring = audit.clone().anchor(cluster.clone(), settings.anchor_interval);
-            spawn_needed("anchors the audit", anchoring, &background, &on_fatal);
+            spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
         }
         tracing::info!(
             node = config.node.id,
@@ -146,7 +146,7 @@ impl Node {
             cluster,
             keyring: parts.keyring,
             readiness,
-            asked,
+            clients,
             peer,
             metrics,
             reload,
@@ -180,8 +180,8 @@ impl Node {
         // Still serving: whoever asks `/ready` sends clients elsewhere from now on.
         tokio::time::sleep(self.drain_delay).await;
         // Together: each may wait for its requests in flight.
-        let doors = futures::future::join_all(self.asked.into_iter().map(Serving::stop));
-        if tokio::time::timeout(DOORS_CLOSED_BY.saturating_sub(begun.elapsed()), doors).await.is_err() {
+        let listeners = futures::future::join_all(self.clients.into_iter().map(RunningListener::stop));
+        if tokio::time::timeout(LISTENERS_CLOSED_BY.saturating_sub(begun.elapsed()), listeners).await.is_err() {
             tracing::warn!("requests in flight took too long and are cut");
         }
         self.keyring.stop();
@@ -207,7 +207,7 @@ fn write_pid_file(config: &Config) -> Result<Option<PidFile>, ServeError> {
 }
 
 /// Runs until the stop what a node cannot do without: if it ended earlier, the node would only look alive.
-fn spawn_needed(
+fn spawn_essential(
     what: &'static str,
     run: impl Future<Output = ()> + Send + 'static,
     background: &CancellationToken,

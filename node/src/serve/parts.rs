@@ -1,7 +1,7 @@
 //! The parts of a node that exist before its cluster does.
 
+use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
-use super::perimeter::Perimeter;
 use super::token::TokenFile;
 use consigner_api::audit::Auditor;
 use consigner_keys::{Custody, DecryptPool, Keyring};
@@ -20,11 +20,11 @@ pub(super) struct Parts {
     /// Its lines on disk; `None`: the configuration wants none.
     pub node_audit: Option<Arc<NodeAudit>>,
     /// What each listener shows and trusts, by section.
-    pub door_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
+    pub listener_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
     /// The identity towards the other nodes.
     pub peer_tls: Arc<ReloadableClientTls>,
     /// From where the listeners are reached.
-    pub perimeter: Arc<Perimeter>,
+    pub address_rules: Arc<ListenerRules>,
     /// Of the key manager API.
     pub token: Option<TokenFile>,
     /// What verifies access tokens.

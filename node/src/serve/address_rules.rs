@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The address rules of all listeners, by name, each with the groups of requests that it serves.
-pub(super) struct Perimeter(BTreeMap<&'static str, (Arc<AddressRules>, Vec<AddressGroup>)>);
+pub(super) struct ListenerRules(BTreeMap<&'static str, (Arc<AddressRules>, Vec<AddressGroup>)>);
 
-impl Perimeter {
+impl ListenerRules {
     pub(super) fn new(config: &Config) -> Arc<Self> {
         let with_tls = config.listeners().into_iter().map(|listener| (listener.section, &listener.ip_allowlist));
         let lists = with_tls.chain(config.metrics.iter().map(|metrics| ("metrics", &metrics.ip_allowlist)));

@@ -15,7 +15,7 @@ use tower::Service;
 
 /// A listener's service, wrapped to close connections.
 #[derive(Clone)]
-pub(super) struct Farewell<S> {
+pub(super) struct GracefulClose<S> {
     inner: S,
     readiness: Readiness,
     is_ready: IsReady,
@@ -24,13 +24,13 @@ pub(super) struct Farewell<S> {
 /// Whether the node can serve, as `/ready` says it. Asked after a 503 only.
 pub(super) type IsReady = Arc<dyn Fn() -> bool + Send + Sync>;
 
-impl<S> Farewell<S> {
+impl<S> GracefulClose<S> {
     pub(super) const fn new(inner: S, readiness: Readiness, is_ready: IsReady) -> Self {
         Self { inner, readiness, is_ready }
     }
 }
 
-impl<S, A, B> Service<Request<A>> for Farewell<S>
+impl<S, A, B> Service<Request<A>> for GracefulClose<S>
 where
     S: Service<Request<A>, Response = Response<B>>,
     S::Future: Send + 'static,
@@ -66,16 +66,21 @@ mod tests {
     use tower::{ServiceExt as _, service_fn};
 
     async fn says(readiness: &Readiness, version: Version) -> Option<HeaderValue> {
-        asked(readiness, version, StatusCode::OK, false).await
+        connection_header(readiness, version, StatusCode::OK, false).await
     }
 
-    async fn asked(readiness: &Readiness, version: Version, status: StatusCode, ready: bool) -> Option<HeaderValue> {
+    async fn connection_header(
+        readiness: &Readiness,
+        version: Version,
+        status: StatusCode,
+        ready: bool,
+    ) -> Option<HeaderValue> {
         let answered = move || Response::builder().status(status).body(()).unwrap();
         let answer = move |_: Request<()>| async move { Ok::<_, Infallible>(answered()) };
         let inner = service_fn(answer);
         let request = Request::builder().version(version).body(()).unwrap();
-        let farewell = Farewell::new(inner, readiness.clone(), Arc::new(move || ready));
-        let response = farewell.oneshot(request).await.unwrap();
+        let service = GracefulClose::new(inner, readiness.clone(), Arc::new(move || ready));
+        let response = service.oneshot(request).await.unwrap();
         response.headers().get(CONNECTION).cloned()
     }
 
@@ -94,8 +99,12 @@ mod tests {
     async fn a_node_that_is_not_ready_sends_away_whom_it_cannot_serve() {
         let readiness = Readiness::default();
         let (busy, version) = (StatusCode::SERVICE_UNAVAILABLE, Version::HTTP_11);
-        assert_eq!(asked(&readiness, version, busy, false).await, Some(HeaderValue::from_static("close")));
-        assert_eq!(asked(&readiness, version, busy, true).await, None, "only busy");
-        assert_eq!(asked(&readiness, version, StatusCode::OK, false).await, None, "what it can do, it does");
+        assert_eq!(connection_header(&readiness, version, busy, false).await, Some(HeaderValue::from_static("close")));
+        assert_eq!(connection_header(&readiness, version, busy, true).await, None, "only busy");
+        assert_eq!(
+            connection_header(&readiness, version, StatusCode::OK, false).await,
+            None,
+            "what it can do, it does"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The listeners of a node: API, key manager, administrators, tokens, peers, metrics.
 
 use super::error::{OnFatal, ServeError};
-use super::farewell::{Farewell, IsReady};
+use super::graceful_close::{GracefulClose, IsReady};
 use super::parts::Parts;
 use super::readiness::Readiness;
 use super::token::TokenFile;
@@ -23,20 +23,20 @@ const OPERATOR_CONNECTIONS_MAX: usize = 64;
 const METRICS_CONNECTIONS_MAX: usize = 64;
 
 /// All listeners of a node.
-pub(super) struct Doors {
+pub(super) struct Listeners {
     /// Those of clients and operators; they close first.
-    pub asked: Vec<Serving>,
-    pub peer: Serving,
-    pub metrics: Option<Serving>,
+    pub clients: Vec<RunningListener>,
+    pub peer: RunningListener,
+    pub metrics: Option<RunningListener>,
 }
 
 /// A listener that serves.
-pub(super) struct Serving {
+pub(super) struct RunningListener {
     stop: CancellationToken,
     task: JoinHandle<usize>,
 }
 
-impl Serving {
+impl RunningListener {
     /// A listener that ends before it is told to is fatal: the node would look alive and answer nobody.
     fn spawn(name: &'static str, socket: Door, service: impl HttpService, on_fatal: &OnFatal) -> Self {
         let stop = CancellationToken::new();
@@ -65,14 +65,14 @@ impl Serving {
 }
 
 /// Binds all listeners before the first one serves, so that a taken port stops the start.
-pub(super) async fn open_doors(
+pub(super) async fn open_listeners(
     config: &Config,
     parts: &Parts,
     app: &Arc<App>,
     peers: PeerService,
     readiness: &Readiness,
     on_fatal: &OnFatal,
-) -> Result<Doors, ServeError> {
+) -> Result<Listeners, ServeError> {
     let mut binder = Binder { parts, counters: Vec::new() };
     let api_limits = DoorLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) };
     let api = binder.bind(&config.api.listener, api_limits).await?;
@@ -89,34 +89,34 @@ pub(super) async fn open_doors(
         let socket = binder.socket("metrics", settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
         let scrape = telemetry::before_scrape(app.clone(), ready.clone(), parts.node_audit.clone(), binder.counters);
         let service = prometheus::service(settings.host_allowlist.clone(), logging::dropped, scrape);
-        metrics = Some(Serving::spawn("metrics", socket, service, on_fatal));
+        metrics = Some(RunningListener::spawn("metrics", socket, service, on_fatal));
     }
     let cluster = app.cluster.clone();
     let node_ready = ready.clone();
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
     let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
-    let routes = Farewell::new(routes, readiness.clone(), is_ready.clone());
-    let mut asked = vec![Serving::spawn("api", api, routes, on_fatal)];
+    let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
+    let mut clients = vec![RunningListener::spawn("api", api, routes, on_fatal)];
     if let Some((socket, own)) = keymanager {
         let routes = consigner_api::keymanager_router(app.clone(), keymanager_door(config, own, parts.token.as_ref()));
-        asked.push(Serving::spawn(own.section, socket, routes, on_fatal));
+        clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     if let Some((socket, own)) = admin {
         let proof = if is_optional(own) { AdminProof::Optional } else { AdminProof::Certificate };
         let routes = consigner_api::admin_router(app.clone(), AdminDoor { hosts: own.host_allowlist.clone(), proof });
-        asked.push(Serving::spawn(own.section, socket, routes, on_fatal));
+        clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     if let Some((socket, own)) = token_door {
         let hosts = own.host_allowlist.clone();
         let routes = consigner_api::token_router(app.clone(), TokenDoor { hosts }, ready);
-        let routes = Farewell::new(routes, readiness.clone(), is_ready);
-        asked.push(Serving::spawn(own.section, socket, routes, on_fatal));
+        let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
+        clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     let peers = peers.with_entrance(peer.entrance());
-    let peer = Serving::spawn("peer", peer, peers, on_fatal);
+    let peer = RunningListener::spawn("peer", peer, peers, on_fatal);
     // Also where nobody reads metrics: they are recorded all the same.
     tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
-    Ok(Doors { asked, peer, metrics })
+    Ok(Listeners { clients, peer, metrics })
 }
 
 fn limited_to(connections_max: usize) -> DoorLimits {
@@ -141,7 +141,7 @@ impl Binder<'_> {
 
     async fn bind(&mut self, listener: &Listener, limits: DoorLimits) -> Result<Door, ServeError> {
         let name = listener.section;
-        let loaded = self.parts.door_tls.iter().find(|(section, _)| *section == name);
+        let loaded = self.parts.listener_tls.iter().find(|(section, _)| *section == name);
         let (_, tls) = loaded.ok_or(ServeError::NotPrepared(name))?;
         let socket = self.socket(name, listener.listen, Some(tls.clone()), limits).await?;
         Ok(socket.with_balancers(listener.balancers.clone()))
@@ -154,7 +154,7 @@ impl Binder<'_> {
         tls: Option<Arc<ReloadableTls>>,
         limits: DoorLimits,
     ) -> Result<Door, ServeError> {
-        let rules = self.parts.perimeter.of(name).ok_or(ServeError::NotPrepared(name))?;
+        let rules = self.parts.address_rules.of(name).ok_or(ServeError::NotPrepared(name))?;
         let socket = Door::bind(DoorConfig { name: name.to_owned(), addr, tls, limits }).await?;
         self.counters.push((name, socket.counters()));
         Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name)))

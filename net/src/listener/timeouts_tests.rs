@@ -1,7 +1,7 @@
 use std::time::{Duration, Instant};
 
 use super::{Activity, Timeouts, Verdict};
-use crate::door::DoorLimits;
+use crate::listener::DoorLimits;
 
 struct Case {
     now: Instant,
