@@ -24,7 +24,7 @@ pub enum ServeError {
     Audit(#[from] AuditError),
     /// A port is taken.
     #[error(transparent)]
-    Door(#[from] DoorError),
+    Bind(#[from] DoorError),
     /// The pid file.
     #[error("node.pid-file: {} cannot be written", .0.display())]
     PidFile(std::path::PathBuf, #[source] std::io::Error),
