@@ -6,7 +6,6 @@ use super::sources::Sources;
 use super::token::TokenFile;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use consigner_api::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
-use consigner_base::error::one_line;
 use consigner_net::tls::TlsHandle;
 use consigner_net::{TlsReload, TlsWatcher};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

@@ -97,7 +97,7 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
         }
         lifetimes.extend(leaf(listener).map(|leaf| length(section, &leaf, false)));
         lifetimes.extend(read(listener.tls.trust.ca()).iter().map(|ca| length(section, ca, true)));
-        match ReloadableTls::load_door(listener.tls.clone(), &[]) {
+        match ReloadableTls::load(listener.tls.clone(), &[]) {
             Ok(loaded) => {
                 lifetimes.extend(
                     loaded.expiries().iter().map(|expiry| ends(section, expiry, time::now_secs().cast_signed())),

@@ -2,7 +2,7 @@
 
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
-use consigner_net::door::IpAllowlist;
+use consigner_net::IpAllowlist;
 use consigner_net::tls::{CipherSuites, ClientAuth, TlsVersion};
 use consigner_node::config::{Config, Listener};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
