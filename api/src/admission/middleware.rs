@@ -16,7 +16,7 @@ use crate::health;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use consigner_net::door::HealthOnly;
+use consigner_net::HealthOnly;
 use consigner_net::{HostAllowlist, Peer};
 use futures::FutureExt as _;
 use http::header::CONNECTION;
