@@ -12,6 +12,8 @@
 use crate::secret_file::{Reading, SecretFile, Variants};
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::ops::Range;
@@ -43,56 +45,8 @@ const PASSPHRASE_BYTES_MIN: usize = 16;
 /// Nobody types more, and anything longer is another kind of file.
 const PASSPHRASE_BYTES_MAX: usize = 1024;
 
-/// Why a file is not written or not read. Names places, never content.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum BackupFileError {
-    /// Not what a passphrase file holds.
-    #[error("the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}")]
-    PassphraseLength,
-    /// No salt without randomness.
-    #[error("the operating system gives no random bytes: {0}")]
-    Randomness(String),
-    /// Cannot happen with chunks of 64 KiB.
-    #[error("AES-GCM could not encrypt")]
-    Encryption,
-    /// Another kind of file.
-    #[error("this is no backup of consigner: the file does not begin as one")]
-    NotABackup,
-    /// Written by a later version.
-    #[error(
-        "the backup has format {found}; this version reads {VERSION}: use the version that wrote it, or a newer one"
-    )]
-    Version {
-        /// What the file says.
-        found: u32,
-    },
-    /// A bit flipped in the first bytes.
-    #[error("the header of the backup is damaged")]
-    Header,
-    /// The header is whole, the key is another.
-    #[error("the passphrase is not the one of this backup")]
-    WrongPassphrase,
-    /// A flipped bit, a cut inside a chunk, a chunk in another's place.
-    #[error("the backup is damaged in part {part} of {parts}: altered, cut short, or not in its place")]
-    Altered {
-        /// From 1.
-        part: u64,
-        /// As many as the length of the file makes.
-        parts: u64,
-    },
-    /// Whole chunks are missing at the end.
-    #[error("the backup is cut short: its last part is missing after part {parts}")]
-    CutShort {
-        /// Parts that are there.
-        parts: u64,
-    },
-    /// Something was appended.
-    #[error("bytes follow the end of the backup, after part {part}")]
-    Trailing {
-        /// The last part of the backup.
-        part: u64,
-    },
-}
+const DAMAGED_HEADER: &str = "the header of the backup is damaged";
+const NOT_ENCRYPTED: &str = "AES-GCM could not encrypt";
 
 /// A passphrase for backups, erased when dropped.
 pub struct BackupPassphrase {
@@ -102,12 +56,16 @@ pub struct BackupPassphrase {
 
 impl BackupPassphrase {
     /// Takes a passphrase file: what was typed into it, or all bytes but a line end if that is not one line of text.
-    pub fn new(file: &SecretFile) -> Result<Self, BackupFileError> {
+    pub fn new(file: &SecretFile) -> Result<Self, Error> {
         let bytes = file.bytes();
         let saved = bytes.strip_suffix(b"\r\n").or_else(|| bytes.strip_suffix(b"\n")).unwrap_or(bytes);
         let fits = |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
         let typed = file.typed().ok().map(str::as_bytes).filter(|typed| fits(typed));
-        let plain = typed.or(fits(saved).then_some(saved)).ok_or(BackupFileError::PassphraseLength)?;
+        let plain = typed.or(fits(saved).then_some(saved)).with_context(|| {
+            format!(
+                "the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}"
+            )
+        })?;
         Ok(Self { variants: file.passphrases(Some(plain), saved), is_as_typed: typed.is_some() })
     }
 
@@ -135,17 +93,12 @@ impl fmt::Debug for BackupPassphrase {
 }
 
 /// Encrypts the content of a backup. Takes half a second and 128 MiB: for a blocking thread.
-pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, BackupFileError> {
+pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, Error> {
     encrypt_at_cost(passphrase, plain, LOG_N)
 }
 
-pub(super) fn encrypt_at_cost(
-    passphrase: &BackupPassphrase,
-    plain: &[u8],
-    log_n: u8,
-) -> Result<Vec<u8>, BackupFileError> {
-    let mut salt = [0_u8; 16];
-    getrandom::fill(&mut salt).map_err(|error| BackupFileError::Randomness(error.to_string()))?;
+pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n: u8) -> Result<Vec<u8>, Error> {
+    let salt = crate::random::random::<16>()?;
     let keys = Keys::derive(passphrase.variants.first(), &salt, log_n)?;
     let header = header(log_n, &salt, &keys.check);
     // A backup of nothing still has an end to authenticate.
@@ -158,7 +111,7 @@ pub(super) fn encrypt_at_cost(
         let tag = keys
             .cipher
             .encrypt_inout_detached(&nonce(part as u64, part + 1 == parts)?, &header, body.as_mut_slice().into())
-            .map_err(|_| BackupFileError::Encryption)?;
+            .map_err(|_| Error::new(NOT_ENCRYPTED))?;
         file.extend_from_slice(&body);
         file.extend_from_slice(&tag);
     }
@@ -167,7 +120,7 @@ pub(super) fn encrypt_at_cost(
 
 /// Opens the file of a backup: all of its content, and the reading of the passphrase that held. Takes half a second for
 /// each reading that is tried: for a blocking thread.
-pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, Reading), BackupFileError> {
+pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, Reading), Error> {
     let (header, body) = split(file)?;
     let (keys, variant) = Keys::find(passphrase, header)?;
     let parts = body.len().div_ceil(CHUNK + TAG) as u64;
@@ -180,24 +133,25 @@ pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<
             None => return Err(keys.blame(header, chunk, part, parts)?),
         }
     }
-    if parts == 0 { Err(BackupFileError::CutShort { parts }) } else { Ok((plain, variant)) }
+    if parts == 0 { Err(cut_short(parts)) } else { Ok((plain, variant)) }
 }
 
-fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), BackupFileError> {
+fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
     if file.get(..8) != Some(MAGIC.as_slice()) {
-        return Err(BackupFileError::NotABackup);
+        bail!("this is no backup of consigner: the file does not begin as one");
     }
     // The version before anything else: a later one may have another header.
-    let version = file.get(8..12).ok_or(BackupFileError::Header)?;
-    let version = u32::from_le_bytes(version.try_into().map_err(|_| BackupFileError::Header)?);
+    let version = u32::from_le_bytes(*file[8..].first_chunk().context(DAMAGED_HEADER)?);
     if version != VERSION {
-        return Err(BackupFileError::Version { found: version });
+        bail!(
+            "the backup has format {version}; this version reads {VERSION}: use the version that wrote it, or a newer one"
+        );
     }
-    let (header, body) = file.split_first_chunk::<HEADER>().ok_or(BackupFileError::Header)?;
+    let (header, body) = file.split_first_chunk::<HEADER>().context(DAMAGED_HEADER)?;
     let sound = Sha256::digest(&header[..HASHED]).as_slice() == &header[HASHED..]
         && (1..=LOG_N_MAX).contains(&header[12])
         && header[CHUNK_SIZE] == chunk_bytes();
-    if sound { Ok((header, body)) } else { Err(BackupFileError::Header) }
+    if sound { Ok((header, body)) } else { Err(Error::new(DAMAGED_HEADER)) }
 }
 
 fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER] {
@@ -225,20 +179,20 @@ struct Keys {
 }
 
 impl Keys {
-    fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, Reading), BackupFileError> {
+    fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, Reading), Error> {
         for (variant, bytes) in passphrase.variants.iter() {
             let keys = Self::derive(bytes, &header[SALT], header[12])?;
             if keys.check == header[KEY_CHECK] {
                 return Ok((keys, variant));
             }
         }
-        Err(BackupFileError::WrongPassphrase)
+        Err(Error::new("the passphrase is not the one of this backup"))
     }
 
-    fn derive(passphrase: &[u8], salt: &[u8], log_n: u8) -> Result<Self, BackupFileError> {
+    fn derive(passphrase: &[u8], salt: &[u8], log_n: u8) -> Result<Self, Error> {
         let mut keys = Zeroizing::new([0_u8; 64]);
-        let parameters = scrypt::Params::new(log_n, R, P).map_err(|_| BackupFileError::Header)?;
-        scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice()).map_err(|_| BackupFileError::Header)?;
+        let parameters = scrypt::Params::new(log_n, R, P).map_err(|_| Error::new(DAMAGED_HEADER))?;
+        scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice()).map_err(|_| Error::new(DAMAGED_HEADER))?;
         let (key, of_check) = keys.split_at(32);
         let mut secret = Zeroizing::new([0_u8; 32]);
         secret.copy_from_slice(key);
@@ -256,7 +210,7 @@ impl Keys {
         chunk: &[u8],
         part: u64,
         last: bool,
-    ) -> Result<Option<Zeroizing<Vec<u8>>>, BackupFileError> {
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
         let Some(end) = chunk.len().checked_sub(TAG) else { return Ok(None) };
         let (body, tag) = chunk.split_at(end);
         let Ok(tag): Result<Tag, _> = tag.try_into() else { return Ok(None) };
@@ -266,24 +220,25 @@ impl Keys {
         Ok(opened.is_ok().then_some(body))
     }
 
-    fn blame(
-        &self,
-        header: &[u8; HEADER],
-        chunk: &[u8],
-        part: u64,
-        parts: u64,
-    ) -> Result<BackupFileError, BackupFileError> {
+    fn blame(&self, header: &[u8; HEADER], chunk: &[u8], part: u64, parts: u64) -> Result<Error, Error> {
         let last = part + 1 == parts;
         Ok(match self.open(header, chunk, part, !last)? {
-            Some(_) if last => BackupFileError::CutShort { parts },
-            Some(_) => BackupFileError::Trailing { part: part + 1 },
-            None => BackupFileError::Altered { part: part + 1, parts },
+            Some(_) if last => cut_short(parts),
+            Some(_) => Error::new(format!("bytes follow the end of the backup, after part {}", part + 1)),
+            None => Error::new(format!(
+                "the backup is damaged in part {} of {parts}: altered, cut short, or not in its place",
+                part + 1
+            )),
         })
     }
 }
 
-fn nonce(part: u64, last: bool) -> Result<Nonce<<Aes256Gcm as aes_gcm::AeadCore>::NonceSize>, BackupFileError> {
-    let number = u32::try_from(part).map_err(|_| BackupFileError::Encryption)?.to_be_bytes();
+fn cut_short(parts: u64) -> Error {
+    Error::new(format!("the backup is cut short: its last part is missing after part {parts}"))
+}
+
+fn nonce(part: u64, last: bool) -> Result<Nonce<<Aes256Gcm as aes_gcm::AeadCore>::NonceSize>, Error> {
+    let number = u32::try_from(part).map_err(|_| Error::new(NOT_ENCRYPTED))?.to_be_bytes();
     let mut nonce = [0_u8; 12];
     nonce[7..11].copy_from_slice(&number);
     nonce[11] = u8::from(last);

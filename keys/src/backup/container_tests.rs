@@ -1,7 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::container::{BackupFileError, BackupPassphrase, decrypt, encrypt_at_cost};
+use super::container::{BackupPassphrase, decrypt, encrypt_at_cost};
 use crate::secret_file::{Reading, SecretFile};
+use consigner_base::error::Error;
 use proptest::prelude::*;
 
 /// Cheap, because nobody attacks a test.
@@ -23,6 +24,14 @@ fn file(bytes: usize) -> (Vec<u8>, Vec<u8>) {
     (plain, file)
 }
 
+const HEADER_DAMAGED: &str = "the header of the backup is damaged";
+const WRONG_PASSPHRASE: &str = "the passphrase is not the one of this backup";
+const PASSPHRASE_LENGTH: &str = "the passphrase is shorter than 16 bytes, or longer than 1024";
+
+fn altered(part: u64, parts: u64) -> Error {
+    Error::new(format!("the backup is damaged in part {part} of {parts}: altered, cut short, or not in its place"))
+}
+
 #[test]
 fn what_was_written_is_read_whatever_its_length() {
     for bytes in [0, 1, 65_535, 65_536, 65_537, 131_072, 200_000] {
@@ -39,9 +48,9 @@ fn a_flipped_bit_anywhere_in_the_header_is_named_and_nothing_is_read() {
         damaged[bit / 8] ^= 1 << (bit % 8);
         let error = decrypt(&good(), &damaged).unwrap_err();
         let fits = match bit / 8 {
-            0..8 => error == BackupFileError::NotABackup,
-            8..12 => matches!(error, BackupFileError::Version { .. }),
-            _ => error == BackupFileError::Header,
+            0..8 => error.to_string().starts_with("this is no backup"),
+            8..12 => error.to_string().starts_with("the backup has format"),
+            _ => error == Error::new(HEADER_DAMAGED),
         };
         assert!(fits, "bit {bit}: {error}");
     }
@@ -51,7 +60,7 @@ fn a_flipped_bit_anywhere_in_the_header_is_named_and_nothing_is_read() {
 fn a_wrong_passphrase_is_told_from_damage() {
     let (_, file) = file(100);
     let error = decrypt(&passphrase("correct horse battery stable"), &file).unwrap_err();
-    assert_eq!(error, BackupFileError::WrongPassphrase);
+    assert_eq!(error, Error::new(WRONG_PASSPHRASE));
     assert!(error.to_string().contains("passphrase"), "{error}");
 }
 
@@ -60,7 +69,7 @@ fn a_newer_format_is_named() {
     let (_, mut file) = file(100);
     file[8] = 2;
     let error = decrypt(&good(), &file).unwrap_err();
-    assert_eq!(error, BackupFileError::Version { found: 2 });
+    assert!(error.to_string().starts_with("the backup has format 2; this version reads 1"), "{error}");
     assert!(error.to_string().contains("format 2; this version reads 1"), "{error}");
 }
 
@@ -71,7 +80,7 @@ fn every_cut_is_noticed() {
     for cut in cuts.into_iter().chain([file.len() - 17, file.len() - 1]) {
         let error = decrypt(&good(), &file[..cut]).unwrap_err();
         let whole_parts = cut >= HEADER && (cut - HEADER).is_multiple_of(PART);
-        assert_eq!(matches!(error, BackupFileError::CutShort { .. }), whole_parts, "cut at {cut}: {error}");
+        assert_eq!(error.to_string().starts_with("the backup is cut short"), whole_parts, "cut at {cut}: {error}");
     }
     let mut longer = file.clone();
     longer.push(0);
@@ -79,7 +88,7 @@ fn every_cut_is_noticed() {
     // Behind a last part of full length, what follows is a part of its own.
     let (_, full) = self::file(131_072);
     let longer = [full.as_slice(), &[0; 20]].concat();
-    assert_eq!(decrypt(&good(), &longer).unwrap_err(), BackupFileError::Trailing { part: 2 });
+    assert_eq!(decrypt(&good(), &longer).unwrap_err(), Error::new("bytes follow the end of the backup, after part 2"));
 }
 
 #[test]
@@ -89,15 +98,15 @@ fn parts_keep_their_places() {
     let header = &file[..HEADER];
     let rest = &file[HEADER + 3 * PART..];
     let swapped = [header, part(1), part(0), part(2), rest].concat();
-    assert_eq!(decrypt(&good(), &swapped).unwrap_err(), BackupFileError::Altered { part: 1, parts: 5 });
+    assert_eq!(decrypt(&good(), &swapped).unwrap_err(), altered(1, 5));
     let repeated = [header, part(0), part(1), part(1), part(2), rest].concat();
-    assert_eq!(decrypt(&good(), &repeated).unwrap_err(), BackupFileError::Altered { part: 3, parts: 6 });
+    assert_eq!(decrypt(&good(), &repeated).unwrap_err(), altered(3, 6));
     let left_out = [header, part(0), part(2), rest].concat();
-    assert_eq!(decrypt(&good(), &left_out).unwrap_err(), BackupFileError::Altered { part: 2, parts: 4 });
+    assert_eq!(decrypt(&good(), &left_out).unwrap_err(), altered(2, 4));
     // The end of another file of the same passphrase.
     let (_, other) = self::file(300_000);
     let mixed = [&file[..HEADER + 3 * PART], &other[HEADER + 3 * PART..]].concat();
-    assert_eq!(decrypt(&good(), &mixed).unwrap_err(), BackupFileError::Altered { part: 4, parts: 5 });
+    assert_eq!(decrypt(&good(), &mixed).unwrap_err(), altered(4, 5));
 }
 
 #[test]
@@ -107,14 +116,14 @@ fn a_header_that_asks_for_too_much_memory_is_refused_before_it_is_taken() {
     file[12] = 40;
     let hash = Sha256::digest(&file[..56]);
     file[56..88].copy_from_slice(&hash);
-    assert_eq!(decrypt(&good(), &file).unwrap_err(), BackupFileError::Header);
+    assert_eq!(decrypt(&good(), &file).unwrap_err(), Error::new(HEADER_DAMAGED));
 }
 
 #[test]
 fn a_passphrase_has_a_least_length_and_loses_one_line_end() {
     let new = |text: &str| BackupPassphrase::new(&SecretFile::of_text(text));
-    assert_eq!(new("too short\n").unwrap_err(), BackupFileError::PassphraseLength);
-    assert_eq!(new(&"x".repeat(1025)).unwrap_err(), BackupFileError::PassphraseLength);
+    assert_eq!(new("too short\n").unwrap_err(), Error::new(PASSPHRASE_LENGTH));
+    assert_eq!(new(&"x".repeat(1025)).unwrap_err(), Error::new(PASSPHRASE_LENGTH));
     let file = encrypt_at_cost(&new("sixteen bytes it\r\n").unwrap(), b"plain", LOG_N).unwrap();
     assert_eq!(decrypt(&new("sixteen bytes it").unwrap(), &file).unwrap().0.as_slice(), b"plain");
     assert_eq!(format!("{:?}", good()), "BackupPassphrase");
@@ -130,7 +139,7 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
     for (saved, without_the_file) in [
         (format!("\u{feff}{typed}").into_bytes(), Ok(Reading::Marked)),
         (utf16(format!("\u{feff}{typed}\r\n")), Ok(Reading::Utf16)),
-        (format!("{typed}\r").into_bytes(), Err(BackupFileError::WrongPassphrase)),
+        (format!("{typed}\r").into_bytes(), Err(Error::new(WRONG_PASSPHRASE))),
     ] {
         assert_eq!(held(&good(), &made(&of(&saved)).unwrap()), Ok(Reading::Plain));
         let old = made(&BackupPassphrase::verbatim(&saved)).unwrap();
@@ -159,6 +168,6 @@ proptest! {
         let (_, mut file) = file(150_000);
         file[HEADER + at] ^= 1 << bit;
         let part = (at / PART) as u64 + 1;
-        prop_assert_eq!(decrypt(&good(), &file).unwrap_err(), BackupFileError::Altered { part, parts: 3 });
+        prop_assert_eq!(decrypt(&good(), &file).unwrap_err(), altered(part, 3));
     }
 }

@@ -7,5 +7,5 @@ mod reseal;
 #[cfg(test)]
 mod reseal_tests;
 
-pub use container::{BackupFileError, BackupPassphrase, decrypt, encrypt};
-pub use reseal::{ResealError, Resealed, Side, reseal_for};
+pub use container::{BackupPassphrase, decrypt, encrypt};
+pub use reseal::{Resealed, Side, reseal_for};

@@ -24,24 +24,19 @@ pub struct Resealed {
     pub keys: Vec<SealedKey>,
 }
 
-/// Why keys cannot be taken over.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct ResealError(Error);
-
 /// Opens every key as the old cluster's and seals it for the new one: all of them, or none.
 pub async fn reseal_for(
     old: Side<'_>,
     new: Side<'_>,
     data_keys: &[DataKey],
     keys: Vec<Arc<SealedKey>>,
-) -> Result<Resealed, ResealError> {
+) -> Result<Resealed, Error> {
     if keys.is_empty() {
         return Ok(Resealed::default());
     }
-    let opened = open_all(&old, data_keys, &keys).await.map_err(ResealError)?;
+    let opened = open_all(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
-    let (record, data_key) = generated.context("no data key can be made for the new cluster").map_err(ResealError)?;
+    let (record, data_key) = generated.context("no data key can be made for the new cluster")?;
     let reseal_one = move |sealed: &Arc<SealedKey>| {
         let from = opened.get(&sealed.data_key).with_context(|| {
             let id = hex::encode(sealed.data_key);
@@ -50,7 +45,7 @@ pub async fn reseal_for(
         reseal(sealed, from, &data_key)
     };
     let resealed = tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>()).await;
-    let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked")).flatten().map_err(ResealError)?;
+    let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked"))??;
     Ok(Resealed { data_keys: vec![record], keys })
 }
 

@@ -1,8 +1,10 @@
 //! Signed deposits, in the format that the launchpad reads.
 
 use super::address::Address;
-use super::error::GenerateError;
+use super::error::unreliable;
 use crate::bls::{SecretKey, hash_to_curve, sign_hashed, verify};
+use consigner_base::bail;
+use consigner_base::error::Error;
 use consigner_rules::network::Version;
 use consigner_rules::{Network, PublicKey, Root, Signature};
 use serde_json::{Value, json};
@@ -92,15 +94,13 @@ impl DepositTerms {
         Self { credentials, amount_gwei: AMOUNT_GWEI_DEFAULT, network_name, genesis_fork_version }
     }
 
-    fn check_amount(&self) -> Result<(), GenerateError> {
+    fn check_amount(&self) -> Result<(), Error> {
         let most = self.credentials.amount_gwei_max();
-        if (AMOUNT_GWEI_MIN..=most).contains(&self.amount_gwei) {
-            return Ok(());
+        let amount = self.amount_gwei;
+        if !(AMOUNT_GWEI_MIN..=most).contains(&amount) {
+            bail!("{amount} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {most} Gwei");
         }
-        Err(GenerateError(format!(
-            "{} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {most} Gwei",
-            self.amount_gwei
-        )))
+        Ok(())
     }
 }
 
@@ -164,11 +164,7 @@ pub struct DepositData {
 
 impl DepositData {
     /// Signs a deposit message of this key and verifies the signature.
-    pub(super) fn sign(
-        secret: &SecretKey,
-        withdrawal: &PublicKey,
-        terms: &DepositTerms,
-    ) -> Result<Self, GenerateError> {
+    pub(super) fn sign(secret: &SecretKey, withdrawal: &PublicKey, terms: &DepositTerms) -> Result<Self, Error> {
         terms.check_amount()?;
         let credentials = terms.credentials.to_bytes(withdrawal);
         let amount_gwei = terms.amount_gwei;
@@ -177,7 +173,7 @@ impl DepositData {
         let signature = sign_hashed(secret, &hash_to_curve(&signing_root));
         // The contract takes a deposit with a wrong signature and keeps the stake.
         if !verify(&message.public_key, &signing_root, &signature) {
-            return Err(GenerateError::unreliable());
+            return Err(unreliable());
         }
         Ok(Self {
             public_key: message.public_key,

@@ -1,7 +1,7 @@
 //! Files named as the deposit command line tool names them, readable by their owner only.
 
-use super::error::GenerateError;
 use super::validator::ValidatorKeys;
+use consigner_base::error::{Context as _, Error};
 use std::path::Path;
 
 /// The name of a keystore file, such as `keystore-m_12381_3600_0_0_0-1700000000.json`; the time is in seconds since the
@@ -18,7 +18,6 @@ pub fn deposit_data_file_name(unix_time_s: u64) -> String {
 }
 
 /// Writes a new file of mode 600, durable before the call returns.
-pub fn write_private(path: &Path, content: &[u8]) -> Result<(), GenerateError> {
-    crate::file::create_private(path, content)
-        .map_err(|cause| GenerateError(format!("cannot write {}: {cause}", path.display())))
+pub fn write_private(path: &Path, content: &[u8]) -> Result<(), Error> {
+    crate::file::create_private(path, content).with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,9 +1,10 @@
 //! BIP-39 mnemonics and their seeds.
 
-use super::error::GenerateError;
+use super::error::unreliable;
 use super::validator::ValidatorKeys;
 use crate::bls::SecretKey;
 use bip39::Language;
+use consigner_base::error::{Context as _, Error};
 use std::fmt;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
@@ -19,17 +20,16 @@ pub struct Mnemonic(bip39::Mnemonic);
 
 impl Mnemonic {
     /// A new one of 24 English words from the system's randomness.
-    pub fn generate() -> Result<Self, GenerateError> {
+    pub fn generate() -> Result<Self, Error> {
         let mut entropy = Zeroizing::new([0_u8; ENTROPY_BYTES]);
-        getrandom::fill(entropy.as_mut_slice())
-            .map_err(|cause| GenerateError(format!("the operating system gives no random bytes: {cause}")))?;
+        getrandom::fill(entropy.as_mut_slice()).context("the operating system gives no random bytes")?;
         // The length is one that BIP-39 knows, so nothing else can be wrong.
         bip39::Mnemonic::from_entropy(entropy.as_slice()).map(Self).map_err(|error| refusal(&error))
     }
 
     /// Reads words of any of BIP-39's languages as people write them down: in any case, with any space or punctuation
     /// between them, numbered, or cut to their first four letters.
-    pub fn parse(text: &str) -> Result<Self, GenerateError> {
+    pub fn parse(text: &str) -> Result<Self, Error> {
         let lower = Zeroizing::new(normalize(text).to_lowercase());
         let words = written_words(&lower)?;
         // Word lists share words, so a mnemonic may be one of several languages; its seed depends on the words alone.
@@ -82,9 +82,9 @@ pub struct Seed(Zeroizing<[u8; SEED_BYTES]>);
 
 impl Seed {
     /// The keys of one validator.
-    pub fn validator(&self, index: u32) -> Result<ValidatorKeys, GenerateError> {
-        let master = SecretKey::derive_master(self.0.as_slice()).ok_or_else(GenerateError::unreliable)?;
-        ValidatorKeys::derive(&master, index).ok_or_else(GenerateError::unreliable)
+    pub fn validator(&self, index: u32) -> Result<ValidatorKeys, Error> {
+        let master = SecretKey::derive_master(self.0.as_slice()).ok_or_else(unreliable)?;
+        ValidatorKeys::derive(&master, index).ok_or_else(unreliable)
     }
 }
 
@@ -103,7 +103,7 @@ fn normalize(text: &str) -> Zeroizing<String> {
 }
 
 /// The words in their order: that of their numbers if they have any, as a card with two columns is not read by lines.
-fn written_words(text: &str) -> Result<Vec<&str>, GenerateError> {
+fn written_words(text: &str) -> Result<Vec<&str>, Error> {
     let mut words = Vec::new();
     let mut number = None;
     for token in text.split(|character: char| !character.is_alphanumeric() && !is_combining_mark(character)) {
@@ -118,7 +118,7 @@ fn written_words(text: &str) -> Result<Vec<&str>, GenerateError> {
         words.sort_by_key(|(number, _)| number.unwrap_or(usize::MAX));
         let is_once = |position: &usize| words.iter().filter(|(number, _)| *number == Some(*position)).count() == 1;
         if let Some(position) = (1..=words.len()).find(|position| !is_once(position)) {
-            return Err(GenerateError(format!(
+            return Err(Error::new(format!(
                 "the words of the mnemonic are numbered, but not exactly one has the number {position}: number all, or none"
             )));
         }
@@ -135,8 +135,8 @@ fn completed(start: &str, language: Language) -> &str {
     }
 }
 
-fn refusal(error: &bip39::Error) -> GenerateError {
-    GenerateError(match *error {
+fn refusal(error: &bip39::Error) -> Error {
+    Error::new(match *error {
         bip39::Error::BadWordCount(words) => format!("a mnemonic has 12, 15, 18, 21 or 24 words, not {words}"),
         bip39::Error::UnknownWord(index) => {
             format!("word {} of the mnemonic is in no word list of BIP-39 that has the words before it", index + 1)
@@ -146,7 +146,7 @@ fn refusal(error: &bip39::Error) -> GenerateError {
         }
         // Neither a length nor a language is guessed here.
         bip39::Error::BadEntropyBitCount(_) | bip39::Error::AmbiguousLanguages(_) => {
-            return GenerateError::unreliable();
+            return unreliable();
         }
     })
 }

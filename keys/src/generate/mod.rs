@@ -11,7 +11,6 @@ mod validator;
 
 pub use address::{Address, AddressError};
 pub use deposit::{AMOUNT_GWEI_DEFAULT, DepositData, DepositTerms, WithdrawalCredentials, deposit_data_json};
-pub use error::GenerateError;
 pub use files::{deposit_data_file_name, keystore_file_name, write_private};
 pub use mnemonic::{Mnemonic, Seed};
 pub use validator::ValidatorKeys;

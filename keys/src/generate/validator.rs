@@ -1,9 +1,9 @@
 //! The keys of one validator, derived as EIP-2334 says. The withdrawal secret is not kept.
 
 use super::deposit::{DepositData, DepositTerms};
-use super::error::GenerateError;
 use crate::bls::SecretKey;
 use crate::keystore::{Kdf, Keystore, Password};
+use consigner_base::error::{Context as _, Error};
 use consigner_rules::PublicKey;
 use std::fmt;
 
@@ -62,13 +62,12 @@ impl ValidatorKeys {
     }
 
     /// The keystore of the signing key; takes the time and memory of the key derivation.
-    pub fn keystore(&self, password: &Password, kdf: Kdf) -> Result<Keystore, GenerateError> {
-        Keystore::encrypt(&self.signing, password, &self.path(), kdf)
-            .map_err(|cause| GenerateError(format!("the keystore could not be made: {cause}")))
+    pub fn keystore(&self, password: &Password, kdf: Kdf) -> Result<Keystore, Error> {
+        Keystore::encrypt(&self.signing, password, &self.path(), kdf).context("the keystore could not be made")
     }
 
     /// The signed deposit that makes this key a validator.
-    pub fn deposit(&self, terms: &DepositTerms) -> Result<DepositData, GenerateError> {
+    pub fn deposit(&self, terms: &DepositTerms) -> Result<DepositData, Error> {
         DepositData::sign(&self.signing, &self.withdrawal, terms)
     }
 }
