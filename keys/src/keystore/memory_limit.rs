@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_group_with_the_least_room_counts_without_its_file_cache() {
+    fn the_tightest_cgroup_counts_without_its_file_cache() {
         let v2 = ("/", "cgroup2 cgroup2 rw");
         let mut files =
             vec![("top/slice/unit/memory.max", "max\n".to_owned()), ("top/slice/unit/memory.current", mib(50))];

@@ -20,7 +20,7 @@ fn a_payload_of_another_length_is_not_one_key() {
 }
 
 #[test]
-fn a_password_file_opens_what_any_of_its_readings_encrypted() {
+fn a_password_file_opens_what_any_of_its_variants_encrypted() {
     let utf16: Vec<u8> = "\u{feff}Tür\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     let cases: [(&[u8], &str, Option<Reading>); 14] = [
         ("\u{feff}Tür\r\n".as_bytes(), "Tu\u{308}r", Some(Reading::Plain)),
@@ -47,7 +47,7 @@ fn a_password_file_opens_what_any_of_its_readings_encrypted() {
 }
 
 #[test]
-fn only_readings_that_differ_cost_a_key_derivation() {
+fn only_distinct_variants_cost_a_key_derivation() {
     let count = |text| Password::new(text).variants().iter().count();
     assert_eq!(count("correct horse\r\n"), 1);
     assert_eq!(count("\u{feff} Tür \nsince May"), 7);

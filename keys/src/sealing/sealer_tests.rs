@@ -166,7 +166,7 @@ fn sealers_are_found_by_kind_and_the_first_of_a_kind_counts() {
 }
 
 #[test]
-fn an_error_names_call_key_failure_cure_and_cause() {
+fn an_error_names_call_key_failure_hint_and_cause() {
     let error = away(Failure::TimedOut(Duration::from_millis(5000)));
     assert_eq!(error.to_string(), "test:Call for key gave no answer within 5000 ms; look there: refused by peer");
     let error = SealerError::from(error);
