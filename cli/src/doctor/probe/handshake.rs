@@ -33,8 +33,11 @@ pub async fn anonymous(
         let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr().ok()?.ip().into());
         TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()
     };
-    let completed = matches!(tokio::time::timeout(deadline, handshake).await, Ok(Some(_)));
-    Handshake { certificate: recorder.0.get().cloned(), completed }
+    match tokio::time::timeout(deadline, handshake).await {
+        Ok(stream) => Handshake { certificate: recorder.0.get().cloned(), completed: stream.is_some() },
+        // Silence is no refusal.
+        Err(_) => Handshake { certificate: None, completed: false },
+    }
 }
 
 /// Records the server's certificate and accepts it unverified: the probe does not know the peers' CA, and trusts the
