@@ -46,7 +46,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("sled", &["storage"]),
     ("openraft", &["raft"]),
     ("axum", &["api"]),
-    ("clap", &["node", "cli", "chaos-tests"]),
+    ("clap", &["cli", "chaos-tests"]),
     ("hdrhistogram", &["devnet"]),
 ];
 

@@ -25,6 +25,7 @@ pub(crate) mod known_clients;
 pub(crate) mod outgoing;
 mod own;
 pub(crate) mod pkcs12;
+pub mod probe;
 mod protocol;
 pub(crate) mod reload;
 mod settings;

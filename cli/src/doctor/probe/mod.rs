@@ -1,18 +1,17 @@
 //! Probes a listener as a stranger would: with plain HTTP, old versions, weak suites, and without a certificate.
 
-mod handshake;
 mod hello;
 pub mod judge;
 #[cfg(test)]
 mod tests;
 
-use consigner_net::tls::CertificateInfo;
+use consigner_net::tls::probe::anonymous;
+use consigner_net::tls::{CertificateInfo, TlsVersion};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::rustls::version::{TLS12, TLS13};
 
 /// For one probe; a listener answers in milliseconds.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -38,8 +37,8 @@ pub struct ProbeResult {
 /// Probes one listener; fails if nothing listens there.
 pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
     timeout(DEADLINE, TcpStream::connect(address)).await??;
-    let tls12 = handshake::anonymous(address, host, &TLS12, DEADLINE).await;
-    let tls13 = handshake::anonymous(address, host, &TLS13, DEADLINE).await;
+    let tls12 = anonymous(address, host, TlsVersion::Tls12, DEADLINE).await;
+    let tls13 = anonymous(address, host, TlsVersion::Tls13, DEADLINE).await;
     let mut weak = Vec::new();
     for (what, version) in WEAK_OFFERS {
         // The header of a handshake record, then the type of a ServerHello.

@@ -2,7 +2,7 @@ use super::*;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use consigner_net::ReloadableTls;
 use consigner_net::ServerTls;
-use consigner_net::tls::{ALPN_API, ClientAuth, DoorTls, TlsVersion};
+use consigner_net::tls::{ALPN_API, ClientAuth, DoorTls};
 use consigner_net::{Door, DoorConfig, DoorLimits};
 use consigner_node::certs::CertificateDir;
 use tokio::net::TcpListener;

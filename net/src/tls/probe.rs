@@ -1,16 +1,19 @@
-//! A TLS handshake without a client certificate, over which nothing is ever sent.
+//! A TLS handshake without a client certificate, for `doctor`. The connection is never used or handed out.
 
-use consigner_net::tls::CertificateInfo;
+use super::info::CertificateInfo;
+use super::protocol::TlsVersion;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, SupportedProtocolVersion};
 
 /// How far a handshake got.
+#[derive(Debug)]
 pub struct Handshake {
     /// The server's certificate, if it speaks the version.
     pub certificate: Option<CertificateInfo>,
@@ -19,12 +22,8 @@ pub struct Handshake {
 }
 
 /// Offers one version of TLS.
-pub async fn anonymous(
-    address: &str,
-    host: &str,
-    version: &'static SupportedProtocolVersion,
-    deadline: Duration,
-) -> Handshake {
+pub async fn anonymous(address: &str, host: &str, version: TlsVersion, deadline: Duration) -> Handshake {
+    let version = if version == TlsVersion::Tls12 { &TLS12 } else { &TLS13 };
     let recorder = Arc::new(Recorder::default());
     let handshake = async {
         let builder = ClientConfig::builder_with_provider(default_provider().into()).with_protocol_versions(&[version]);
