@@ -92,8 +92,7 @@ impl TlsWatcher {
         let now = now_secs().cast_signed();
         let reload = (is_forced || watched.is_due(now)).then(|| self.reload(watched, is_forced));
         watched.alarm.check(&watched.name, &(watched.tls.expiries)(), now);
-        let failed = metrics::gauge!("consigner_tls_reload_failed", "door" => watched.name.clone());
-        failed.set(f64::from(watched.error.is_some()));
+        record_failure(&watched.name, watched.error.is_some());
         reload
     }
 
@@ -104,6 +103,7 @@ impl TlsWatcher {
         let reload = TlsReload { door: name.clone(), result: (tls.reload)().map_err(|error| one_line(&error)) };
         let outcome = if reload.result.is_ok() { "reloaded" } else { "failed" };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
+        record_failure(name, reload.result.is_err());
         let previous = std::mem::replace(error, reload.result.clone().err());
         if let Some(reason) = error.as_ref() {
             tls.files.failed();
@@ -117,6 +117,10 @@ impl TlsWatcher {
         (self.on_reload)(&reload);
         reload
     }
+}
+
+fn record_failure(name: &str, has_failed: bool) {
+    metrics::gauge!("consigner_tls_reload_failed", "door" => name.to_owned()).set(f64::from(has_failed));
 }
 
 impl Watched {
