@@ -1,8 +1,8 @@
 //! What the handlers are built from.
 
-use crate::admission::bounds::PolicyBounds;
-use crate::admission::listener::Listener;
+use crate::admission::listener::ListenerKind;
 use crate::admission::recent::RecentCallers;
+use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
 use crate::cached::Cached;
@@ -122,14 +122,14 @@ const HISTORY_FILES_MAX: usize = 1;
 const KEY_CALLS_MAX: usize = 2;
 
 /// What the handlers of one listener share.
-pub(crate) struct Shared {
+pub(crate) struct ListenerState {
     pub(crate) app: Arc<App>,
-    pub(crate) listener: Listener,
+    pub(crate) listener: ListenerKind,
     pub(crate) node_ready: NodeReadiness,
     /// `None`: this listener does not serve the key manager API.
     pub(crate) keymanager: Option<KeyManagerAuth>,
     /// Has a lock of its own, which may be taken under the state's and takes no other.
-    pub(crate) bounds: PolicyBounds,
+    pub(crate) bounds: SourceRulesCache,
     pub(crate) limiter: Limiter,
     pub(crate) sign_requests: ConcurrencyLimit,
     /// One permit per KiB of sign bodies in memory.
@@ -144,14 +144,14 @@ pub(crate) struct Shared {
     pub(crate) not_signed_log: LogThrottle,
 }
 
-impl Shared {
-    pub(crate) fn new(app: Arc<App>, listener: Listener) -> Self {
+impl ListenerState {
+    pub(crate) fn new(app: Arc<App>, listener: ListenerKind) -> Self {
         let body_kib = (app.limits.body_bytes_in_flight_max / 1024).min(Semaphore::MAX_PERMITS);
         Self {
             listener,
             node_ready: Arc::new(|| Ok(())),
             keymanager: None,
-            bounds: PolicyBounds::new(app.cluster.clone()),
+            bounds: SourceRulesCache::new(app.cluster.clone()),
             limiter: Limiter::new(&app.limits, listener),
             sign_requests: ConcurrencyLimit::new(app.limits.sign_requests_max),
             body_kib: Arc::new(Semaphore::new(body_kib)),

@@ -6,9 +6,9 @@ use crate::admin::{
     archive, audit_anchors, backup, data_keys, history_export, history_import, history_recorded, keys, keys_idle,
     reload, resume, rewrap, watermarks,
 };
-use crate::admission::authorize::Needs;
+use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
-use crate::app::Shared;
+use crate::app::ListenerState;
 use crate::keymanager::{keystores, remotekeys};
 use crate::wire::path;
 use crate::{eth2, health, key_delete};
@@ -31,17 +31,17 @@ const KEYS: Deadline = Deadline { http1: Duration::from_secs(110), http2: Durati
 const KEYSTORES: &str = "/eth/v1/keystores";
 const REMOTE_KEYS: &str = "/eth/v1/remotekeys";
 
-type Handler = MethodRouter<Arc<Shared>>;
+type Handler = MethodRouter<Arc<ListenerState>>;
 
 /// One method on one path.
 pub(crate) struct Endpoint {
     pub(crate) path: &'static str,
-    pub(crate) needs: Needs,
+    pub(crate) needs: Requirement,
     pub(crate) deadline: Deadline,
     pub(crate) handler: Handler,
 }
 
-const fn endpoint(path: &'static str, needs: Needs, deadline: Deadline, handler: Handler) -> Endpoint {
+const fn endpoint(path: &'static str, needs: Requirement, deadline: Deadline, handler: Handler) -> Endpoint {
     Endpoint { path, needs, deadline, handler }
 }
 
@@ -51,20 +51,21 @@ pub(crate) fn all() -> Vec<Endpoint> {
 }
 
 pub(crate) fn validator_clients() -> Vec<Endpoint> {
-    let list_keys = Needs::Operation(Operation::ListKeys);
+    let list_keys = Requirement::Operation(Operation::ListKeys);
     vec![
-        endpoint("/api/v1/eth2/sign/{identifier}", Needs::Signing, SHORT, post(eth2::sign::post)),
+        endpoint("/api/v1/eth2/sign/{identifier}", Requirement::Signing, SHORT, post(eth2::sign::post)),
         endpoint("/api/v1/eth2/publicKeys", list_keys, SHORT, get(eth2::list::public_keys)),
         endpoint("/api/v1/eth2/highWatermark", list_keys, SHORT, get(eth2::list::high_watermark)),
-        endpoint(health::UPCHECK, Needs::Nothing, SHORT, get(health::upcheck)),
-        endpoint(health::HEALTHCHECK, Needs::Nothing, SHORT, get(health::healthcheck)),
-        endpoint(health::LEADER, Needs::Nothing, SHORT, get(health::leader)),
-        endpoint(health::READINESS, Needs::Nothing, SHORT, get(health::ready)),
+        endpoint(health::UPCHECK, Requirement::Nothing, SHORT, get(health::upcheck)),
+        endpoint(health::HEALTHCHECK, Requirement::Nothing, SHORT, get(health::healthcheck)),
+        endpoint(health::LEADER, Requirement::Nothing, SHORT, get(health::leader)),
+        endpoint(health::READINESS, Requirement::Nothing, SHORT, get(health::ready)),
     ]
 }
 
 pub(crate) fn key_manager() -> Vec<Endpoint> {
-    let manage = |path, verb, handler| endpoint(path, Needs::Operation(Operation::KeyManager(verb)), KEYS, handler);
+    let manage =
+        |path, verb, handler| endpoint(path, Requirement::Operation(Operation::KeyManager(verb)), KEYS, handler);
     vec![
         manage(KEYSTORES, KeyManagerVerb::List, get(keystores::list)),
         manage(KEYSTORES, KeyManagerVerb::Import, post(keystores::import)),
@@ -80,14 +81,20 @@ pub(crate) fn administration() -> Vec<Endpoint> {
         Audit, Cluster, HistoryExport, HistoryImport, KeysDelete, KeysImport, KeysList, KeysRewrap, PolicyRead,
         PolicyWrite, Reload, Status, Tokens,
     };
-    let admin =
-        |path, verb, deadline, handler| endpoint(path, Needs::Operation(Operation::Admin(verb)), deadline, handler);
+    let admin = |path, verb, deadline, handler| {
+        endpoint(path, Requirement::Operation(Operation::Admin(verb)), deadline, handler)
+    };
     let membership = |path, read: members::Reader| {
         admin(path, Cluster, LONG, post(move |admin, request| members::change(admin, request, read)))
     };
     vec![
         // Validator clients may ask how the last reload went, as in Web3Signer.
-        endpoint("/reload", Needs::Either(Operation::ListKeys, Operation::Admin(Reload)), SHORT, get(reload::get)),
+        endpoint(
+            "/reload",
+            Requirement::Either(Operation::ListKeys, Operation::Admin(Reload)),
+            SHORT,
+            get(reload::get),
+        ),
         admin("/reload", Reload, SHORT, post(reload::post)),
         admin(path::CLUSTER_STATUS, Status, SHORT, get(status::get)),
         admin(path::CLUSTER_INIT, Cluster, LONG, post(init::post)),
@@ -100,7 +107,7 @@ pub(crate) fn administration() -> Vec<Endpoint> {
         // It changes nothing on a node that has a quorum.
         endpoint(
             path::ACCEPT_RESTART,
-            Needs::WithoutQuorum(Operation::Admin(Cluster)),
+            Requirement::WithoutQuorum(Operation::Admin(Cluster)),
             LONG,
             post(accept_restart::post),
         ),
@@ -146,7 +153,7 @@ mod tests {
 
     #[test]
     fn only_health_is_for_everybody() {
-        let free = all().into_iter().filter(|endpoint| endpoint.needs == Needs::Nothing);
+        let free = all().into_iter().filter(|endpoint| endpoint.needs == Requirement::Nothing);
         let free: BTreeSet<&str> = free.map(|endpoint| endpoint.path).collect();
         assert_eq!(free, BTreeSet::from(["/healthcheck", "/leader", "/ready", "/upcheck"]));
         assert_eq!(free, BTreeSet::from(health::PATHS));

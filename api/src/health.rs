@@ -2,8 +2,8 @@
 //!
 //! With `?cluster=ID`, all but `/upcheck` answer 503 on a node of another cluster or instance.
 
-use crate::admission::instance::asked_for;
-use crate::app::{App, NodeReadiness, Shared};
+use crate::admission::instance::check_cluster_query;
+use crate::app::{App, ListenerState, NodeReadiness};
 use crate::cached::Cached;
 use crate::error::ApiError;
 use crate::json::{Json, TEXT};
@@ -31,7 +31,7 @@ pub(crate) async fn upcheck() -> impl IntoResponse {
 
 /// Whether a load balancer should send requests here.
 pub(crate) async fn ready(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ListenerState>>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<Value>, ApiError> {
     match readiness(&shared, query.as_deref()) {
@@ -42,7 +42,7 @@ pub(crate) async fn ready(
 
 /// 200 on the serving leader only. Never a redirect, which load balancers count as up.
 pub(crate) async fn leader(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ListenerState>>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<Value>, ApiError> {
     let node = shared.app.cluster.node_id();
@@ -62,12 +62,12 @@ pub(crate) async fn leader(
 
 /// Readiness in the shape and with the ids of Web3Signer, which monitors look for (Vero polls it every second).
 pub(crate) async fn healthcheck(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ListenerState>>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<Value>, ApiError> {
     let app = &shared.app;
     let protection = app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
-    let node = asked_for(app, query.as_deref()).and_then(|()| (shared.node_ready)());
+    let node = check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
     let missing = app.custody.status().closed_keys() + app.reload.as_ref().map_or(0, |sources| sources.failures());
     let bulk = app.reload.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default();
@@ -87,8 +87,8 @@ pub fn record_gauges(app: &App) {
     gauge!(SIGNERS_LOADED).set(app.keyring.len() as f64);
 }
 
-fn readiness(shared: &Shared, query: Option<&str>) -> Result<(), String> {
-    asked_for(&shared.app, query)?;
+fn readiness(shared: &ListenerState, query: Option<&str>) -> Result<(), String> {
+    check_cluster_query(&shared.app, query)?;
     can_serve(&shared.app, &shared.node_ready, &shared.key_count)
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
 }
 
 /// Answers 409 if this node may lack records: a signer that took a partial export for complete would sign again.
-pub(crate) fn knows_all(cluster: &Cluster) -> Result<(), ApiError> {
+pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> {
     cluster.lacks_records().map_or(Ok(()), |why| Err(ApiError::Conflict(why.to_owned())))
 }
 

@@ -23,12 +23,12 @@ const NAMED_MAX: usize = 100;
 
 /// The epochs in which an attestation is expected.
 #[derive(Debug, Clone, Copy)]
-struct Window {
+struct IdleWindow {
     present: Epoch,
     epochs: u64,
 }
 
-impl Window {
+impl IdleWindow {
     fn new(state: &State, clock: Option<&Network>, epochs: u64) -> Self {
         let signed_here = || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
         let by_clock = clock.and_then(|clock| clock.epoch_at_time(now_ms()));
@@ -64,7 +64,7 @@ fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
 pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> IdleReport {
     let clock = app.key_floor.clock.as_deref();
     let (window, marks) =
-        app.cluster.read(|state| (Window::new(state, clock, epochs), marks(state).collect::<Vec<_>>()));
+        app.cluster.read(|state| (IdleWindow::new(state, clock, epochs), marks(state).collect::<Vec<_>>()));
     let reached = reached(marks.iter().map(|(pubkey, _)| *pubkey).collect());
     let mut data = Vec::new();
     let mut waiting = Vec::new();
@@ -105,7 +105,7 @@ impl IdleGauges {
 
     fn measure(app: &App) -> String {
         let clock = app.key_floor.clock.as_deref();
-        let (count, named) = app.cluster.read(|state| census(Window::new(state, clock, IDLE_EPOCHS), marks(state)));
+        let (count, named) = app.cluster.read(|state| census(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
         describe_gauge!(IDLE_COUNT, "Validators without an attestation for the last 3 epochs");
         gauge!(IDLE_COUNT).set(count);
         let head =
@@ -116,7 +116,10 @@ impl IdleGauges {
 }
 
 /// How many are idle, and which are named: keys that wait for activation must not crowd out those that stopped.
-fn census(window: Window, marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>) -> (u32, Vec<PublicKey>) {
+fn census(
+    window: IdleWindow,
+    marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>,
+) -> (u32, Vec<PublicKey>) {
     let mut count = 0;
     let mut stopped = Vec::new();
     let mut others = Vec::new();
@@ -141,7 +144,7 @@ mod tests {
     use consigner_rules::Root;
     use consigner_rules::slashing::NewestAttestation;
 
-    const WINDOW: Window = Window { present: 100, epochs: IDLE_EPOCHS };
+    const WINDOW: IdleWindow = IdleWindow { present: 100, epochs: IDLE_EPOCHS };
 
     fn imported(target: Epoch) -> Option<AttestationMark> {
         Some(AttestationMark { max_source: 0, max_target: target, newest: None })

@@ -2,7 +2,7 @@
 //!
 //! Histories are merged before any key is enabled.
 
-use crate::admission::reach::Reach;
+use crate::admission::key_access::KeyAccess;
 use crate::admission::{Admin, Audited};
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::wait_until_applied;
@@ -98,7 +98,7 @@ impl Protection {
 
     /// Those of `keys` that the caller may not import, or that may be signing elsewhere.
     pub(crate) fn objections(&self, admin: &Admin, keys: &[PublicKey]) -> Result<Objections, ApiError> {
-        let reach = admin.reach()?;
+        let reach = admin.key_access()?;
         let reached: BTreeSet<PublicKey> = reach.among(keys.to_vec()).into_iter().collect();
         Ok(admin.app.cluster.read(|state| {
             let objection = |key: &PublicKey| {
@@ -160,7 +160,7 @@ impl ImportRequest {
         let app = &self.admin.app;
         let origin = Origin { audit: &app.audit, actor: &self.admin.actor, reason: self.source };
         let held = items.iter().filter_map(|item| if let Item::Held(key) = item { Some(key) } else { None });
-        origin.begin(held).await?;
+        origin.record_intents(held).await?;
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
         let not_merged = self.merge_histories(&keys).await?;
         let objections = self.protection.objections(&self.admin, &keys)?;
@@ -226,8 +226,8 @@ impl ImportRequest {
             }
         }
         let (held, new): (Vec<_>, Vec<_>) = cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
-        let mut permitted = admin.reach()?.among(new);
-        let history_import = Reach::new(admin.authorizer(), policy::Operation::Admin(AdminVerb::HistoryImport));
+        let mut permitted = admin.key_access()?.among(new);
+        let history_import = KeyAccess::new(admin.authorizer(), policy::Operation::Admin(AdminVerb::HistoryImport));
         permitted.extend(history_import.among(held.clone()));
         let why = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
                    admin.history-import";

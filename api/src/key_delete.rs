@@ -3,7 +3,7 @@
 //! There is no answer before every node has stopped signing with the keys (invariant S6): the call fails instead, and
 //! is repeated. History is kept for ever, so a second call returns it again.
 
-use crate::admission::{Admin, BodyRules, read_body};
+use crate::admission::{Admin, BodyLimits, read_body};
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::{COMMIT_DEADLINE, genesis_root, held_keys, wait_until_enforced};
 use crate::error::ApiError;
@@ -47,9 +47,9 @@ type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 /// The handler of both APIs. Once begun, a deletion is completed even if the client hangs up.
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
-    let keys = pubkeys::read(&read_body(request, BodyRules::PUBLIC_KEYS, None).await?)?;
+    let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
     admin.recheck_authorization().await?;
-    admin.reach()?.all_of(&keys)?;
+    admin.key_access()?.all_of(&keys)?;
     run_to_completion(async move { delete_all(&admin, keys).await.map(Json) }).await
 }
 
@@ -61,7 +61,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
     let root = genesis_root(cluster, ApiError::Unavailable)?;
     let unique: Vec<PublicKey> = keys.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
     let begun = admin.event(Operation::KeyDelete, Outcome::Begun, "to be disabled on all nodes");
-    audit.begin_all(unique.iter().map(|key| begun.about(Some(key)))).await?;
+    audit.record_intents(unique.iter().map(|key| begun.about(Some(key)))).await?;
     let (disabled, histories) = match disable_and_export(cluster, &unique).await {
         Ok(done) => done,
         Err(error) => {

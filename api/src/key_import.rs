@@ -1,6 +1,6 @@
 //! Seals secret keys and proposes each together with its history. Repeating an import is harmless.
 
-use crate::audit::{self, Actor, AuditError, Auditor, Kept};
+use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
 use crate::data_key::{current_data_key, renewed_data_key};
 use crate::key_floor::{Candidate, KeyFloor};
@@ -62,10 +62,10 @@ pub struct Origin<'a> {
 
 impl Origin<'_> {
     /// Records that these keys are about to be proposed.
-    pub(crate) fn begin<'k>(&self, names: impl Iterator<Item = &'k PublicKey>) -> Kept {
+    pub(crate) fn record_intents<'k>(&self, names: impl Iterator<Item = &'k PublicKey>) -> DurableWrite {
         let Self { audit, actor, reason } = *self;
         let begun = audit::Event::new(actor, audit::Operation::KeyImport, audit::Outcome::Begun, reason);
-        audit.begin_all(names.map(|name| begun.about(Some(name))))
+        audit.record_intents(names.map(|name| begun.about(Some(name))))
     }
 }
 
@@ -151,7 +151,7 @@ pub(crate) async fn import(
             results.extend(batch.iter().map(|candidate| failed(candidate.public_key, why.clone())));
             continue;
         }
-        origin.begin(batch.iter().map(|candidate| &candidate.public_key)).await?;
+        origin.record_intents(batch.iter().map(|candidate| &candidate.public_key)).await?;
         let notes = floor.begin(cluster, &held, &mut batch).await;
         let batch = Arc::new(batch);
         let mut answers = attempt(cluster, custody, data_key, wish, &batch).await;
@@ -165,11 +165,12 @@ pub(crate) async fn import(
                 Err(why) => tracing::warn!(error = why, "no other data key for an import"),
             }
         }
-        stopped =
-            answers.iter().find_map(|answer| if let Answer::Unknown(why) = answer { Some(why.clone()) } else { None });
+        stopped = answers
+            .iter()
+            .find_map(|answer| if let KeyAttempt::Unknown(why) = answer { Some(why.clone()) } else { None });
         results.extend(batch.iter().zip(answers).map(|(candidate, answer)| {
             let public_key = candidate.public_key;
-            let log_index = if let Answer::Committed(logged) = &answer { Some(logged.index) } else { None };
+            let log_index = if let KeyAttempt::Committed(logged) = &answer { Some(logged.index) } else { None };
             let status = answer.status(held.contains(&public_key));
             if !matches!(status, ImportStatus::Failed(_)) {
                 // So that a second copy of a secret is a duplicate.
@@ -183,7 +184,7 @@ pub(crate) async fn import(
 }
 
 /// What became of one key of a batch.
-enum Answer {
+enum KeyAttempt {
     Committed(Logged<Result<(), Rejection>>),
     /// It was not proposed.
     NotSealed {
@@ -195,7 +196,7 @@ enum Answer {
     Unknown(String),
 }
 
-impl Answer {
+impl KeyAttempt {
     /// A batch is proposed again if its answer is lost, and is then full of duplicates of itself. So what counts is
     /// whether the key was held before the call.
     fn status(self, was_held: bool) -> ImportStatus {
@@ -209,11 +210,11 @@ impl Answer {
 }
 
 /// Whether the data key of a batch was removed from the state, before some key was sealed under it or after.
-fn is_removed(answers: &[Answer]) -> bool {
+fn is_removed(answers: &[KeyAttempt]) -> bool {
     answers.iter().any(|answer| match answer {
-        Answer::Committed(logged) => logged.answer == Err(Rejection::UnknownDataKey),
-        Answer::NotSealed { is_closed, .. } => *is_closed,
-        Answer::Unknown(_) => false,
+        KeyAttempt::Committed(logged) => logged.answer == Err(Rejection::UnknownDataKey),
+        KeyAttempt::NotSealed { is_closed, .. } => *is_closed,
+        KeyAttempt::Unknown(_) => false,
     })
 }
 
@@ -224,7 +225,7 @@ async fn attempt(
     data_key: [u8; 16],
     wish: &Wish,
     batch: &Arc<Vec<Candidate>>,
-) -> Vec<Answer> {
+) -> Vec<KeyAttempt> {
     let sealed = seal_all(custody, data_key, batch).await;
     let import = |(candidate, sealed): (&Candidate, &SealedKey)| {
         let deletions_seen = match wish {
@@ -236,8 +237,8 @@ async fn attempt(
     let sound = batch.iter().zip(&sealed).filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
     let committed = cluster.commit_all(sound.map(import).collect(), COMMIT_DEADLINE).await;
     let why = committed.as_ref().err().map(|why| one_line(why)).unwrap_or_default();
-    let unknown = || Answer::Unknown(format!("not known to be imported, import it again: {why}"));
-    let mut answers = committed.unwrap_or_default().into_iter().map(Answer::Committed);
+    let unknown = || KeyAttempt::Unknown(format!("not known to be imported, import it again: {why}"));
+    let mut answers = committed.unwrap_or_default().into_iter().map(KeyAttempt::Committed);
     sealed.into_iter().map(|sealed| sealed.err().or_else(|| answers.next()).unwrap_or_else(unknown)).collect()
 }
 
@@ -245,20 +246,20 @@ async fn seal_all(
     custody: &Arc<Custody>,
     data_key: [u8; 16],
     batch: &Arc<Vec<Candidate>>,
-) -> Vec<Result<SealedKey, Answer>> {
+) -> Vec<Result<SealedKey, KeyAttempt>> {
     let custody = Arc::clone(custody);
     let secrets = Arc::clone(batch);
     let sealing = tokio::task::spawn_blocking(move || {
         let refused = |why: CustodyError| {
             let is_closed = matches!(why, CustodyError::NotOpen { .. });
-            Answer::NotSealed { why: one_line(&why), is_closed }
+            KeyAttempt::NotSealed { why: one_line(&why), is_closed }
         };
         secrets.iter().map(|candidate| custody.seal(&data_key, &candidate.secret).map_err(refused)).collect()
     });
     sealing.await.unwrap_or_else(|panic| {
         tracing::error!(error = %panic, "sealing keys panicked");
         let why = "it could not be sealed; the log has the reason";
-        batch.iter().map(|_| Err(Answer::NotSealed { why: why.to_owned(), is_closed: false })).collect()
+        batch.iter().map(|_| Err(KeyAttempt::NotSealed { why: why.to_owned(), is_closed: false })).collect()
     })
 }
 
@@ -272,14 +273,14 @@ mod tests {
 
     #[test]
     fn a_removed_data_key_is_noticed_wherever_it_shows() {
-        let logged = |answer| Answer::Committed(Logged { index: 7, answer });
-        let not_sealed = |is_closed| Answer::NotSealed { why: String::new(), is_closed };
+        let logged = |answer| KeyAttempt::Committed(Logged { index: 7, answer });
+        let not_sealed = |is_closed| KeyAttempt::NotSealed { why: String::new(), is_closed };
         for (answer, is_gone) in [
             (logged(Err(Rejection::UnknownDataKey)), true),
             (not_sealed(true), true),
             (not_sealed(false), false),
             (logged(Err(Rejection::NotInitialised)), false),
-            (Answer::Unknown(String::new()), false),
+            (KeyAttempt::Unknown(String::new()), false),
         ] {
             assert_eq!(is_removed(&[logged(Ok(())), answer]), is_gone);
         }
@@ -287,7 +288,7 @@ mod tests {
 
     #[test]
     fn what_counts_is_whether_the_key_was_held_before_the_call() {
-        let status = |answer, was_held| Answer::Committed(Logged { index: 7, answer }).status(was_held);
+        let status = |answer, was_held| KeyAttempt::Committed(Logged { index: 7, answer }).status(was_held);
         assert_eq!(status(Ok(()), false), ImportStatus::Imported);
         assert_eq!(status(Ok(()), true), ImportStatus::Duplicate);
         assert!(matches!(status(Err(Rejection::UnknownDataKey), true), ImportStatus::Failed(_)));

@@ -42,9 +42,9 @@ pub mod wire;
 
 pub use admin::archive::ArchiveView;
 pub use admin::policy::tokens::TOKEN_LIFE_MAX;
-pub use admission::bounds::{AddressGroup, policy_addresses};
 pub use admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER, STALE_HEADER};
 pub use admission::recent::RecentCallers;
+pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
 pub use archive::{
     ArchiveAccess, ArchiveCall, ArchiveFault, ArchiveTrouble, Backfilled, ExporterState, ExporterStatus, GivenRows,

@@ -1,9 +1,9 @@
 //! The router of each listener.
 
-use crate::admission::authorize::Needs;
-use crate::admission::listener::Listener;
+use crate::admission::authorize::Requirement;
+use crate::admission::listener::ListenerKind;
 use crate::admission::middleware::{self, Admission};
-use crate::app::{App, NodeReadiness, Shared};
+use crate::app::{App, ListenerState, NodeReadiness};
 use crate::endpoints::{self, Endpoint};
 use crate::error::ApiError;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerDoor, KeyManagerPolicy, KeyManagerProof};
@@ -30,7 +30,7 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
         .keymanager
         .clone()
         .map(|KeyManagerPolicy { token, rate }| KeyManagerAuth::new(KeyManagerProof::AdminCertificate { token }, rate));
-    let shared = Shared { node_ready, keymanager, ..Shared::new(app, Listener::Api) };
+    let shared = ListenerState { node_ready, keymanager, ..ListenerState::new(app, ListenerKind::Api) };
     assemble(shared, hosts, endpoints::all())
 }
 
@@ -38,8 +38,9 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
 /// port, and with limits of its own.
 pub fn keymanager_router(app: Arc<App>, door: KeyManagerDoor) -> Router {
     let KeyManagerDoor { hosts, proof, rate } = door;
-    let listener = Listener::KeyManager { certificate: proof.requires_certificate() };
-    let shared = Shared { keymanager: Some(KeyManagerAuth::new(proof, rate)), ..Shared::new(app, listener) };
+    let listener = ListenerKind::KeyManager { certificate: proof.requires_certificate() };
+    let shared =
+        ListenerState { keymanager: Some(KeyManagerAuth::new(proof, rate)), ..ListenerState::new(app, listener) };
     assemble(shared, hosts, endpoints::key_manager())
 }
 
@@ -63,8 +64,8 @@ pub enum AdminProof {
 
 /// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with [`App::admin_on_api`] unset.
 pub fn admin_router(app: Arc<App>, door: AdminDoor) -> Router {
-    let listener = Listener::Admin { certificate: door.proof == AdminProof::Certificate };
-    assemble(Shared::new(app, listener), door.hosts, endpoints::administration())
+    let listener = ListenerKind::Admin { certificate: door.proof == AdminProof::Certificate };
+    assemble(ListenerState::new(app, listener), door.hosts, endpoints::administration())
 }
 
 /// The listener of clients that have a token instead of a certificate.
@@ -78,7 +79,7 @@ pub struct TokenDoor {
 /// password), to be served by a listener whose client certificate is optional. Health endpoints want a proof, too: there is
 /// none in the handshake.
 pub fn token_router(app: Arc<App>, door: TokenDoor, node_ready: NodeReadiness) -> Router {
-    let shared = Shared { node_ready, ..Shared::new(app, Listener::Token) };
+    let shared = ListenerState { node_ready, ..ListenerState::new(app, ListenerKind::Token) };
     assemble(shared, door.hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
 }
 
@@ -90,11 +91,11 @@ async fn offering_basic(mut response: Response) -> Response {
     response
 }
 
-fn assemble(shared: Shared, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
+fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
     let shared = Arc::new(shared);
     let mut routes = Router::new();
     for Endpoint { path, needs, deadline, mut handler } in endpoints {
-        if needs == Needs::Nothing {
+        if needs == Requirement::Nothing {
             handler = handler.route_layer(from_fn_with_state(Arc::clone(&shared), middleware::health_check));
         }
         routes = routes.route(path, handler.route_layer(from_fn_with_state((needs, deadline), middleware::enter)));

@@ -16,7 +16,7 @@ use tower::ServiceExt as _;
 fn routes() -> Router {
     let never = Router::new()
         .route("/never", get(async || std::future::pending::<()>().await))
-        .route_layer(from_fn_with_state((Needs::Nothing, Deadline::from_secs(3)), middleware::enter));
+        .route_layer(from_fn_with_state((Requirement::Nothing, Deadline::from_secs(3)), middleware::enter));
     let routes = Router::new()
         .route("/echo/{word}", get(async |axum::extract::Path(word): axum::extract::Path<String>| word))
         .route("/panic", get(async || -> &'static str { panic!("the handler's own message") }))
@@ -24,7 +24,7 @@ fn routes() -> Router {
         .route("/ready", get(async || "ready"))
         .merge(never);
     let hosts = HostAllowlist::parse(&["localhost"]).unwrap();
-    admitted(Admission::new(Listener::Api, hosts, Auditor::to_log_only(), None), routes)
+    admitted(Admission::new(ListenerKind::Api, hosts, Auditor::to_log_only(), None), routes)
 }
 
 async fn ask(method: Method, path: &str, host: Option<&str>) -> (u16, HeaderMap, String) {

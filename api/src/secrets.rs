@@ -2,7 +2,7 @@
 //!
 //! The copies that TLS and HTTP make on the way here are freed, but not erased.
 
-use crate::admission::body::{BodyError, BodyRules};
+use crate::admission::body::{BodyError, BodyLimits};
 use crate::error::ApiError;
 use axum::extract::Request;
 use bytes::Bytes;
@@ -17,9 +17,9 @@ use zeroize::{Zeroize as _, Zeroizing};
 const FIRST_ROOM: usize = 64 << 10;
 
 /// Reads the whole body into memory that is erased when dropped.
-pub(crate) async fn read(request: Request, rules: BodyRules) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+pub(crate) async fn read(request: Request, rules: BodyLimits) -> Result<Zeroizing<Vec<u8>>, BodyError> {
     let mut body = request.into_body();
-    let BodyRules { bytes_max, time_max } = rules;
+    let BodyLimits { bytes_max, time_max } = rules;
     let collect = async {
         let declared = body.size_hint().lower();
         if declared > bytes_max as u64 {
@@ -125,7 +125,7 @@ mod tests {
             let piece = |number: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + (number % 26) as u8; 50_000]));
             Request::new(Body::from_stream(stream::iter((0..count).map(piece).collect::<Vec<_>>())))
         };
-        let rules = BodyRules { bytes_max: 500_000, time_max: Duration::from_secs(30) };
+        let rules = BodyLimits { bytes_max: 500_000, time_max: Duration::from_secs(30) };
         let whole = read(pieces(10), rules).await.unwrap();
         assert_eq!((whole.len(), whole[0], whole[499_999]), (500_000, b'a', b'j'));
         assert!(matches!(read(pieces(11), rules).await, Err(BodyError::TooLarge { .. })));

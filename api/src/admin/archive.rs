@@ -4,7 +4,7 @@
 //! In: `{"accept_gap": true}`. Out: mark, outbox, exporter; what was written again and what is lost. Deliberately absent:
 //! any deed on a look, and the database itself ([`crate::ArchiveAccess`]).
 
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::archive::{ArchiveFault, Backfilled, ExporterStatus, MarkView};
 use crate::audit::Operation;
 use crate::error::ApiError;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// One switch.
-const BODY: BodyRules = BodyRules { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
+const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
 
 /// How the archive stands, as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

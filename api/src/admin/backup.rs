@@ -16,13 +16,13 @@ const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream")
 
 pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     admin.take_history_permit()?;
-    admin.reach()?.every_key()?;
+    admin.key_access()?.every_key()?;
     let (summary, content) = admin.app.cluster.backup(now_ms(), BARRIER_DEADLINE).await.map_err(refusal)?;
     admin.recheck_locally()?;
     let validators = summary.maxima.validators;
     let reason =
         &format!("{} sealed keys, histories of {validators} validators, digest {}", summary.keys, summary.digest);
-    admin.app.audit.conclude(&admin.event(Operation::ClusterBackup, Outcome::Done, reason)).await?;
+    admin.app.audit.record_outcome(&admin.event(Operation::ClusterBackup, Outcome::Done, reason)).await?;
     Ok(([(CONTENT_TYPE, OCTETS)], content).into_response())
 }
 

@@ -2,7 +2,7 @@
 //!
 //! What is open, waits or failed is this node's own view: whoever moves keys asks every member before it goes on.
 
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit::{Operation, Outcome};
 use crate::cluster::COMMIT_DEADLINE;
@@ -83,7 +83,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
 
 pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = read_body(request, BodyRules::PUBLIC_KEYS, None).await?;
+    let body = read_body(request, BodyLimits::PUBLIC_KEYS, None).await?;
     let asked =
         if body.is_empty() { CreateDataKey::default() } else { secrets::parse(&body, "{\"sealer\": kind or absent}")? };
     let app = &admin.app;
@@ -109,7 +109,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
 pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
     let RemoveDataKeys { ids } =
-        secrets::parse(&read_body(request, BodyRules::PUBLIC_KEYS, None).await?, "{\"ids\": [\"..\", ..]}")?;
+        secrets::parse(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?, "{\"ids\": [\"..\", ..]}")?;
     let mut ids: Vec<[u8; 16]> = ids.iter().map(|text| parse_id("ids", text)).collect::<Result<_, _>>()?;
     let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(*id));
@@ -126,14 +126,14 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
     let App { cluster, audit, .. } = &*admin.app;
     let event = |outcome, reason| admin.event(Operation::DataKeyRemove, outcome, reason);
     let names: Vec<String> = ids.iter().map(|id| format!("data key {}", hex::encode(id))).collect();
-    audit.begin_all(names.iter().map(|name| event(Outcome::Begun, name))).await?;
+    audit.record_intents(names.iter().map(|name| event(Outcome::Begun, name))).await?;
     let held: Vec<bool> = cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
     let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
     let answers = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
         Ok(answers) => answers,
         Err(why) => {
             let why = format!("whether all data keys are removed is not known, repeat the call: {}", one_line(&why));
-            audit.conclude(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &why)).await?;
+            audit.record_outcome(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &why)).await?;
             return Err(ApiError::Unavailable(why));
         }
     };

@@ -7,7 +7,7 @@ use crate::admission::Admin;
 use crate::audit::{Operation, Outcome};
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{interchange, knows_all};
+use crate::history::{check_records_complete, interchange};
 use crate::json::JSON;
 use crate::offload::compute;
 use axum::extract::RawQuery;
@@ -21,14 +21,14 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     let cluster = &admin.app.cluster;
     // What was acknowledged before the export was asked for must be in it (invariant S2).
     admin.app.barrier().await?;
-    admin.reach()?.only(only.as_ref())?;
-    knows_all(cluster)?;
+    admin.key_access()?.only(only.as_ref())?;
+    check_records_complete(cluster)?;
     let root = genesis_root(cluster, ApiError::Conflict)?;
     let wanted = |history: &HistoryImport| only.as_ref().is_none_or(|keys| keys.contains(&history.public_key));
     let histories: Vec<HistoryImport> = cluster.read(|state| state.histories().filter(wanted).collect());
     admin.recheck_locally()?;
     let reason = format!("{} validators", histories.len());
     let text = compute(move || interchange(root, histories)).await?;
-    admin.app.audit.conclude(&admin.event(Operation::HistoryExport, Outcome::Done, &reason)).await?;
+    admin.app.audit.record_outcome(&admin.event(Operation::HistoryExport, Outcome::Done, &reason)).await?;
     Ok(([(CONTENT_TYPE, JSON)], text).into_response())
 }

@@ -3,7 +3,7 @@
 //! A file with any error is refused as a whole. Merging takes maxima, so a request that broke off is simply sent again.
 
 use super::history_query;
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::genesis_root;
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// A complete history of 6,000 validators over the 250 epochs that Web3Signer keeps; the minimal history of 500,000.
 /// Half of what `rules` would read, because here the text comes over the network and lies in memory beside its meaning.
-const BODY: BodyRules = BodyRules { bytes_max: 256 << 20, time_max: Duration::from_secs(120) };
+const BODY: BodyLimits = BodyLimits { bytes_max: 256 << 20, time_max: Duration::from_secs(120) };
 
 /// What lets a history end far ahead of the clock.
 const ALLOW_FUTURE: (&str, &str) = ("allow-future", "true");
@@ -42,7 +42,7 @@ pub(crate) async fn post(
         })?;
     }
     admin.recheck_authorization().await?;
-    admin.reach()?.all_of(&histories.iter().map(|history| history.public_key).collect::<Vec<_>>())?;
+    admin.key_access()?.all_of(&histories.iter().map(|history| history.public_key).collect::<Vec<_>>())?;
     let intent = format!("{} validators", histories.len());
     let data = admin.audited(Operation::HistoryImport, intent, |admin| async move {
         let maxima: BTreeMap<_, _> = histories.iter().map(|history| (history.public_key, history.clone())).collect();

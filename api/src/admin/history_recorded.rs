@@ -13,7 +13,7 @@ use crate::app::App;
 use crate::archive::ArchiveAccess;
 use crate::audit;
 use crate::error::ApiError;
-use crate::history::knows_all;
+use crate::history::check_records_complete;
 use crate::json::JSON;
 use crate::offload::compute;
 use axum::extract::RawQuery;
@@ -41,8 +41,8 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     // What was acknowledged before the export was asked for must be in it (invariant S2); and whoever lost the right
     // meanwhile is known to have lost it.
     admin.app.barrier().await?;
-    admin.reach()?.only(asked.only.as_ref())?;
-    knows_all(cluster)?;
+    admin.key_access()?.only(asked.only.as_ref())?;
+    check_records_complete(cluster)?;
     let upto = asked.upto.unwrap_or_else(|| cluster.applied_index());
     let root = cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
     let root = root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
@@ -52,7 +52,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     let until = page.next.unwrap_or(upto);
     let reason = &format!("{} records of the log indexes after {after} up to {until}", page.records);
     let (actor, operation) = (&admin.actor, audit::Operation::HistoryExport);
-    admin.app.audit.conclude(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
+    admin.app.audit.record_outcome(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
     Ok(([(CONTENT_TYPE, JSON)], page.to_json(cluster.node_id(), upto)).into_response())
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The import takes plain secrets that the operator's machine has decrypted, so that scrypt does not slow a signing node.
 
-use crate::admission::{Admin, BodyRules};
+use crate::admission::{Admin, BodyLimits};
 use crate::cluster::genesis_root;
 use crate::data_key;
 use crate::error::ApiError;
@@ -31,7 +31,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     admin.recheck_locally()?;
     // 100,000 lines are 20 MB of text.
     compute(move || {
-        let reached = admin.reach()?.among(keys.keys().copied().collect());
+        let reached = admin.key_access()?.among(keys.keys().copied().collect());
         let held = |pubkey: PublicKey| {
             let data_key = keys.get(&pubkey)?;
             Some(KeyEntry {
@@ -51,7 +51,7 @@ const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protect
 
 pub(crate) async fn import(mut admin: Admin, request: Request) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = secrets::read(request, BodyRules::SECRET_KEYS).await?;
+    let body = secrets::read(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (items, protection, to_check) = compute(move || parse_import(&body, &root)).await??;
     let data = if to_check.is_empty() {

@@ -17,7 +17,7 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
     admin.app.barrier().await?;
     admin.recheck_locally()?;
     compute(move || {
-        let reach = admin.reach()?;
+        let reach = admin.key_access()?;
         Ok(Json(idle::report(&admin.app, epochs, |keys| reach.among(keys))).into_response())
     })
     .await?

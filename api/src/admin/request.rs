@@ -1,6 +1,6 @@
 //! Parses JSON bodies that hold no secret, so that errors may quote them.
 
-use crate::admission::{BodyRules, read_body};
+use crate::admission::{BodyLimits, read_body};
 use crate::error::ApiError;
 use axum::extract::Request;
 use serde::de::DeserializeOwned;
@@ -12,5 +12,5 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
 
 /// Reads and parses a body of a few fields.
 pub(super) async fn read_json<T: DeserializeOwned>(request: Request, shape: &str) -> Result<T, ApiError> {
-    parse(&read_body(request, BodyRules::SMALL, None).await?, shape)
+    parse(&read_body(request, BodyLimits::SMALL, None).await?, shape)
 }

@@ -3,7 +3,7 @@
 //! Refused for a floor too near to the clock or too far from it, while the clock is behind the sources of the restore,
 //! and while a node of the old cluster answers.
 
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
@@ -15,7 +15,7 @@ use consigner_rules::command::{Floor, Rejection, proposal};
 use std::time::Duration;
 
 /// A number.
-const BODY: BodyRules = BodyRules { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
+const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
 
 /// For one command, an election included.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -24,7 +24,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     let (at, allow_future) = parse_resume(&read_body(request, BODY, None).await?).map_err(ApiError::BadRequest)?;
     let cluster = &admin.app.cluster;
     admin.recheck_authorization().await?;
-    admin.reach()?.every_key()?;
+    admin.key_access()?.every_key()?;
     if !cluster.read(consigner_rules::State::awaiting_floor) {
         return Err(Rejection::NotAwaitingFloor.into());
     }

@@ -3,7 +3,7 @@
 //! The caller creates the data key, waits until every member has it open, and repeats the call until no key remains.
 
 use super::data_keys::parse_id;
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::COMMIT_DEADLINE;
@@ -32,7 +32,7 @@ const BATCH: usize = 500;
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewrapped>, ApiError> {
     admin.take_key_call_permit().await?;
     let asked: Rewrap = secrets::parse(
-        &read_body(request, BodyRules::PUBLIC_KEYS, None).await?,
+        &read_body(request, BodyLimits::PUBLIC_KEYS, None).await?,
         "{\"data_key\": \"..\", \"max\": number or absent}",
     )?;
     let to = parse_id("data_key", &asked.data_key)?;
@@ -41,7 +41,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
         return Err(ApiError::BadRequest(format!("max: must be from 1 to {MOVED_MAX}")));
     }
     admin.recheck_authorization().await?;
-    admin.reach()?.every_key()?;
+    admin.key_access()?.every_key()?;
     let target = format!("to data key {}", hex::encode(to));
     let report = admin.audited(Operation::Rewrap, format!("{target}, at most {max} keys"), move |admin| async move {
         let report = rewrap(&admin.app, to, max).await?;

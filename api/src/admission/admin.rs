@@ -1,11 +1,11 @@
 //! The extractor that admits administrators, and the audit procedure that their changes go through.
 
-use super::authorize::{Needs, admit, authorize_locally};
+use super::authorize::{Requirement, admit, authorize_locally};
 use super::caller::Caller;
-use super::listener::Listener;
+use super::key_access::KeyAccess;
+use super::listener::ListenerKind;
 use super::permission::Authorizer;
-use super::reach::Reach;
-use crate::app::{App, Shared};
+use crate::app::{App, ListenerState};
 use crate::audit::{Actor, Event, Flood, Operation, Outcome};
 use crate::error::ApiError;
 use crate::keymanager::auth::KeyManagerProof;
@@ -29,29 +29,29 @@ const KEY_CALL_WAIT: Duration = Duration::from_secs(30);
 /// A caller that may use the administrative or key manager endpoint that it asks for.
 #[derive(Clone)]
 pub(crate) struct Admin {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ListenerState>,
     pub(crate) app: Arc<App>,
     pub(crate) caller: Caller,
     pub(crate) actor: Actor,
-    needs: Needs,
+    needs: Requirement,
     /// Returned with the last clone, so that it also bounds work that outlives its request.
     permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
-impl FromRequestParts<Arc<Shared>> for Admin {
+impl FromRequestParts<Arc<ListenerState>> for Admin {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
-        if shared.listener == Listener::Api && !shared.app.admin_on_api {
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
+        if shared.listener == ListenerKind::Api && !shared.app.admin_on_api {
             return Err(ApiError::NotOffered(ADMIN_ELSEWHERE));
         }
         let caller = admit(parts, shared, Operation::AdminAccess).await?;
-        Ok(Self::new(shared, caller, Needs::of(parts)?))
+        Ok(Self::new(shared, caller, Requirement::of(parts)?))
     }
 }
 
 impl Admin {
-    pub(super) fn new(shared: &Arc<Shared>, caller: Caller, needs: Needs) -> Self {
+    pub(super) fn new(shared: &Arc<ListenerState>, caller: Caller, needs: Requirement) -> Self {
         let app = Arc::clone(&shared.app);
         Self { shared: Arc::clone(shared), app, actor: caller.actor(), caller, needs, permit: None }
     }
@@ -98,8 +98,8 @@ impl Admin {
     }
 
     /// The keys that it may use this endpoint for.
-    pub(crate) fn reach(&self) -> Result<Reach<'_>, ApiError> {
-        Ok(Reach::new(self.authorizer(), self.needs.operation().ok_or(ApiError::Internal)?))
+    pub(crate) fn key_access(&self) -> Result<KeyAccess<'_>, ApiError> {
+        Ok(KeyAccess::new(self.authorizer(), self.needs.operation().ok_or(ApiError::Internal)?))
     }
 
     /// An audit event that names this caller.
@@ -121,14 +121,14 @@ impl Admin {
         let admin = self.clone();
         run_to_completion(async move {
             let audit = &admin.app.audit;
-            audit.begin(&admin.event(operation, Outcome::Begun, &intent)).await?;
+            audit.record_intent(&admin.event(operation, Outcome::Begun, &intent)).await?;
             let audited = action(admin.clone()).await.unwrap_or_else(|error| Audited::of(Err(error)));
             let reason = match &audited.result {
                 Ok(_) => audited.reason.unwrap_or(intent),
                 Err(error) => format!("{intent}: {error}"),
             };
             let event = admin.event(operation, audited.outcome, &reason);
-            audit.conclude(&Event { log_index: audited.log_index, ..event }).await?;
+            audit.record_outcome(&Event { log_index: audited.log_index, ..event }).await?;
             audited.result
         })
         .await
@@ -175,7 +175,7 @@ impl<T> Audited<T> {
 }
 
 /// What the key manager's token file decides by itself; `None` where the policy decides.
-pub(super) fn by_token_file(shared: &Shared, caller: &Caller) -> Option<Result<(), ApiError>> {
+pub(super) fn by_token_file(shared: &ListenerState, caller: &Caller) -> Option<Result<(), ApiError>> {
     let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else { return None };
     let has_policy = shared.app.cluster.read(|state| state.policy().is_some());
     match (caller.has_node_token, has_policy) {

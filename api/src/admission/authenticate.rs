@@ -4,8 +4,8 @@
 
 use super::caller::Caller;
 use super::credentials::{self, Credential};
-use super::listener::Listener;
-use crate::app::Shared;
+use super::listener::ListenerKind;
+use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::keymanager::token::TokenHash;
 use consigner_base::error::one_line;
@@ -23,7 +23,7 @@ const NO_POLICY: &str = "tokens count for nothing before a policy is applied: co
 /// Only a node in contact with a quorum says that an address or a token is unknown; any other answers 503.
 pub(super) async fn authenticate(
     parts: &Parts,
-    shared: &Shared,
+    shared: &ListenerState,
     operation: Option<Operation>,
     node_token: Option<&TokenHash>,
 ) -> Result<Caller, ApiError> {
@@ -45,13 +45,13 @@ pub(super) async fn authenticate(
     let mut caller = Caller::without_credentials(shared.listener, peer.clone(), parts);
     match shown {
         Credential::Nothing => {}
-        Credential::Basic(_) if shared.listener != Listener::Token => {
+        Credential::Basic(_) if shared.listener != ListenerKind::Token => {
             // Proxies add such headers, so they are ignored as long as there is no policy.
             if verifier.has_policy() {
                 return refused("Basic credentials are taken on the token door only (token-door.listen)");
             }
         }
-        Credential::Bearer(text) if node_token.is_some_and(|expected| expected.agrees(text.as_bytes())) => {
+        Credential::Bearer(text) if node_token.is_some_and(|expected| expected.matches(text.as_bytes())) => {
             caller.has_node_token = true;
         }
         Credential::Basic(text) | Credential::Bearer(text) if credentials::is_cluster_token(&text) => {
@@ -64,7 +64,7 @@ pub(super) async fn authenticate(
 }
 
 struct Verifier<'a> {
-    shared: &'a Shared,
+    shared: &'a ListenerState,
     peer: &'a Peer,
 }
 
@@ -98,7 +98,7 @@ impl Verifier<'_> {
         let app = &self.shared.app;
         let has_policy = self.has_policy();
         match &app.oauth {
-            _ if self.shared.listener == Listener::Token => {
+            _ if self.shared.listener == ListenerKind::Token => {
                 refused("this door takes tokens of the cluster only (cst_..)")
             }
             Some(_) if !has_policy && !wants_node_token => {

@@ -3,7 +3,7 @@
 use super::authenticate::authenticate;
 use super::caller::{Caller, unauthenticated};
 use super::permission::Authorizer;
-use crate::app::Shared;
+use crate::app::ListenerState;
 use crate::audit::{self, Actor, Flood};
 use crate::error::ApiError;
 use crate::limits::RateLimit;
@@ -15,7 +15,7 @@ pub(super) const NO_CREDENTIALS: &str = "a client certificate or a bearer token 
 
 /// What the caller of an endpoint needs. The router puts it into the extensions of each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum Requirement {
     /// Only to be let in by the listener.
     Nothing,
     /// To be known. What it may sign, and with which key, is checked once the request is parsed.
@@ -28,7 +28,7 @@ pub(crate) enum Needs {
     Either(Operation, Operation),
 }
 
-impl Needs {
+impl Requirement {
     /// What the route that was chosen needs.
     pub(super) fn of(parts: &Parts) -> Result<Self, ApiError> {
         parts.extensions.get().copied().ok_or_else(|| {
@@ -59,8 +59,8 @@ impl Needs {
 }
 
 /// The caller, if it may use the route. A refusal is recorded in the audit as `access`.
-pub(super) async fn admit(parts: &Parts, shared: &Shared, access: audit::Operation) -> Result<Caller, ApiError> {
-    let needs = Needs::of(parts)?;
+pub(super) async fn admit(parts: &Parts, shared: &ListenerState, access: audit::Operation) -> Result<Caller, ApiError> {
+    let needs = Requirement::of(parts)?;
     let record = |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
     let authenticated = authenticate(parts, shared, needs.operation(), None).await;
     let caller = authenticated.inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
@@ -72,10 +72,10 @@ pub(super) async fn admit(parts: &Parts, shared: &Shared, access: audit::Operati
 ///
 /// Only a node in contact says no: any other may have an outdated policy. A call that changes something is permitted
 /// behind a barrier; a signature is checked again under the lease, in `raft`.
-pub(super) async fn authorize(shared: &Shared, caller: &Caller, needs: Needs) -> Result<(), ApiError> {
+pub(super) async fn authorize(shared: &ListenerState, caller: &Caller, needs: Requirement) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
     let permission = authorize_locally(shared, caller, needs);
-    let needs_no_quorum = permission.is_ok() && matches!(needs, Needs::WithoutQuorum(_));
+    let needs_no_quorum = permission.is_ok() && matches!(needs, Requirement::WithoutQuorum(_));
     let decision = permission.and_then(|permission| {
         let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
         shared.limiter.admit(&permission.client, rate)
@@ -102,15 +102,21 @@ pub(super) async fn authorize(shared: &Shared, caller: &Caller, needs: Needs) ->
 }
 
 /// Checks the caller's permission against the policy that this node has applied.
-pub(super) fn authorize_locally(shared: &Shared, caller: &Caller, needs: Needs) -> Result<Permission, ApiError> {
+pub(super) fn authorize_locally(
+    shared: &ListenerState,
+    caller: &Caller,
+    needs: Requirement,
+) -> Result<Permission, ApiError> {
     let authorizer = Authorizer { shared, caller };
     let decision = shared.app.cluster.read(|state| match needs {
-        Needs::Operation(operation) | Needs::WithoutQuorum(operation) => authorizer.may(state, operation, None),
-        Needs::Either(one, other) => {
+        Requirement::Operation(operation) | Requirement::WithoutQuorum(operation) => {
+            authorizer.may(state, operation, None)
+        }
+        Requirement::Either(one, other) => {
             authorizer.may(state, one, None).or_else(|why| authorizer.may(state, other, None).map_err(|_| why))
         }
-        Needs::Signing => authorizer.is_known(state),
-        Needs::Nothing => Err("an endpoint for everybody asks for no proof".to_owned()),
+        Requirement::Signing => authorizer.is_known(state),
+        Requirement::Nothing => Err("an endpoint for everybody asks for no proof".to_owned()),
     });
     decision.map_err(|why| {
         if caller.is_authenticated() {
@@ -124,7 +130,7 @@ pub(super) fn authorize_locally(shared: &Shared, caller: &Caller, needs: Needs) 
 /// Records that a caller was refused. A failure to decide is not recorded.
 pub(super) fn record_refusal(
     parts: &Parts,
-    shared: &Shared,
+    shared: &ListenerState,
     actor: &Actor,
     access: audit::Operation,
     error: &ApiError,

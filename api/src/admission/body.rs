@@ -12,14 +12,14 @@ use tokio::time::timeout;
 
 /// What one kind of body may cost.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct BodyRules {
+pub(crate) struct BodyLimits {
     /// Bytes.
     pub(crate) bytes_max: usize,
     /// From its first byte to its last.
     pub(crate) time_max: Duration,
 }
 
-impl BodyRules {
+impl BodyLimits {
     /// A few fields.
     pub(crate) const SMALL: Self = Self { bytes_max: 64 << 10, time_max: Duration::from_secs(10) };
 
@@ -53,12 +53,12 @@ pub(crate) enum BodyError {
 
 /// A whole body. Its share of the common memory is given back when it is dropped.
 #[derive(Debug)]
-pub(crate) struct HeldBody {
+pub(crate) struct BufferedBody {
     bytes: Bytes,
     _room: Option<OwnedSemaphorePermit>,
 }
 
-impl Deref for HeldBody {
+impl Deref for BufferedBody {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -69,17 +69,17 @@ impl Deref for HeldBody {
 /// Reads the whole body. `room` counts the KiB that all bodies share. After an error, `drain` discards the rest.
 pub(crate) async fn read(
     request: axum::extract::Request,
-    rules: BodyRules,
+    rules: BodyLimits,
     room: Option<&Arc<Semaphore>>,
-) -> Result<HeldBody, BodyError> {
+) -> Result<BufferedBody, BodyError> {
     let mut body = request.into_body();
-    let mut room = Room { shared: room, held: None };
+    let mut room = MemoryReservation { shared: room, held: None };
     let collected = timeout(rules.time_max, collect(&mut body, rules.bytes_max, &mut room)).await;
     let bytes = collected.unwrap_or(Err(BodyError::Slow(rules.time_max)))?;
-    Ok(HeldBody { bytes, _room: room.held })
+    Ok(BufferedBody { bytes, _room: room.held })
 }
 
-async fn collect(body: &mut Body, bytes_max: usize, room: &mut Room<'_>) -> Result<Bytes, BodyError> {
+async fn collect(body: &mut Body, bytes_max: usize, room: &mut MemoryReservation<'_>) -> Result<Bytes, BodyError> {
     // A declared length over the limit is refused before a byte is read (`Expect: 100-continue` then never continues).
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(BodyError::TooLarge { bytes_max });
@@ -107,12 +107,12 @@ async fn collect(body: &mut Body, bytes_max: usize, room: &mut Room<'_>) -> Resu
     Ok(if whole.is_empty() { first } else { whole.freeze() })
 }
 
-struct Room<'a> {
+struct MemoryReservation<'a> {
     shared: Option<&'a Arc<Semaphore>>,
     held: Option<OwnedSemaphorePermit>,
 }
 
-impl Room<'_> {
+impl MemoryReservation<'_> {
     fn grow_to(&mut self, bytes: usize) -> Result<(), BodyError> {
         let Some(shared) = self.shared else { return Ok(()) };
         let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);

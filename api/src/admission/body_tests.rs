@@ -3,7 +3,7 @@ use axum::extract::Request;
 use futures::stream;
 use std::convert::Infallible;
 
-const RULES: BodyRules = BodyRules { bytes_max: 4096, time_max: Duration::from_secs(5) };
+const RULES: BodyLimits = BodyLimits { bytes_max: 4096, time_max: Duration::from_secs(5) };
 
 fn semaphore(permits: usize) -> Arc<Semaphore> {
     Arc::new(Semaphore::new(permits))

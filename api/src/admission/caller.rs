@@ -1,7 +1,7 @@
 //! An authenticated caller, and the credentials that it has proved.
 
 use super::host;
-use super::listener::Listener;
+use super::listener::ListenerKind;
 use crate::audit::{Actor, Proof};
 use consigner_net::{Peer, PeerCertificate};
 use consigner_rules::State;
@@ -16,7 +16,7 @@ pub(crate) struct Caller {
     pub(crate) peer: Peer,
     /// The hosts that its request named.
     pub(crate) hosts: Arc<[String]>,
-    listener: Listener,
+    listener: ListenerKind,
     pub(super) token: Option<Arc<TokenRecord>>,
     pub(super) claims: Option<Arc<Claims>>,
     /// Whether it has shown the token of this node's token file.
@@ -25,7 +25,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// The caller as the connection and `Host` show it, whatever its `Authorization` header says.
-    pub(super) fn without_credentials(listener: Listener, peer: Peer, parts: &Parts) -> Self {
+    pub(super) fn without_credentials(listener: ListenerKind, peer: Peer, parts: &Parts) -> Self {
         Self { peer, hosts: host::named(parts).into(), listener, token: None, claims: None, has_node_token: false }
     }
 
@@ -85,6 +85,6 @@ impl Caller {
 }
 
 /// How the audit names a caller that is not authenticated.
-pub(super) fn unauthenticated(parts: &Parts, listener: Listener) -> Actor {
+pub(super) fn unauthenticated(parts: &Parts, listener: ListenerKind) -> Actor {
     parts.extensions.get::<Peer>().map_or_else(|| Actor::stranger(None), Actor::peer).at(listener.name())
 }

@@ -1,10 +1,10 @@
 //! The extractor that admits validator clients.
 
-use super::authorize::{Needs, admit, authorize_locally};
+use super::authorize::{Requirement, admit, authorize_locally};
 use super::caller::Caller;
 use super::permission::Authorizer;
 use super::recent::Purpose;
-use crate::app::Shared;
+use crate::app::ListenerState;
 use crate::audit;
 use crate::error::ApiError;
 use axum::extract::FromRequestParts;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// A caller that may use the endpoints of validator clients.
 pub(crate) struct Client {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ListenerState>,
     /// For records and logs.
     pub(crate) name: String,
     pub(crate) caller: Caller,
@@ -37,14 +37,14 @@ impl Client {
 
     /// Whether the caller may still list keys: a barrier may have brought a new policy.
     pub(crate) fn may_list(&self) -> Result<(), ApiError> {
-        authorize_locally(&self.shared, &self.caller, Needs::Operation(Operation::ListKeys)).map(drop)
+        authorize_locally(&self.shared, &self.caller, Requirement::Operation(Operation::ListKeys)).map(drop)
     }
 }
 
-impl FromRequestParts<Arc<Shared>> for Client {
+impl FromRequestParts<Arc<ListenerState>> for Client {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
         let caller = admit(parts, shared, audit::Operation::Access).await?;
         shared.app.recent_callers.note(Purpose::Duties, &caller);
         let slot = slot_at(&shared.app.network, now_ms());

@@ -50,7 +50,7 @@ pub(super) fn check(app: &App, request: &HeaderMap) -> Result<(), ApiError> {
 }
 
 /// Whether a health check asks for this cluster, by its id or its instance, or for any.
-pub(crate) fn asked_for(app: &App, query: Option<&str>) -> Result<(), String> {
+pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), String> {
     let instance = app.cluster.read(State::instance);
     let is_own = |named: &str| {
         named.parse() == Ok(app.identity.cluster_id) || instance.is_some_and(|instance| named.parse() == Ok(instance))

@@ -2,7 +2,7 @@
 
 /// The listener that a router serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Listener {
+pub(crate) enum ListenerKind {
     /// `api.listen`: the handshake requires a certificate; tokens count on top.
     Api,
     /// `keymanager.listen`; `certificate` is whether the handshake requires one.
@@ -13,7 +13,7 @@ pub(crate) enum Listener {
     Token,
 }
 
-impl Listener {
+impl ListenerKind {
     /// Its name in the audit.
     pub(crate) const fn name(self) -> &'static str {
         match self {

@@ -10,9 +10,9 @@
 
 use super::admin::{Admin, by_token_file};
 use super::authenticate::authenticate;
-use super::authorize::{Needs, authorize, record_refusal};
+use super::authorize::{Requirement, authorize, record_refusal};
 use super::caller::{Caller, unauthenticated};
-use crate::app::Shared;
+use crate::app::ListenerState;
 use crate::audit::{self, Actor};
 use crate::error::{ApiError, Exhausted};
 use crate::keymanager::auth::KeyManagerProof;
@@ -31,13 +31,13 @@ const NO_TOKEN: &str = "a bearer token is required: Authorization: Bearer ..";
 /// A caller that may manage keys.
 pub(crate) struct Manager(pub(crate) Admin);
 
-impl FromRequestParts<Arc<Shared>> for Manager {
+impl FromRequestParts<Arc<ListenerState>> for Manager {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
         let auth = shared.keymanager.as_ref().ok_or(ApiError::NotOffered(DISABLED))?;
         let address = parts.extensions.get::<Peer>().map(|peer| peer.addr.ip().to_string()).unwrap_or_default();
-        let needs = Needs::of(parts)?;
+        let needs = Requirement::of(parts)?;
         let admitted = admit(parts, shared, &auth.proof, needs).await;
         let within_rate = match &admitted {
             Ok(caller) if caller.is_named() => auth.admitted.take(&caller.name(), Instant::now()),
@@ -58,9 +58,9 @@ impl FromRequestParts<Arc<Shared>> for Manager {
 /// The caller if it is permitted; else who it seems to be, and why not.
 async fn admit(
     parts: &Parts,
-    shared: &Shared,
+    shared: &ListenerState,
     proof: &KeyManagerProof,
-    needs: Needs,
+    needs: Requirement,
 ) -> Result<Caller, (Actor, ApiError)> {
     let authenticated = authenticate(parts, shared, needs.operation(), proof.token()).await;
     let caller = authenticated.map_err(|error| (unauthenticated(parts, shared.listener), error))?;
@@ -68,7 +68,12 @@ async fn admit(
     Ok(caller)
 }
 
-async fn check(shared: &Shared, proof: &KeyManagerProof, caller: &Caller, needs: Needs) -> Result<(), ApiError> {
+async fn check(
+    shared: &ListenerState,
+    proof: &KeyManagerProof,
+    caller: &Caller,
+    needs: Requirement,
+) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
     let no_token = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
     if let KeyManagerProof::Token(_) = proof {

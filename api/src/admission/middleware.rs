@@ -1,15 +1,15 @@
 //! The steps around endpoints: host, cluster, path, deadline, panic, log line.
 
 use super::authenticate::authenticate;
-use super::authorize::{NO_CREDENTIALS, Needs, record_refusal};
+use super::authorize::{NO_CREDENTIALS, Requirement, record_refusal};
 use super::caller::{Caller, unauthenticated};
 use super::drain::{DRAINS_MAX, drained};
 use super::host::{self, HostProblem};
 use super::instance;
-use super::listener::Listener;
+use super::listener::ListenerKind;
 use super::path::{OriginalTarget, normalised};
 use super::recent::Purpose;
-use crate::app::Shared;
+use crate::app::ListenerState;
 use crate::audit::{Auditor, Flood, Operation};
 use crate::error::ApiError;
 use crate::health;
@@ -33,18 +33,23 @@ const SIGN: &str = "/eth2/sign/";
 
 /// What the steps before routing need.
 pub(crate) struct Admission {
-    listener: Listener,
+    listener: ListenerKind,
     /// This node's own list; the policy's narrows it.
     hosts: HostAllowlist,
     /// One permit per unwanted body that is read to its end so that the client sees the answer.
     drains: Arc<Semaphore>,
     audit: Auditor,
     /// `None` in tests without a cluster.
-    shared: Option<Arc<Shared>>,
+    shared: Option<Arc<ListenerState>>,
 }
 
 impl Admission {
-    pub(crate) fn new(listener: Listener, hosts: HostAllowlist, audit: Auditor, shared: Option<Arc<Shared>>) -> Self {
+    pub(crate) fn new(
+        listener: ListenerKind,
+        hosts: HostAllowlist,
+        audit: Auditor,
+        shared: Option<Arc<ListenerState>>,
+    ) -> Self {
         Self { listener, hosts, drains: Arc::new(Semaphore::new(DRAINS_MAX)), audit, shared }
     }
 
@@ -163,7 +168,7 @@ impl Deadline {
 
 /// Runs an endpoint within its deadline, and tells its extractors what the caller needs.
 pub(crate) async fn enter(
-    State((needs, deadline)): State<(Needs, Deadline)>,
+    State((needs, deadline)): State<(Requirement, Deadline)>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -178,12 +183,12 @@ pub(crate) async fn enter(
 /// Remembers who checks this node's health. The token listener requires no certificate, so there the caller must
 /// authenticate.
 pub(crate) async fn health_check(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ListenerState>>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
-    if shared.listener == Listener::Token {
+    if shared.listener == ListenerKind::Token {
         let authenticated = match authenticate(&parts, &shared, None, None).await {
             Ok(caller) if !caller.is_authenticated() => Err(ApiError::Unauthorized(NO_CREDENTIALS.to_owned())),
             other => other,

@@ -5,8 +5,8 @@
 //! and hosts are part of every decision, so they come from the same state as its roles.
 
 use super::caller::Caller;
-use super::listener::Listener;
-use crate::app::Shared;
+use super::listener::ListenerKind;
+use crate::app::ListenerState;
 use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
 use consigner_rules::{PublicKey, SignRequest, Slot, State};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ type Decision = Result<Permission, String>;
 /// Decides for one caller on one listener.
 #[derive(Clone, Copy)]
 pub(crate) struct Authorizer<'a> {
-    pub(super) shared: &'a Shared,
+    pub(super) shared: &'a ListenerState,
     pub(super) caller: &'a Caller,
 }
 
@@ -137,7 +137,7 @@ impl Authorizer<'_> {
             Operation::KeyManager(_) | Operation::Admin(_) => (self.has_admin_issuer(), FOREIGN_CA),
         };
         let is_required = match operation {
-            Operation::Sign(_) | Operation::ListKeys => self.shared.listener == Listener::Api,
+            Operation::Sign(_) | Operation::ListKeys => self.shared.listener == ListenerKind::Api,
             Operation::KeyManager(_) | Operation::Admin(_) => self.shared.listener.requires_certificate(),
         };
         if is_required && !is_accepted {

@@ -24,7 +24,7 @@ pub(crate) enum Purpose {
 
 /// A caller, as it showed itself in its last request.
 #[derive(Debug, Clone)]
-pub(crate) struct Recent {
+pub(crate) struct RecentCaller {
     pub(crate) purpose: Purpose,
     pub(crate) caller: Caller,
     pub(crate) requests: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Recent {
 
 /// The callers of all listeners of one node.
 #[derive(Debug, Default)]
-pub struct RecentCallers(Mutex<HashMap<Key, (Recent, Instant)>>);
+pub struct RecentCallers(Mutex<HashMap<Key, (RecentCaller, Instant)>>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Key {
@@ -60,14 +60,14 @@ impl RecentCallers {
         {
             callers.remove(&oldest);
         }
-        callers.insert(key, (Recent { purpose, caller: caller.clone(), requests: 1 }, now));
+        callers.insert(key, (RecentCaller { purpose, caller: caller.clone(), requests: 1 }, now));
     }
 
     /// Those seen within [`WINDOW`], the busiest first.
-    pub(crate) fn list(&self) -> Vec<Recent> {
+    pub(crate) fn list(&self) -> Vec<RecentCaller> {
         let callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let recent = callers.values().filter(|(_, last)| last.elapsed() <= WINDOW);
-        let mut recent: Vec<Recent> = recent.map(|(recent, _)| recent.clone()).collect();
+        let mut recent: Vec<RecentCaller> = recent.map(|(recent, _)| recent.clone()).collect();
         recent.sort_by_key(|recent| Reverse(recent.requests));
         recent
     }

@@ -25,7 +25,7 @@ const REPORT_AFTER: Duration = Duration::from_secs(5);
 pub struct Auditor(Arc<Inner>);
 
 /// Resolves when records are on disk.
-pub type Kept = BoxFuture<'static, Result<(), AuditError>>;
+pub type DurableWrite = BoxFuture<'static, Result<(), AuditError>>;
 
 struct Inner {
     sink: Arc<dyn AuditSink>,
@@ -89,23 +89,23 @@ impl Auditor {
 
     /// Records that a change is about to be tried, whatever `event.outcome` says. Nothing may be proposed before this
     /// has succeeded.
-    pub fn begin(&self, event: &Event<'_>) -> Kept {
-        self.begin_all([*event])
+    pub fn record_intent(&self, event: &Event<'_>) -> DurableWrite {
+        self.record_intents([*event])
     }
 
-    /// [`Self::begin`] for a change of many keys. Events are counted and logged at once, not when the result is awaited.
-    pub fn begin_all<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> Kept {
+    /// [`Self::record_intent`] for a change of many keys. Events are logged at once, not when the result is awaited.
+    pub fn record_intents<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
         let lines = events.into_iter().map(|event| count_and_log(&Event { outcome: Outcome::Begun, ..event }));
         Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::NotBegun))
     }
 
     /// Records the outcome of a change; to be awaited before the change is answered.
-    pub fn conclude(&self, event: &Event<'_>) -> Kept {
+    pub fn record_outcome(&self, event: &Event<'_>) -> DurableWrite {
         self.conclude_all([*event])
     }
 
-    /// [`Self::conclude`] for a change of many keys.
-    pub fn conclude_all<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> Kept {
+    /// [`Self::record_outcome`] for a change of many keys.
+    pub fn conclude_all<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
         let lines = events.into_iter().map(|event| count_and_log(&event));
         Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::NotConcluded))
     }

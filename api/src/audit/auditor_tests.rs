@@ -49,8 +49,8 @@ async fn a_change_has_a_beginning_and_an_outcome() {
     let (sink, auditor) = auditor(Disk::Sound, 0);
     let actor = Actor::node();
     let change = Event::new(&actor, Operation::Rewrap, Outcome::Unchanged, "");
-    auditor.begin(&change).await.unwrap();
-    auditor.conclude(&change).await.unwrap();
+    auditor.record_intent(&change).await.unwrap();
+    auditor.record_outcome(&change).await.unwrap();
     let words = ["begun", "unchanged"].map(|outcome| ("rewrap".to_owned(), outcome));
     assert_eq!(told(&sink), words);
 }
@@ -61,7 +61,7 @@ async fn every_key_of_a_change_has_its_line_in_order() {
     let actor = Actor::node();
     let keys: Vec<PublicKey> = (0..TOGETHER_MAX + 1).map(|number| PublicKey([(number % 251) as u8; 48])).collect();
     let event = |key| Event::new(&actor, Operation::KeyDelete, Outcome::Done, "").about(Some(key));
-    auditor.begin_all(keys.iter().map(event)).await.unwrap();
+    auditor.record_intents(keys.iter().map(event)).await.unwrap();
     let lines = sink.lines.lock().unwrap();
     assert!(lines.iter().all(|line| line.outcome == "begun"));
     assert_eq!(lines.iter().map(|line| line.key.unwrap()).collect::<Vec<_>>(), keys);
@@ -73,9 +73,9 @@ async fn a_change_that_cannot_be_recorded_is_not_begun() {
         let (_, auditor) = auditor(disk, 0);
         let actor = Actor::node();
         let change = Event::new(&actor, Operation::Rewrap, Outcome::Done, "");
-        assert_eq!(auditor.begin(&change).await, Err(AuditError::NotBegun(why.to_owned())));
-        assert_eq!(auditor.begin_all([change]).await, Err(AuditError::NotBegun(why.to_owned())));
-        assert_eq!(auditor.conclude(&change).await, Err(AuditError::NotConcluded(why.to_owned())));
+        assert_eq!(auditor.record_intent(&change).await, Err(AuditError::NotBegun(why.to_owned())));
+        assert_eq!(auditor.record_intents([change]).await, Err(AuditError::NotBegun(why.to_owned())));
+        assert_eq!(auditor.record_outcome(&change).await, Err(AuditError::NotConcluded(why.to_owned())));
     }
 }
 

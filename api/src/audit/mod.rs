@@ -2,7 +2,7 @@
 //!
 //! | event | recorded by | waits for the disk |
 //! |---|---|---|
-//! | a change (keys, policy, tokens, history, cluster) | [`Auditor::begin`], then [`Auditor::conclude`] | yes |
+//! | a change (keys, policy, history, members) | [`Auditor::record_intent`], then [`Auditor::record_outcome`] | yes |
 //! | a decision or an observation | [`Auditor::record`] | no |
 //! | what a caller can cause at will (a foreign host, a wrong token) | [`Auditor::record_within`] | no |
 //!
@@ -15,7 +15,7 @@ mod event;
 mod flood;
 pub(crate) mod line;
 
-pub use auditor::{Auditor, Kept};
+pub use auditor::{Auditor, DurableWrite};
 pub use event::{Actor, Event, Operation, Outcome, Proof};
 pub use flood::Flood;
 pub use line::{AuditError, AuditLine, AuditSink, TARGET};

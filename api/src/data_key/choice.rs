@@ -11,7 +11,7 @@ pub(super) const BEING_OPENED: &str = "being opened";
 
 /// A data key of the cluster.
 #[derive(Debug, Clone)]
-pub(super) struct Held {
+pub(super) struct DataKeyUsage {
     pub(super) id: [u8; 16],
     pub(super) sealer: String,
     /// Keys sealed under it.
@@ -20,8 +20,8 @@ pub(super) struct Held {
 
 /// The data keys, and what each member says or why it does not.
 #[derive(Debug, Clone)]
-pub(super) struct Survey {
-    pub(super) held: Vec<Held>,
+pub(super) struct MemberViews {
+    pub(super) held: Vec<DataKeyUsage>,
     pub(super) members: BTreeMap<u64, Result<Description, String>>,
 }
 
@@ -34,21 +34,21 @@ enum Obstacle {
     Unknown(String),
 }
 
-impl Survey {
+impl MemberViews {
     /// The best data key that every member can open: one that nobody has trouble with, under the master key in use,
     /// with the most keys.
-    pub(super) fn best(&self) -> Option<&Held> {
+    pub(super) fn best(&self) -> Option<&DataKeyUsage> {
         let has_lapsed = |held| self.obstacles(held).any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)));
         let usable = self.held.iter().filter(|held| self.is_usable(held));
         usable.max_by_key(|held| (!has_lapsed(held), self.is_current(held), held.keys))
     }
 
-    pub(super) fn is_usable(&self, held: &Held) -> bool {
+    pub(super) fn is_usable(&self, held: &DataKeyUsage) -> bool {
         self.blockers(held).next().is_none()
     }
 
     /// Whether it is wrapped under the master key in use, by the word of all members that tell.
-    pub(super) fn is_current(&self, held: &Held) -> bool {
+    pub(super) fn is_current(&self, held: &DataKeyUsage) -> bool {
         self.healths(held).all(|health| health.current)
     }
 
@@ -114,7 +114,7 @@ impl Survey {
         self.members.iter().filter_map(|(node, member)| Some((*node, member.as_ref().ok()?.sealing.as_ref()?)))
     }
 
-    fn healths(&self, held: &Held) -> impl Iterator<Item = &DataKeyHealth> {
+    fn healths(&self, held: &DataKeyUsage) -> impl Iterator<Item = &DataKeyHealth> {
         let id = hex::encode(held.id);
         self.sealings().filter_map(move |(_, sealing)| sealing.data_keys.get(&id))
     }
@@ -123,7 +123,7 @@ impl Survey {
         self.held.iter().any(|held| held.keys > 0)
     }
 
-    fn blockers(&self, held: &Held) -> impl Iterator<Item = (u64, Obstacle)> {
+    fn blockers(&self, held: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
         self.obstacles(held).filter(|(_, obstacle)| match obstacle {
             Obstacle::Opening | Obstacle::Closed(_) => true,
             Obstacle::Lapsed(_) => held.keys == 0,
@@ -131,12 +131,12 @@ impl Survey {
         })
     }
 
-    fn obstacles(&self, held: &Held) -> impl Iterator<Item = (u64, Obstacle)> {
+    fn obstacles(&self, held: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
         self.members.iter().filter_map(|(node, member)| Some((*node, obstacle(member, held)?)))
     }
 }
 
-fn obstacle(member: &Result<Description, String>, held: &Held) -> Option<Obstacle> {
+fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option<Obstacle> {
     let description = match member {
         Ok(description) => description,
         Err(why) => return Some(Obstacle::Unknown(why.clone())),
@@ -183,9 +183,10 @@ mod tests {
         Ok(Description { sealers, keys_waiting, ..Description::default() })
     }
 
-    fn survey(keys: &[usize], members: [Member; 2]) -> Survey {
-        let held = (0..).zip(keys).map(|(id, keys)| Held { id: [id; 16], sealer: "local".to_owned(), keys: *keys });
-        Survey { held: held.collect(), members: (1..).zip(members).collect() }
+    fn survey(keys: &[usize], members: [Member; 2]) -> MemberViews {
+        let held =
+            (0..).zip(keys).map(|(id, keys)| DataKeyUsage { id: [id; 16], sealer: "local".to_owned(), keys: *keys });
+        MemberViews { held: held.collect(), members: (1..).zip(members).collect() }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 mod choice;
 
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE};
-use choice::{BEING_OPENED, Held, Survey};
+use choice::{BEING_OPENED, DataKeyUsage, MemberViews};
 use consigner_base::error::one_line;
 use consigner_keys::{Custody, DataKeyStatus};
 use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
@@ -96,7 +96,7 @@ pub(crate) async fn objection(cluster: &Cluster, custody: &Custody) -> Option<St
 }
 
 /// Asks all members, and again while one of them is opening a better data key.
-async fn survey(cluster: &Cluster, custody: &Custody) -> Survey {
+async fn survey(cluster: &Cluster, custody: &Custody) -> MemberViews {
     let until = Instant::now() + OPENING_DEADLINE;
     loop {
         let held = cluster.read(held);
@@ -114,7 +114,7 @@ async fn survey(cluster: &Cluster, custody: &Custody) -> Survey {
             };
             (id, described)
         };
-        let seen = Survey { members: cluster.cluster_status().await.into_iter().map(described).collect(), held };
+        let seen = MemberViews { members: cluster.cluster_status().await.into_iter().map(described).collect(), held };
         if !seen.is_pending() || Instant::now() >= until {
             return seen;
         }
@@ -122,10 +122,10 @@ async fn survey(cluster: &Cluster, custody: &Custody) -> Survey {
     }
 }
 
-fn held(state: &State) -> Vec<Held> {
+fn held(state: &State) -> Vec<DataKeyUsage> {
     let mut counts: BTreeMap<[u8; 16], usize> = BTreeMap::new();
     state.keys().for_each(|sealed| *counts.entry(sealed.data_key).or_default() += 1);
-    let held = |DataKey { id, sealer, .. }: &DataKey| Held {
+    let held = |DataKey { id, sealer, .. }: &DataKey| DataKeyUsage {
         id: *id,
         sealer: sealer.clone(),
         keys: counts.get(id).copied().unwrap_or_default(),

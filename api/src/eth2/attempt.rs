@@ -4,7 +4,7 @@
 //! can cause all of these at will, so records and log lines are rate-limited. Nothing here waits for a disk.
 
 use crate::admission::Client;
-use crate::app::Shared;
+use crate::app::ListenerState;
 use crate::audit::{Event, Flood, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
@@ -12,7 +12,7 @@ use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
 
 /// One sign request on its way.
-pub(super) struct Attempt<'a> {
+pub(super) struct SignAttempt<'a> {
     client: &'a Client,
     key: PublicKey,
     started: Instant,
@@ -24,7 +24,7 @@ pub(super) struct Attempt<'a> {
     is_answered: bool,
 }
 
-impl<'a> Attempt<'a> {
+impl<'a> SignAttempt<'a> {
     pub(super) fn begin(client: &'a Client, key: PublicKey) -> Self {
         let started = Instant::now();
         Self { client, key, started, signing_type: None, asked: None, log_index: None, is_answered: false }
@@ -127,7 +127,7 @@ impl<'a> Attempt<'a> {
 }
 
 /// Counts a sign request whose caller was not admitted. The audit has heard of a refusal already.
-pub(super) fn not_admitted(shared: &Shared, error: &ApiError) {
+pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
     metrics::sign_not_admitted(error);
     if error.is_our_failure() && shared.unanswered_log.may_write() {
         tracing::warn!(reason = error.to_string(), "a duty is not answered");
@@ -145,7 +145,7 @@ const fn limit_if_always_recorded(signing_type: SigningType) -> Option<Flood> {
     }
 }
 
-impl Drop for Attempt<'_> {
+impl Drop for SignAttempt<'_> {
     fn drop(&mut self) {
         if !self.is_answered {
             // The slowest requests are those whose client gave up.

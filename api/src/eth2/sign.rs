@@ -3,13 +3,13 @@
 //! The order of answers is fixed: 400 for what does not parse, 404 for an unknown key, 412 for what must not be signed,
 //! and only then a signature. As in Web3Signer, the request's `Content-Type` is ignored.
 
-use super::attempt::{Attempt, not_admitted};
+use super::attempt::{SignAttempt, not_admitted};
 use super::identifier;
 use crate::accept::{self, Format};
-use crate::admission::body::HeldBody;
+use crate::admission::body::BufferedBody;
 use crate::admission::path::OriginalTarget;
-use crate::admission::{BodyRules, Client, read_body};
-use crate::app::Shared;
+use crate::admission::{BodyLimits, Client, read_body};
+use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::json::{JSON, TEXT};
 use crate::limits::concurrency::{Priority, Slot};
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 /// Sign bodies have 0.4 to 1.2 kB, but full phase0 blocks and Gloas execution payloads reach several MiB as JSON
 /// (Web3Signer stops at 10 MB).
-const BODY: BodyRules = BodyRules { bytes_max: 16 << 20, time_max: Duration::from_secs(8) };
+const BODY: BodyLimits = BodyLimits { bytes_max: 16 << 20, time_max: Duration::from_secs(8) };
 
 /// Bodies above this size are parsed off the async threads: parsing and hashing 1 MiB takes milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;
@@ -36,7 +36,7 @@ const LARGE_BODY_BYTES: usize = 64 << 10;
 const RELEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 pub(crate) async fn post(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ListenerState>>,
     client: Result<Client, ApiError>,
     identifier: Result<Path<String>, PathRejection>,
     request: Request,
@@ -46,7 +46,7 @@ pub(crate) async fn post(
     let format = accept::signature_format(request.headers());
     let routing = follow::routing(shared.app.follower_requests, request.headers());
     let target = request.extensions().get::<OriginalTarget>().cloned();
-    let mut attempt = Attempt::begin(&client, key);
+    let mut attempt = SignAttempt::begin(&client, key);
     let signature = async {
         let request = read(&shared, key, request).await?;
         attempt.parsed(&request);
@@ -58,7 +58,7 @@ pub(crate) async fn post(
 }
 
 /// Reads and parses, in a slot for readers.
-async fn read(shared: &Shared, key: PublicKey, request: Request) -> Result<SignRequest, ApiError> {
+async fn read(shared: &ListenerState, key: PublicKey, request: Request) -> Result<SignRequest, ApiError> {
     let _slot = or_shed(shared.sign_requests.reader(), "sign_readers")?;
     let body = read_body(request, BODY, Some(&shared.body_kib)).await?;
     parse(shared, key, body).await
@@ -69,7 +69,7 @@ async fn sign(
     request: &SignRequest,
     client: &Client,
     routing: Routing,
-    attempt: &mut Attempt<'_>,
+    attempt: &mut SignAttempt<'_>,
 ) -> Result<Signature, ApiError> {
     let app = &client.shared.app;
     let key = &request.public_key;
@@ -99,7 +99,7 @@ fn or_shed<'a>(slot: Option<Slot<'a>>, limit: &'static str) -> Result<Slot<'a>, 
     })
 }
 
-async fn parse(shared: &Shared, key: PublicKey, body: HeldBody) -> Result<SignRequest, ApiError> {
+async fn parse(shared: &ListenerState, key: PublicKey, body: BufferedBody) -> Result<SignRequest, ApiError> {
     let network = &shared.app.network;
     if body.len() <= LARGE_BODY_BYTES {
         return Ok(SignRequest::parse(key, &body, network).inspect_err(metrics::not_parsed)?);

@@ -3,7 +3,7 @@
 //! A history that is malformed or for another chain refuses a whole import; a keystore that does not decrypt fails
 //! alone. An import that broke off can be repeated, and skips what is held already.
 
-use crate::admission::{BodyRules, Manager};
+use crate::admission::{BodyLimits, Manager};
 use crate::app::App;
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
@@ -57,7 +57,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
     compute(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
         let entry = |key| json!({"validating_pubkey": key, "readonly": false});
-        let data: Vec<Value> = admin.reach()?.among(keys).into_iter().map(entry).collect();
+        let data: Vec<Value> = admin.key_access()?.among(keys).into_iter().map(entry).collect();
         Ok(Json(Data { data }).into_response())
     })
     .await?
@@ -69,7 +69,7 @@ pub(crate) async fn delete(Manager(admin): Manager, request: Request) -> Result<
 
 pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = secrets::read(request, BodyRules::SECRET_KEYS).await?;
+    let body = secrets::read(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (keystores, protection) = compute(move || parse_import(&body, &root)).await??;
     let request = Arc::new(ImportRequest::begin(admin, protection, "from a keystore").await?);

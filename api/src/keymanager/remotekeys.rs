@@ -3,7 +3,7 @@
 //! The specification asks for one answer per item even of a signer that never has any.
 
 use super::pubkeys;
-use crate::admission::{BodyRules, Manager, read_body};
+use crate::admission::{BodyLimits, Manager, read_body};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::secrets;
@@ -30,7 +30,7 @@ pub(crate) async fn list(_manager: Manager) -> Json<Value> {
 }
 
 pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
-    let body = read_body(request, BodyRules::PUBLIC_KEYS, None).await?;
+    let body = read_body(request, BodyLimits::PUBLIC_KEYS, None).await?;
     let Import { remote_keys } =
         secrets::parse(&body, "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}")?;
     let statuses = remote_keys.iter().map(|remote| match pubkeys::parse(&remote.pubkey) {
@@ -41,6 +41,6 @@ pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<V
 }
 
 pub(crate) async fn delete(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
-    let keys = pubkeys::read(&read_body(request, BodyRules::PUBLIC_KEYS, None).await?)?;
+    let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
     Ok(Json(json!({"data": vec![json!({"status": "not_found"}); keys.len()]})))
 }

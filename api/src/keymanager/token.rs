@@ -66,7 +66,7 @@ impl TokenHash {
     }
 
     /// Whether this is the token. Hashes of equal length are compared, without an early end.
-    pub(crate) fn agrees(&self, guess: &[u8]) -> bool {
+    pub(crate) fn matches(&self, guess: &[u8]) -> bool {
         let guess: [u8; 32] = Sha256::digest(guess).into();
         self.hash().ct_eq(&guess).into()
     }
@@ -87,11 +87,11 @@ mod tests {
     #[test]
     fn only_the_whole_token_is_right() {
         let hash = TokenHash::of(&format!("  {TOKEN}\r\n")).unwrap();
-        assert!(hash.agrees(TOKEN.as_bytes()));
+        assert!(hash.matches(TOKEN.as_bytes()));
         for wrong in
             [TOKEN[1..].to_owned(), TOKEN.to_uppercase(), format!("{TOKEN}0"), format!(" {TOKEN}"), String::new()]
         {
-            assert!(!hash.agrees(wrong.as_bytes()), "{wrong}");
+            assert!(!hash.matches(wrong.as_bytes()), "{wrong}");
         }
     }
 
@@ -113,6 +113,6 @@ mod tests {
         let (token, other) = (TokenHash::of(TOKEN).unwrap(), TokenHash::of(&TOKEN.replace('0', "1")).unwrap());
         let shared = token.clone();
         token.replace(&other);
-        assert!(!shared.agrees(TOKEN.as_bytes()) && shared.agrees(TOKEN.replace('0', "1").as_bytes()));
+        assert!(!shared.matches(TOKEN.as_bytes()) && shared.matches(TOKEN.replace('0', "1").as_bytes()));
     }
 }

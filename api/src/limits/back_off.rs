@@ -35,7 +35,7 @@ impl Default for BackOff {
 
 /// What is remembered of all addresses.
 #[derive(Debug)]
-pub(super) struct Failures {
+pub(super) struct FailedCredentialTracker {
     rules: BackOff,
     addresses: Mutex<HashMap<IpAddr, Failed>>,
 }
@@ -46,7 +46,7 @@ struct Failed {
     until: Instant,
 }
 
-impl Failures {
+impl FailedCredentialTracker {
     pub(super) fn new(rules: BackOff) -> Self {
         Self { rules, addresses: Mutex::default() }
     }
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn the_wait_doubles_up_to_a_cap_and_is_forgiven_by_time_alone() {
-        let (failures, ours) = (Failures::new(RULES), address("192.0.2.1"));
+        let (failures, ours) = (FailedCredentialTracker::new(RULES), address("192.0.2.1"));
         let mut now = Instant::now();
         for expected in [0, 0, 1, 2, 4, 8, 10, 10] {
             assert_eq!(failures.check(ours, now), Ok(()));
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn attempts_on_their_way_together_all_count() {
-        let (failures, ours, now) = (Failures::new(RULES), address("192.0.2.1"), Instant::now());
+        let (failures, ours, now) = (FailedCredentialTracker::new(RULES), address("192.0.2.1"), Instant::now());
         for _ in 0..100 {
             failures.failed(ours, now);
         }
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_site_of_ipv6_is_one_address_and_a_mapped_one_is_what_it_maps() {
-        let (failures, now) = (Failures::new(RULES), Instant::now());
+        let (failures, now) = (FailedCredentialTracker::new(RULES), Instant::now());
         for number in 1..=3_u16 {
             failures.failed(address(&format!("2001:db8:0:1:{number}::1")), now);
             failures.failed(address(&format!("::ffff:192.0.2.{number}")), now);
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_newcomers_are_remembered() {
-        let (failures, start) = (Failures::new(RULES), Instant::now());
+        let (failures, start) = (FailedCredentialTracker::new(RULES), Instant::now());
         let numbered = |number: u32| IpAddr::V4(Ipv4Addr::from(number));
         for number in 0..3 * u32::try_from(ADDRESSES_MAX).unwrap() {
             // Each later than the one before, so that the first ones are forgotten first.
@@ -195,9 +195,9 @@ mod tests {
     #[test]
     fn numbers_without_sense_do_no_harm() {
         let rules = BackOff { free: u32::MAX, first: Duration::MAX, longest: Duration::from_secs(1) };
-        let failures = Failures::new(rules);
+        let failures = FailedCredentialTracker::new(rules);
         failures.failed(address("192.0.2.1"), Instant::now());
-        let failures = Failures { rules: BackOff { free: 0, ..rules }, ..failures };
+        let failures = FailedCredentialTracker { rules: BackOff { free: 0, ..rules }, ..failures };
         let now = Instant::now();
         failures.failed(address("192.0.2.1"), now);
         assert_eq!(failures.check(address("192.0.2.1"), now), Err(Duration::from_secs(1)));

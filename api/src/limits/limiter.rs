@@ -1,8 +1,8 @@
 //! The rate limits of one listener.
 
-use super::back_off::{BackOff, Failures};
+use super::back_off::{BackOff, FailedCredentialTracker};
 use super::bucket::{Buckets, RateLimit};
-use crate::admission::listener::Listener;
+use crate::admission::listener::ListenerKind;
 use crate::error::{ApiError, Exhausted};
 use crate::metrics;
 use consigner_net::Peer;
@@ -61,23 +61,23 @@ pub(crate) struct Limiter {
     per_identity: Option<RateLimit>,
     identities: Buckets,
     total: Option<Buckets>,
-    failures: Option<Failures>,
+    failures: Option<FailedCredentialTracker>,
 }
 
 impl Limiter {
-    pub(crate) fn new(limits: &Limits, listener: Listener) -> Self {
+    pub(crate) fn new(limits: &Limits, listener: ListenerKind) -> Self {
         let total = match listener {
-            Listener::Api => limits.per_door.api,
-            Listener::KeyManager { .. } => limits.per_door.keymanager,
-            Listener::Admin { .. } => limits.per_door.admin,
-            Listener::Token => limits.per_door.token_door,
+            ListenerKind::Api => limits.per_door.api,
+            ListenerKind::KeyManager { .. } => limits.per_door.keymanager,
+            ListenerKind::Admin { .. } => limits.per_door.admin,
+            ListenerKind::Token => limits.per_door.token_door,
         };
         Self {
             per_identity: limits.per_identity,
             // A caller without a limit is not counted, so the default is never used.
             identities: Buckets::new(limits.per_identity.unwrap_or_default()),
             total: total.map(Buckets::new),
-            failures: limits.failed_credentials.map(Failures::new),
+            failures: limits.failed_credentials.map(FailedCredentialTracker::new),
         }
     }
 

@@ -2,7 +2,7 @@ use super::*;
 use consigner_net::PeerCertificate;
 use std::sync::Arc;
 
-fn limiter(limits: &Limits, door: Listener) -> Limiter {
+fn limiter(limits: &Limits, door: ListenerKind) -> Limiter {
     Limiter::new(limits, door)
 }
 
@@ -33,7 +33,7 @@ fn admitted(limiter: &Limiter, identity: &str, own: Option<RateLimit>) -> bool {
 
 #[test]
 fn without_limits_nobody_waits() {
-    let limiter = limiter(&Limits::default(), Listener::Api);
+    let limiter = limiter(&Limits::default(), ListenerKind::Api);
     assert!((0..10_000).all(|_| admitted(&limiter, "alice", None)));
     for _ in 0..1000 {
         limiter.credentials_failed(&peer(None));
@@ -44,7 +44,7 @@ fn without_limits_nobody_waits() {
 #[test]
 fn an_identity_has_its_own_rate_else_the_nodes() {
     let limits = Limits { per_identity: Some(RateLimit { burst: 2, per_second: 1 }), ..Limits::default() };
-    let limiter = limiter(&limits, Listener::Api);
+    let limiter = limiter(&limits, ListenerKind::Api);
     let allowed = |identity: &str, own| (0..100).filter(|_| admitted(&limiter, identity, own)).count();
     assert!((2..50).contains(&allowed("alice", None)));
     assert!((20..90).contains(&allowed("bob", Some(RateLimit { burst: 20, per_second: 1 }))));
@@ -55,10 +55,10 @@ fn an_identity_has_its_own_rate_else_the_nodes() {
 fn a_door_has_one_rate_for_all_and_others_have_theirs() {
     let rate = Some(RateLimit { burst: 3, per_second: 1 });
     let limits = Limits { per_door: DoorRates { admin: rate, ..DoorRates::default() }, ..Limits::default() };
-    let admin = limiter(&limits, Listener::Admin { certificate: true });
+    let admin = limiter(&limits, ListenerKind::Admin { certificate: true });
     let passed = (0..100).filter(|number| admitted(&admin, &number.to_string(), None)).count();
     assert!((3..50).contains(&passed), "{passed}");
-    let api = limiter(&limits, Listener::Api);
+    let api = limiter(&limits, ListenerKind::Api);
     assert!((0..100).all(|_| admitted(&api, "alice", None)));
 }
 
@@ -69,7 +69,7 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
         per_door: DoorRates { api: Some(RateLimit { burst: 50, per_second: 1 }), ..DoorRates::default() },
         ..Limits::default()
     };
-    let limiter = limiter(&limits, Listener::Api);
+    let limiter = limiter(&limits, ListenerKind::Api);
     for _ in 0..500 {
         admitted(&limiter, "greedy", None);
     }
@@ -80,7 +80,7 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
 fn failed_credentials_delay_an_address_and_never_a_certificate() {
     let rules = BackOff { free: 2, first: Duration::from_secs(100), longest: Duration::from_secs(100) };
     let limits = Limits { failed_credentials: Some(rules), ..Limits::default() };
-    let limiter = limiter(&limits, Listener::Token);
+    let limiter = limiter(&limits, ListenerKind::Token);
     for _ in 0..50 {
         limiter.credentials_failed(&peer(Some("alice")));
     }

@@ -1,6 +1,6 @@
 //! `POST /admin/v1/cluster/init`: makes a cluster out of configured nodes, with this node's configured identity.
 
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SIZES: [usize; 4] = [1, 3, 5, 7];
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<ClusterInitialised>, ApiError> {
-    let body = read_body(request, BodyRules::SMALL, None).await?;
+    let body = read_body(request, BodyLimits::SMALL, None).await?;
     let members = parse_members(&body, admin.app.cluster.node_id()).map_err(ApiError::BadRequest)?;
     let cluster_id = admin.app.identity.cluster_id.to_string();
     let ids: Vec<u64> = members.keys().copied().collect();

@@ -2,7 +2,7 @@
 
 use super::init::{is_base_url, is_host_and_port};
 use crate::admin::request::parse;
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
@@ -27,7 +27,7 @@ pub(crate) type Reader = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
 
 /// The handler of all these endpoints.
 pub(crate) async fn change(admin: Admin, request: Request, read: Reader) -> Result<Json<MembershipChange>, ApiError> {
-    let ChangeRequest { change, operation, intent } = read(&read_body(request, BodyRules::SMALL, None).await?)?;
+    let ChangeRequest { change, operation, intent } = read(&read_body(request, BodyLimits::SMALL, None).await?)?;
     // Members that have all moved have no quorum until they learn each other's addresses.
     if matches!(change, Change::Move { .. }) && admin.app.cluster.entry_waits_for().is_some() {
         admin.recheck_locally()?;

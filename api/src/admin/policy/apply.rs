@@ -5,8 +5,8 @@
 use super::change::{WriteAccess, enforce, record_refusal, write_access};
 use super::warnings::warnings;
 use crate::admin::request::parse;
-use crate::admission::bounds::Bounds;
-use crate::admission::{Admin, Audited, BodyRules, host, read_body};
+use crate::admission::source_rules::SourceRules;
+use crate::admission::{Admin, Audited, BodyLimits, host, read_body};
 use crate::app::App;
 use crate::audit;
 use crate::cluster::{COMMIT_DEADLINE, commit_failed};
@@ -25,8 +25,8 @@ use std::time::Duration;
 const SHAPE: &str = "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version or absent}";
 
 /// A document of the greatest size in which every character is escaped, and what stands around it.
-pub(super) const BODY: BodyRules =
-    BodyRules { bytes_max: 6 * POLICY_TEXT_BYTES_MAX + 4096, time_max: Duration::from_secs(30) };
+pub(super) const BODY: BodyLimits =
+    BodyLimits { bytes_max: 6 * POLICY_TEXT_BYTES_MAX + 4096, time_max: Duration::from_secs(30) };
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyApplied>, ApiError> {
     let (parts, body) = request.into_parts();
@@ -54,7 +54,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
 pub(crate) fn read(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
     let asked: ApplyPolicy = parse(body, SHAPE)?;
     let policy = Policy::parse(&asked.policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
-    Bounds::of(&policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
+    SourceRules::of(&policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
     Ok((asked, policy))
 }
 
@@ -88,7 +88,7 @@ fn plan(admin: &Admin, parts: &Parts, policy: &Policy, replaces: Option<u64>) ->
 fn lets_in_again(admin: &Admin, state: &Agreed, parts: &Parts, policy: &Policy) -> Result<(), String> {
     let operation = Operation::Admin(AdminVerb::PolicyWrite);
     admin.authorizer().may_under(policy, state, operation, None)?;
-    let bounds = Bounds::of(policy)?;
+    let bounds = SourceRules::of(policy)?;
     let address = admin.caller.peer.addr.ip();
     if !bounds.addresses(operation).allows(address) {
         return Err(format!("addresses.admin does not hold {address}, from where you call"));

@@ -6,7 +6,7 @@ use super::change::{enforce, record_refusal, write_access};
 use crate::admin::request::parse;
 use crate::admission::credentials::{TOKEN_ID_BYTES, TOKEN_PREFIX, TOKEN_SECRET_BYTES, token_hash};
 use crate::admission::permission::Authorizer;
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit;
 use crate::cluster::{COMMIT_DEADLINE, commit_failed, wait_until_applied};
 use crate::error::ApiError;
@@ -44,7 +44,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiErro
 }
 
 pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, ApiError> {
-    let asked = read_create(&read_body(request, BodyRules::SMALL, None).await?)?;
+    let asked = read_create(&read_body(request, BodyLimits::SMALL, None).await?)?;
     admin.app.barrier().await?;
     let version = admin.app.cluster.read(|state| may_give(&admin.authorizer(), state, &asked.roles));
     let version = version.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenCreate, error))?;
@@ -142,7 +142,7 @@ fn generate(asked: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiE
 }
 
 pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenRevoked>, ApiError> {
-    let id = read_revoke(&read_body(request, BodyRules::SMALL, None).await?)?;
+    let id = read_revoke(&read_body(request, BodyLimits::SMALL, None).await?)?;
     admin.recheck_authorization().await?;
     let may_revoke = admin.app.cluster.read(|state| may_revoke(state, &id));
     may_revoke.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenRevoke, error))?;

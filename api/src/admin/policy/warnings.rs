@@ -1,7 +1,7 @@
 //! What a policy allows or denies that is probably not meant, as far as this node can tell.
 
-use crate::admission::bounds::Bounds;
-use crate::admission::recent::{Purpose, Recent, WINDOW};
+use crate::admission::recent::{Purpose, RecentCaller, WINDOW};
+use crate::admission::source_rules::SourceRules;
 use crate::app::{App, ClientPolicy};
 use consigner_rules::message::SigningType;
 use consigner_rules::policy::{KeyScope, Operation, Policy, PolicyClient};
@@ -55,10 +55,10 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
 
 /// Recent callers of this node that the policy would turn away.
 fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
-    let Ok(bounds) = Bounds::of(policy) else { return Vec::new() };
+    let Ok(bounds) = SourceRules::of(policy) else { return Vec::new() };
     let turned_away = app.recent_callers.list().into_iter().filter_map(|recent| {
         let why = why_turned_away(app, policy, &bounds, &recent)?;
-        let Recent { purpose, caller, requests } = recent;
+        let RecentCaller { purpose, caller, requests } = recent;
         let what = match purpose {
             Purpose::Duties => "requests of a validator client",
             Purpose::Health => "health checks",
@@ -78,8 +78,8 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
     warnings
 }
 
-fn why_turned_away(app: &App, policy: &Policy, bounds: &Bounds, recent: &Recent) -> Option<String> {
-    let Recent { purpose, caller, .. } = recent;
+fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &RecentCaller) -> Option<String> {
+    let RecentCaller { purpose, caller, .. } = recent;
     if let Some(host) = caller.hosts.iter().find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host))) {
         return Some(format!("hosts does not hold {host:?}, by which it calls; add that name"));
     }
@@ -101,7 +101,7 @@ fn why_turned_away(app: &App, policy: &Policy, bounds: &Bounds, recent: &Recent)
 
 /// `addresses.sign` beside the balancers of this node, whether or not they have called yet.
 fn balancers(app: &App, policy: &Policy) -> Option<String> {
-    let bounds = Bounds::of(policy).ok()?;
+    let bounds = SourceRules::of(policy).ok()?;
     app.balancers.as_ref()?.doubt(bounds.addresses(Operation::ListKeys), "addresses.sign", "api.balancers")
 }
 

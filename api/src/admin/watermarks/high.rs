@@ -2,7 +2,7 @@
 
 use super::marks::Marks;
 use crate::admin::request::{parse, read_json};
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::{Operation, Outcome};
 use crate::cluster::COMMIT_DEADLINE;
 use crate::error::ApiError;
@@ -22,14 +22,14 @@ pub(crate) async fn set(admin: Admin, request: Request) -> Result<Json<HighChang
 }
 
 pub(crate) async fn clear(admin: Admin, request: Request) -> Result<Json<HighChanged>, ApiError> {
-    let body = read_body(request, BodyRules::SMALL, None).await?;
+    let body = read_body(request, BodyLimits::SMALL, None).await?;
     let dry_run = !body.is_empty() && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true or absent}")?.dry_run;
     change(admin, None, dry_run).await
 }
 
 async fn change(admin: Admin, limit: Option<HighWatermark>, dry_run: bool) -> Result<Json<HighChanged>, ApiError> {
     admin.app.barrier().await?;
-    admin.reach()?.every_key()?;
+    admin.key_access()?.every_key()?;
     let (before, refused) = admin.app.cluster.read(|state| {
         let below = |limit: &HighWatermark| {
             let reaches =

@@ -23,7 +23,7 @@ pub(crate) async fn show(mut admin: Admin, RawQuery(query): RawQuery) -> Result<
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
     admin.app.barrier().await?;
-    admin.reach()?.only(only.as_ref())?;
+    admin.key_access()?.only(only.as_ref())?;
     let (high, found) = cluster.read(|state| {
         let wanted = |key: &PublicKey| only.as_ref().is_none_or(|keys| keys.contains(key));
         let marks = state.validators().filter(|(key, _)| wanted(key));

@@ -2,7 +2,7 @@
 
 use super::marks::Marks;
 use crate::admin::request::parse;
-use crate::admission::{Admin, Audited, BodyRules, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::NOT_INITIALISED;
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A list of 100,000 public keys takes 10 MB.
-const BODY: BodyRules = BodyRules { bytes_max: 16 << 20, time_max: Duration::from_secs(60) };
+const BODY: BodyLimits = BodyLimits { bytes_max: 16 << 20, time_max: Duration::from_secs(60) };
 
 const RAISE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
                      true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
@@ -61,13 +61,13 @@ impl RaiseWatermarks {
 }
 
 /// What becomes of one validator's watermarks.
-struct Plan {
+struct RaisePlan {
     public_key: PublicKey,
     before: Marks,
     after: Marks,
 }
 
-impl Plan {
+impl RaisePlan {
     /// What must be merged. Only what rises: a mark that is named again would make its own message unrepeatable.
     fn import(&self) -> Option<HistoryImport> {
         let slot = self.after.slot.filter(|_| self.after.slot > self.before.slot);
@@ -94,10 +94,10 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     let raise =
         compute(move || parse::<RaiseWatermarks>(&body, RAISE)?.validate().map_err(ApiError::BadRequest)).await??;
     admin.app.barrier().await?;
-    admin.reach()?.only(raise.only.as_ref())?;
+    admin.key_access()?.only(raise.only.as_ref())?;
     let plans = plans(&admin.app, &raise).map_err(ApiError::Conflict)?;
     if !raise.allow_future {
-        check_future(&admin.app, &plans.iter().filter_map(Plan::import).collect::<Vec<_>>()).map_err(|why| {
+        check_future(&admin.app, &plans.iter().filter_map(RaisePlan::import).collect::<Vec<_>>()).map_err(|why| {
             ApiError::BadRequest(format!("{why}; if that is meant, say so (--allow-future, \"allow_future\": true)"))
         })?;
     }
@@ -109,9 +109,10 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     admin.recheck_authorization().await?;
     let intent = format!("{} validators to {}", plans.len(), json!(raise.to.to_wire()));
     let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
-        let imports = plans.iter().filter_map(Plan::import).collect();
+        let imports = plans.iter().filter_map(RaisePlan::import).collect();
         let mut merged = merge(&admin, imports).await?;
-        let line = |plan: &Plan| line(&admin.app, plan, merged.remove(&plan.public_key).unwrap_or(Ok(false)), false);
+        let line =
+            |plan: &RaisePlan| line(&admin.app, plan, merged.remove(&plan.public_key).unwrap_or(Ok(false)), false);
         let lines: Vec<RaisedLine> = plans.iter().map(line).collect();
         let (outcome, reason) = tally("raised", lines.iter().map(|line| line.status.as_str()));
         Ok(Audited::done(lines).outcome(outcome).reason(reason))
@@ -119,7 +120,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     Ok(Json(Raised { dry_run: false, data: data.await? }))
 }
 
-fn plans(app: &App, raise: &Raise) -> Result<Vec<Plan>, String> {
+fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
     app.cluster.read(|state| {
         if state.identity().is_none() {
             return Err(NOT_INITIALISED.to_owned());
@@ -132,7 +133,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<Plan>, String> {
         }
         let plan = |public_key: PublicKey, history: &History| {
             let before = Marks::of(history);
-            Plan { public_key, before, after: before.raised(raise.to) }
+            RaisePlan { public_key, before, after: before.raised(raise.to) }
         };
         let known = |key: &PublicKey| state.validator(key).map_or_else(History::default, |known| known.history);
         Ok(match &raise.only {
@@ -142,7 +143,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<Plan>, String> {
     })
 }
 
-fn line(app: &App, plan: &Plan, result: Result<bool, String>, dry_run: bool) -> RaisedLine {
+fn line(app: &App, plan: &RaisePlan, result: Result<bool, String>, dry_run: bool) -> RaisedLine {
     let warning = plan.import().and_then(|import| future_warning(app, &import));
     let (status, message) = match result {
         Ok(true) if dry_run => {
@@ -191,7 +192,8 @@ mod tests {
     #[test]
     fn only_what_rises_is_merged() {
         let marks = |slot, source, target| Marks { slot, source, target };
-        let plan = |before: Marks, to: Marks| Plan { public_key: PublicKey([1; 48]), before, after: before.raised(to) };
+        let plan =
+            |before: Marks, to: Marks| RaisePlan { public_key: PublicKey([1; 48]), before, after: before.raised(to) };
         let before = marks(Some(10), Some(3), Some(4));
         assert_eq!(plan(before, marks(Some(10), Some(3), Some(4))).import(), None);
         assert_eq!(plan(before, marks(Some(9), Some(1), Some(2))).import(), None);

@@ -48,14 +48,14 @@ fn nobody() -> IpAllowlist {
 
 /// What a policy allows.
 #[derive(Debug, Default)]
-pub(crate) struct Bounds {
+pub(crate) struct SourceRules {
     hosts: Option<HostAllowlist>,
     sign: IpAllowlist,
     keymanager: IpAllowlist,
     admin: IpAllowlist,
 }
 
-impl Bounds {
+impl SourceRules {
     /// Parses the lists of a policy.
     pub(crate) fn of(policy: &Policy) -> Result<Self, String> {
         let hosts = policy.hosts.as_deref().map(HostAllowlist::parse).transpose();
@@ -115,7 +115,7 @@ fn entries_of(policy: &Policy, group: AddressGroup) -> Option<&[String]> {
 }
 
 /// The bounds of the policy of a cluster, as they are now.
-pub(crate) struct PolicyBounds {
+pub(crate) struct SourceRulesCache {
     cluster: Cluster,
     known: Mutex<Known>,
 }
@@ -123,31 +123,31 @@ pub(crate) struct PolicyBounds {
 #[derive(Default)]
 struct Known {
     policy: Option<Arc<Policy>>,
-    bounds: Arc<Bounds>,
+    bounds: Arc<SourceRules>,
 }
 
-impl PolicyBounds {
+impl SourceRulesCache {
     pub(crate) fn new(cluster: Cluster) -> Self {
         Self { cluster, known: Mutex::default() }
     }
 
     /// Those of the newest policy that this node knows.
-    pub(crate) fn now(&self) -> Arc<Bounds> {
+    pub(crate) fn now(&self) -> Arc<SourceRules> {
         self.bounds_of(self.cluster.read(|state| state.policy().cloned()))
     }
 
     /// Those of a policy, which may be asked for under the lock of the state that has it.
-    pub(crate) fn of(&self, policy: &Arc<Policy>) -> Arc<Bounds> {
+    pub(crate) fn of(&self, policy: &Arc<Policy>) -> Arc<SourceRules> {
         self.bounds_of(Some(Arc::clone(policy)))
     }
 
-    fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<Bounds> {
+    fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
-            let bounds = current.as_ref().map_or_else(|| Ok(Bounds::default()), |policy| Bounds::of(policy));
+            let bounds = current.as_ref().map_or_else(|| Ok(SourceRules::default()), |policy| SourceRules::of(policy));
             let bounds = bounds.unwrap_or_else(|why| {
                 tracing::error!(why, "the policy is not understood: nobody is let in");
-                Bounds::closed()
+                SourceRules::closed()
             });
             *known = Known { policy: current, bounds: Arc::new(bounds) };
         }

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What a caller reaches with one operation, by the policy at the time when this was made.
-pub(crate) struct Reach<'a> {
+pub(crate) struct KeyAccess<'a> {
     authorizer: Authorizer<'a>,
     operation: Operation,
     /// Without a policy, whoever is admitted reaches every key.
     policy: Option<Arc<Policy>>,
 }
 
-impl<'a> Reach<'a> {
+impl<'a> KeyAccess<'a> {
     pub(crate) fn new(authorizer: Authorizer<'a>, operation: Operation) -> Self {
         let policy = authorizer.shared.app.cluster.read(|state| state.policy().cloned());
         Self { authorizer, operation, policy }
