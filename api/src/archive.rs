@@ -63,7 +63,7 @@ pub enum ExporterState {
 }
 
 /// How the export stands, by the node that was asked.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExporterStatus {
     /// What it does.
     pub state: ExporterState,
@@ -124,7 +124,7 @@ impl From<&ArchiveMark> for MarkView {
 }
 
 /// What a backfill did.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backfilled {
     /// Where the database was before; `None`: it was empty.
     pub before: Option<MarkView>,
@@ -155,22 +155,6 @@ pub struct GivenRows {
     pub upto: u64,
     /// How many.
     pub rows: u64,
-}
-
-impl Backfilled {
-    /// Of a database that nothing was wrong with.
-    #[must_use]
-    pub const fn nothing() -> Self {
-        Self {
-            before: None,
-            after: None,
-            rows: 0,
-            gaps: Vec::new(),
-            baseline: 0,
-            given: Vec::new(),
-            unheard: BTreeMap::new(),
-        }
-    }
 }
 
 /// Why a call of the archive has no answer.

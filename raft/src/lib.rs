@@ -46,8 +46,8 @@ mod tests;
 mod types;
 
 pub use archive::{
-    AdvanceError, Healing, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, Retention, Salvaged,
-    SpillLimits, Unheard,
+    AdvanceError, Healing, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, PeerAnswers, PeerRows,
+    Retention, SpillLimits,
 };
 pub use cluster::Cluster;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};

@@ -6,6 +6,7 @@
 use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
 use crate::types::Unavailable;
+use consigner_rules::archive::ArchiveMark;
 use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::{Arc, PoisonError};
@@ -73,21 +74,14 @@ impl Cluster {
         Ok(self.outbox()?.since()?)
     }
 
-    /// Up to which log index no recorded change behind `after` is missing here; `None` if those of the very next entry
-    /// are. Asked after reading, it says how far what was read is everything. Blocking.
-    ///
-    /// # Errors
-    /// [`RecordedError`].
-    pub fn recorded_reach(&self, after: u64) -> Result<Option<u64>, RecordedError> {
-        Ok(self.outbox()?.reach(after)?)
+    /// The first range `(since, upto]` after log index `after` in which no row is missing here. Blocking.
+    pub fn recorded_range(&self, after: u64) -> Result<Option<(u64, u64)>, RecordedError> {
+        Ok(self.outbox()?.covered_after(after)?)
     }
 
-    /// The log indexes whose changes are missing here, each as (after, up to and with), oldest first, as of now. Blocking.
-    ///
-    /// # Errors
-    /// [`RecordedError`].
-    pub fn recorded_holes(&self) -> Result<Vec<(u64, u64)>, RecordedError> {
-        Ok(self.outbox()?.holes()?)
+    /// This node's own chain over the rows that it has removed. Blocking.
+    pub fn recorded_base(&self) -> Result<ArchiveMark, RecordedError> {
+        Ok(self.outbox()?.base())
     }
 
     /// Index of the last entry whose changes can be read from the outbox.

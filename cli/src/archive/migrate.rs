@@ -49,7 +49,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
 pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     use crate::records::failed;
     use crate::{Exit, output};
-    use consigner_storage::archive::{ArchiveError, Roles, SchemaFault, migrate};
+    use consigner_storage::archive::{ArchiveError, ErrorKind, Roles, migrate};
 
     let config = args.db.database()?.ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
     let mut archive = config.database(super::database::APPLICATION).connect().await.map_err(failed)?;
@@ -57,7 +57,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         // Two clusters that sign with the same keys get them slashed, so name the one that wrote last.
         match archive.other_writer(cluster, None).await {
             Ok(Some(other)) => output::complain(&consigner_node::archive::one_must_stop(&other)),
-            Ok(None) | Err(ArchiveError::Schema(SchemaFault::Missing | SchemaFault::Damaged(_))) => {}
+            Ok(None) | Err(ArchiveError { kind: ErrorKind::Schema, .. }) => {}
             Err(error) => return Err(failed(error)),
         }
     }

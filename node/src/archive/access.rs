@@ -1,48 +1,45 @@
-//! The archive in a database as the HTTP surface and the rest of the node know it.
+//! Starts the exporter, and gives the admin API access to it and to the database.
 
-use super::backoff::Backoff;
-use super::batch::BatchSize;
-use super::exporter::{Exporter, Wish, leads, not_leader, now_ms};
-use super::link::Link;
-use super::shown::{Shown, describe};
-use super::trouble::Trouble;
+use super::batch::{BatchSize, read_outbox};
+use super::exporter::{BackfillRequest, Exporter, check_leads};
+use super::status::SharedStatus;
 use crate::config::{PostgresConfig, PostgresServer};
 use consigner_api::{ArchiveAccess, ArchiveCall, ArchiveFault, Backfilled, ExporterStatus};
-use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_raft::{Cluster, Recorded};
 use consigner_rules::archive::{ArchiveMark, ArchiveRow};
 use consigner_rules::{HistoryImport, PublicKey};
-use consigner_storage::archive::{ArchiveDb, ArchiveError};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ErrorKind, Lineage, check_network};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-/// One operator at a time; another one waits, a third is told to.
-const WISHES_MAX: usize = 1;
+/// One backfill runs and one may wait; a third is refused.
+const REQUESTS_MAX: usize = 1;
 
-/// Between two looks at how much waits: the outbox is looked at as often.
+/// How often the lag is measured.
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a fault of this program.
+/// The pause before an exporter that panicked starts again.
 const PANIC_PAUSE: Duration = Duration::from_secs(60);
 
-/// Rows per question of an export: some megabytes.
+/// Rows per query of an export: a few megabytes.
 const READ_ROWS: usize = 10_000;
 
-/// What the server shows of the connections.
+/// The names of the connections in `pg_stat_activity`.
 const EXPORTER: &str = "consigner archive";
 const READER: &str = "consigner history export";
 
-/// See the module.
+/// The archive of a node that exports to Postgres.
 pub struct DatabaseArchive {
     cluster: Cluster,
     reader: ArchiveDb,
-    shown: Arc<Shown>,
-    wishes: mpsc::Sender<Wish>,
+    status: Arc<SharedStatus>,
+    requests: mpsc::Sender<BackfillRequest>,
 }
 
-/// The archive of a node, and what exports to it until it is dropped.
+/// Returns the archive, and the future that exports to it until it is dropped.
 pub fn start(config: &PostgresConfig, cluster: Cluster) -> (Arc<DatabaseArchive>, impl Future<Output = ()> + use<>) {
     let insecure = config.server == PostgresServer::InTheClear;
     if insecure {
@@ -52,110 +49,83 @@ pub fn start(config: &PostgresConfig, cluster: Cluster) -> (Arc<DatabaseArchive>
              who the database is"
         );
     }
-    describe();
-    let shown = Arc::new(Shown::new(config.place(), insecure));
-    let (sender, wishes) = mpsc::channel(WISHES_MAX);
+    let status = Arc::new(SharedStatus::new(config.place(), insecure));
+    let (sender, requests) = mpsc::channel(REQUESTS_MAX);
     let exporter = Exporter {
         cluster: cluster.clone(),
         database: config.database(EXPORTER),
         batch_size: BatchSize::new(config.batch_rows),
         flush_interval: config.flush_interval,
-        shown: shown.clone(),
-        wishes,
-        wish: None,
-        link: None,
-        backoff: Backoff::default(),
-        standbys_counted: None,
+        status: status.clone(),
+        requests,
     };
-    let run = run(exporter, shown.clone(), cluster.clone());
-    (Arc::new(DatabaseArchive { cluster, reader: config.database(READER), shown, wishes: sender }), run)
+    let archive = DatabaseArchive { cluster, reader: config.database(READER), status, requests: sender };
+    (Arc::new(archive), supervise(exporter))
 }
 
-/// A fault of the exporter must not become one of the node: it begins anew.
-async fn run(exporter: Exporter, shown: Arc<Shown>, cluster: Cluster) {
-    let _lag = AbortOnDropHandle::new(tokio::spawn(lag(shown.clone(), cluster)));
+/// Restarts the exporter after a panic, which must not take the node down.
+async fn supervise(exporter: Exporter) {
+    let status = exporter.status.clone();
+    let _lag = AbortOnDropHandle::new(tokio::spawn(measure_lag(status.clone(), exporter.cluster.clone())));
     let exporter = Arc::new(Mutex::new(exporter));
     loop {
         let running = exporter.clone();
         let running = AbortOnDropHandle::new(tokio::spawn(async move { running.lock().await.run().await }));
         if let Err(panic) = running.await {
-            let reason = format!("a fault of this program: {panic}");
-            tracing::error!(reason, "the exporter ended, and begins anew");
-            shown.stopped(&Trouble::new("other", reason), now_ms());
+            let reason = format!("a bug in this program: {panic}");
+            tracing::error!(reason, "the exporter crashed and will restart");
+            status.failed(&ErrorKind::Other.error(reason), now_ms());
         }
         tokio::time::sleep(PANIC_PAUSE).await;
     }
 }
 
-/// Tells each second how much waits, on every node.
-async fn lag(shown: Arc<Shown>, cluster: Cluster) {
+/// Runs on every node, leader or not.
+async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
     loop {
         let mark = cluster.archive_mark().map_or(0, |mark| mark.index);
-        let reader = cluster.clone();
-        let oldest = tokio::task::spawn_blocking(move || reader.recorded_after(mark, 1)).await;
-        if let Ok(Ok(oldest)) = oldest {
-            let (entries, seconds) = waiting(&cluster, mark, &oldest);
-            shown.lags(mark, entries, seconds);
+        if let Ok(oldest) = read_outbox(&cluster, move |cluster| cluster.recorded_after(mark, 1)).await {
+            let (entries, seconds) = oldest.first().map_or((0, 0), |oldest| {
+                // The outbox's count is up to a second old: it may include archived rows, or miss this one.
+                let behind = cluster.applied_index().saturating_sub(mark);
+                (cluster.outbox_status().rows.clamp(1, behind.max(1)), waited(now_ms(), oldest.proposed_at_ms))
+            });
+            status.lag(mark, entries, seconds);
         }
         tokio::time::sleep(LAG_INTERVAL).await;
     }
 }
 
-/// Entries that wait for the archive, and how many seconds the oldest has.
-fn waiting(cluster: &Cluster, mark: u64, oldest: &[Recorded]) -> (u64, u64) {
-    let Some(oldest) = oldest.first() else { return (0, 0) };
-    let status = cluster.outbox_status();
-    // What is archived and not purged yet does not wait; what the last look did not see yet does.
-    let behind = cluster.applied_index().saturating_sub(mark);
-    (status.rows.clamp(1, behind.max(1)), waited(now_ms(), oldest.proposed_at_ms))
-}
-
-/// Seconds since a proposal. A proposer whose clock was ahead, or a clock that was set back here, makes no negative wait.
+/// Seconds since a proposal; never negative, whatever the clocks do.
 const fn waited(now_ms: u64, proposed_at_ms: u64) -> u64 {
     now_ms.saturating_sub(proposed_at_ms) / 1000
 }
 
 impl DatabaseArchive {
-    async fn link(&self) -> Result<Link, ArchiveFault> {
-        let identity = self.cluster.read(|state| state.identity().cloned());
-        let identity =
-            identity.ok_or_else(|| ArchiveFault::Refused("the cluster is not initialised yet".to_owned()))?;
-        let mark = self.cluster.archive_mark();
-        let link = Link::find(&self.reader, &identity).await.map_err(away)?;
-        let Some(mut link) = link else {
-            return Err(ArchiveFault::Away("the database holds nothing of this cluster".to_owned()));
-        };
-        // After the mark was read: a database behind it would be taken for one that holds everything.
-        let head = link.archive.head(&link.lineage).await.map_err(away)?;
-        match mark.map(|mark| holds(&mark, head.as_ref())) {
-            Some(Err(reason)) => Err(ArchiveFault::Away(reason)),
-            Some(Ok(())) | None => Ok(link),
-        }
-    }
-
-    /// Of all clusters that ever wrote there: one that begins anew may be none of them, and has the same keys.
-    async fn greatest(&self, keys: &[PublicKey]) -> Result<Vec<HistoryImport>, ArchiveError> {
-        let own = self.cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
+    /// Connects for reading; nothing is written, even to a database that this cluster never used.
+    async fn connect(&self) -> Result<(Archive, Vec<Lineage>), ArchiveError> {
         let mut archive = self.reader.connect().await?;
         archive.check_schema().await?;
         let lineages = archive.lineages().await?;
-        let other = lineages.iter().map(|lineage| lineage.genesis_validators_root).find(|root| Some(*root) != own);
-        if let (Some(found), Some(own)) = (other, own) {
-            return Err(ArchiveError::OtherNetwork { found, own });
-        }
-        archive.maxima_of(keys).await
+        Ok((archive, lineages))
     }
 
-    async fn read(&self, after: u64, upto: u64, rows: usize) -> Result<Vec<Recorded>, ArchiveFault> {
-        let mut link = self.link().await?;
-        let (mut entries, mut read, mut after) = (Vec::new(), 0, after);
-        while read < rows && after < upto {
-            let found = link.archive.rows_after(&link.lineage, after, upto, READ_ROWS).await.map_err(away)?;
-            let Some(last) = found.last().map(|row| row.index) else { break };
-            (read, after) = (read + found.len(), last);
-            add_entries(&mut entries, found);
+    /// Connects, and fails unless the database holds everything up to this cluster's mark.
+    async fn connect_complete(&self) -> Result<(Archive, Lineage), ArchiveFault> {
+        let cluster_id = self.cluster.read(|state| state.identity().map(|identity| identity.cluster_id));
+        let cluster_id =
+            cluster_id.ok_or_else(|| ArchiveFault::Refused("the cluster is not initialised yet".to_owned()))?;
+        // Read before the head, or a mark that moves meanwhile would make the database look behind.
+        let mark = self.cluster.archive_mark();
+        let (mut archive, lineages) = self.connect().await.map_err(away)?;
+        let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id);
+        let lineage =
+            lineage.ok_or_else(|| ArchiveFault::Away("the database holds nothing of this cluster".to_owned()))?;
+        if let Some(mark) = mark {
+            let head = archive.head(&lineage).await.map_err(away)?;
+            holds(&mark, head.as_ref()).map_err(ArchiveFault::Away)?;
         }
-        Ok(entries)
+        Ok((archive, lineage))
     }
 }
 
@@ -173,7 +143,7 @@ fn holds(mark: &ArchiveMark, head: Option<&ArchiveMark>) -> Result<(), String> {
     if is_other { Err("the database holds another content than was written to it".to_owned()) } else { Ok(()) }
 }
 
-/// Rows of one entry stand together.
+/// Groups rows by entry.
 fn add_entries(entries: &mut Vec<Recorded>, rows: Vec<ArchiveRow>) {
     for ArchiveRow { index, proposed_at_ms, change, .. } in rows {
         match entries.last_mut() {
@@ -185,45 +155,60 @@ fn add_entries(entries: &mut Vec<Recorded>, rows: Vec<ArchiveRow>) {
 
 impl ArchiveAccess for DatabaseArchive {
     fn status(&self) -> ExporterStatus {
-        self.shown.status()
+        self.status.lock().clone()
     }
 
-    fn recorded(&self, after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>> {
-        Box::pin(self.read(after, upto, rows))
+    fn recorded(&self, mut after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>> {
+        Box::pin(async move {
+            let (mut archive, lineage) = self.connect_complete().await?;
+            let mut entries = Vec::new();
+            let mut read = 0;
+            while read < rows && after < upto {
+                let found = archive.rows_after(&lineage, after, upto, READ_ROWS).await.map_err(away)?;
+                let Some(last) = found.last() else { break };
+                after = last.index;
+                read += found.len();
+                add_entries(&mut entries, found);
+            }
+            Ok(entries)
+        })
     }
 
     fn complete_after(&self) -> ArchiveCall<'_, u64> {
         Box::pin(async {
-            let mut link = self.link().await?;
-            let gaps = link.archive.gaps(&link.lineage).await.map_err(away)?;
+            let (mut archive, lineage) = self.connect_complete().await?;
+            let gaps = archive.gaps(&lineage).await.map_err(away)?;
             Ok(gaps.iter().map(|gap| gap.upto).max().unwrap_or(0))
         })
     }
 
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>> {
-        Box::pin(async { self.greatest(keys).await.map_err(away) })
+        Box::pin(async {
+            let (mut archive, lineages) = self.connect().await.map_err(away)?;
+            if let Some(own) = self.cluster.read(|state| Some(state.identity()?.genesis_validators_root)) {
+                check_network(&lineages, own).map_err(away)?;
+            }
+            archive.maxima_of(keys).await.map_err(away)
+        })
     }
 
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, Backfilled> {
         Box::pin(async move {
-            if !leads(&self.cluster) {
-                return Err(not_leader(&self.cluster));
-            }
+            check_leads(&self.cluster)?;
             let (answer, outcome) = oneshot::channel();
-            let wished = self.wishes.try_send(Wish { accept_gap, answer });
-            wished.map_err(|_| ArchiveFault::Refused("another backfill is going on on this node".to_owned()))?;
+            let sent = self.requests.try_send(BackfillRequest { accept_gap, answer });
+            sent.map_err(|_| ArchiveFault::Refused("another backfill is running on this node".to_owned()))?;
             outcome.await.unwrap_or_else(|_| Err(ArchiveFault::Away("the node is stopping".to_owned())))
         })
     }
 }
 
 fn away(error: ArchiveError) -> ArchiveFault {
-    ArchiveFault::Away(one_line(&error))
+    ArchiveFault::Away(error.message)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::primitives::ClusterId;
 

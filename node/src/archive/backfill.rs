@@ -1,160 +1,229 @@
-//! Brings database and mark together again: after a failover, a restore, or a leader that ended between write and mark.
+//! Brings database and mark together: after a failover, a restore, or a leader that died between write and mark.
 //!
-//! What stands in the database is compared, what is missing is written from whichever member has it, and what no member
-//! has becomes a gap. Rows without a gap must lead to the chain that the cluster agreed on; behind a gap the mark follows
-//! the database's chain.
+//! The database's newest rows are compared, missing rows are copied from whichever member has them, and what no member
+//! has becomes a gap. Without a gap the rows must lead to the chain that the cluster agreed on; after a gap the mark
+//! follows the database's chain.
 
-use super::exporter::{Exporter, leads, not_leader, now_ms, unconnected};
-use super::facts::Facts;
-use super::link::Link;
-use super::plan::Committed;
-use super::survey::{Piece, Survey};
-use super::trouble::Trouble;
-use consigner_api::{ArchiveFault, Backfilled, MarkView};
+use super::batch::read_outbox;
+use super::recovery_plan::{RecoveryPlan, batches};
+use super::writer::Writer;
+use consigner_api::{Backfilled, GivenRows, MarkView};
+use consigner_raft::{Cluster, PeerAnswers};
 use consigner_rules::archive::{ArchiveMark, ArchiveRow};
-use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, Gap};
+use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, ErrorKind, Gap};
 
-/// Entries before the place where head and mark part that are compared row by row; `archive verify` reads all.
+/// How many entries before the head are compared row by row; `archive verify` reads all.
 const COMPARED_ENTRIES: u64 = 1_024;
 
-impl Exporter {
-    /// The same as the exporter does by itself, but now, and with an answer.
-    pub(super) async fn backfill_on_request(&mut self, accept_gap: bool) -> Result<Backfilled, ArchiveFault> {
-        if !leads(&self.cluster) {
-            return Err(not_leader(&self.cluster));
-        }
-        // A new connection checks the tables.
-        self.link = None;
-        let facts = self.look().await.map_err(fault)?;
-        self.backfill(&facts, accept_gap).await.map_err(fault)
-    }
+/// Returns the mark at which database and cluster now agree, and what was done.
+///
+/// `accept_gap` is set if an operator asked. Then the newest rows are compared even if head and mark agree.
+pub(super) async fn backfill(
+    writer: &mut Writer<'_>,
+    accept_gap: Option<bool>,
+) -> Result<(ArchiveMark, Backfilled), ArchiveError> {
+    let cluster = writer.cluster;
+    let head = writer.archive.head(&writer.lineage).await?;
+    writer.check_successor().await?;
+    let gaps = writer.archive.gaps(&writer.lineage).await?;
+    let mut report = Backfilled { before: head.as_ref().map(MarkView::from), ..Backfilled::default() };
+    writer.status.lock().head.clone_from(&report.before);
+    writer.status.lock().gaps = gaps.iter().map(|gap| (gap.after, gap.upto)).collect();
+    let begin = ArchiveMark::begin(&writer.lineage.cluster_id);
+    let mark = cluster.archive_mark().unwrap_or(begin);
+    let head = head.unwrap_or(begin);
 
-    pub(super) async fn backfill(&mut self, facts: &Facts, accept_gap: bool) -> Result<Backfilled, Trouble> {
-        let (mark, head) = (facts.mark(), facts.head());
-        check_not_ahead(facts)?;
-        let gaps = self.gaps().await?;
-        self.compare(facts, &gaps).await?;
-        let (lower, upper) = if head.index <= mark.index { (head, mark) } else { (mark, head) };
-        let survey = Survey::of(&self.cluster, lower, upper.index).await;
-        judge(facts, &survey, &gaps, accept_gap)?;
-
-        let before = facts.head.as_ref().map(MarkView::from);
-        let mut done = Backfilled { before, unheard: survey.unheard.clone(), ..Backfilled::nothing() };
-        let mut at = head;
+    let mut at = head;
+    if head != mark || accept_gap.is_some() {
+        check_not_ahead(&head, cluster.applied_index())?;
+        compare_newest_rows(writer, &head, &mark, &gaps).await?;
+        let plan = plan_recovery(writer, &head, &mark, &gaps, accept_gap == Some(true)).await?;
+        report.unheard = plan.answers.unheard();
         if head.index < mark.index {
             tracing::warn!(
                 head = head.index,
                 mark = mark.index,
                 "the archive's database lost records that it had confirmed; they are written again"
             );
-            for piece in &survey.pieces {
-                at = self.fill(&mark, at, *piece, &mut done).await?;
-            }
-            // The rows were read a second time: the mark must not follow others than those that were judged.
-            if at != survey.reached {
-                return Err(forked(&at, &survey, false));
-            }
-        }
-        // What the database has beyond the mark is no gap, whatever the members lack.
-        if let Some(upto) = facts.lost_behind_mark().filter(|_| head.index <= mark.index) {
-            at = self.fill(&mark, at, Piece::Gap(upto), &mut done).await?;
-        }
-        if at != mark {
-            at = self.move_mark(facts, at, &mut done).await?;
-        }
-        if head.index < mark.index {
-            self.shown.backfilled(head.index, mark.index, done.rows, now_ms());
-        }
-        done.after = (at.index > 0).then(|| MarkView::from(&at));
-        Ok(done)
-    }
-
-    /// Compares the newest rows of the database with this node's own. The chain in its batches alone would not show a row
-    /// that was altered or removed afterwards.
-    async fn compare(&mut self, facts: &Facts, gaps: &[Gap]) -> Result<(), Trouble> {
-        let head = facts.head().index;
-        let first = head.min(facts.mark().index).saturating_sub(COMPARED_ENTRIES).max(facts.holes.since);
-        let mut after = gaps.iter().map(|gap| gap.upto).fold(first, u64::max);
-        while after < head {
-            let own = self.gather(ArchiveMark { index: after, ..facts.begin }, head).await?;
-            let Some(Link { archive, lineage }) = &mut self.link else { return Err(unconnected()) };
-            let found = match archive.rows_after(lineage, after, own.after.index, 2 * BATCH_ROWS_MAX).await {
-                Err(ArchiveError::Content(what)) => return Err(altered(&what)),
-                found => self.kept(found)?,
-            };
-            if let Some((index, ordinal)) = first_difference(&own.rows, &found) {
-                return Err(altered(&format!("log index {index}, place {ordinal} differs")));
-            }
-            after = own.after.index;
-        }
-        Ok(())
-    }
-
-    async fn fill(
-        &mut self,
-        mark: &ArchiveMark,
-        at: ArchiveMark,
-        piece: Piece,
-        done: &mut Backfilled,
-    ) -> Result<ArchiveMark, Trouble> {
-        match piece {
-            Piece::Given(upto) => self.give(at, upto, done).await,
-            Piece::Gap(upto) => {
-                let mut after = at;
-                after.skip(upto);
-                let reason = format!("neither the database nor a member that answered had it {}", agreed_on(mark));
-                done.baseline = self.write_gap(&at, &after, &reason).await?;
-                done.gaps.push((at.index, upto));
-                Ok(after)
-            }
+            at = recover(writer, head, plan, &mark, &mut report).await?;
         }
     }
-
-    /// Moves the mark to the database's chain. A mark moves only forward, so that may take one more batch.
-    async fn move_mark(
-        &mut self,
-        facts: &Facts,
-        mut at: ArchiveMark,
-        done: &mut Backfilled,
-    ) -> Result<ArchiveMark, Trouble> {
-        let mark = facts.mark();
+    // Rows that are not archived yet become a gap only if every member answered, whatever an operator accepts.
+    if let Some(upto) = hole_end(cluster, at.index).await? {
+        let plan = RecoveryPlan::make(cluster, at, upto).await;
+        if !plan.is_uncertain() {
+            at = recover(writer, at, plan, &mark, &mut report).await?;
+        }
+    }
+    if at != mark {
         if at.index <= mark.index {
-            // The entry that moved the mark lies behind it, so there is always one; up to a hole at most.
-            let batch = self.gather(at, facts.applied).await?;
-            self.write(&batch).await?;
-            done.rows += batch.rows.len() as u64;
+            // A mark only moves forward. The entry that set it comes after it, so there is always one more to write.
+            let batch = writer.read(at, cluster.applied_index()).await?;
+            writer.write(&batch).await?;
+            report.rows += batch.rows.len() as u64;
             at = batch.after;
         }
-        self.advance(&Committed::between(mark, at)).await?;
-        Ok(at)
+        writer.advance(&mark, at).await?;
     }
+    if head.index < mark.index {
+        writer.status.backfilled(head.index, mark.index, report.rows);
+    }
+    report.after = (at.index > 0).then(|| MarkView::from(&at));
+    Ok((at, report))
 }
 
-/// Whether the export may go on from the database's head, given what the members have between it and the mark.
-pub(super) fn judge(facts: &Facts, survey: &Survey, gaps: &[Gap], accept_gap: bool) -> Result<(), Trouble> {
-    let mark = facts.mark();
-    let head = facts.head();
+/// Compares the database's newest rows with this node's own: the chain in `batches` would not show a row that was altered
+/// or deleted later.
+async fn compare_newest_rows(
+    writer: &mut Writer<'_>,
+    head: &ArchiveMark,
+    mark: &ArchiveMark,
+    gaps: &[Gap],
+) -> Result<(), ArchiveError> {
+    let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
+    let first = head.index.min(mark.index).saturating_sub(COMPARED_ENTRIES).max(since);
+    let mut after = gaps.iter().map(|gap| gap.upto).fold(first, u64::max);
+    while after < head.index {
+        let own = writer.read(ArchiveMark { index: after, ..*head }, head.index).await?;
+        let found = match writer.archive.rows_after(&writer.lineage, after, own.after.index, 2 * BATCH_ROWS_MAX).await {
+            Err(error) if error.kind == ErrorKind::Content => return Err(altered(&error.message)),
+            found => found?,
+        };
+        if let Some((index, ordinal)) = first_difference(&own.rows, &found) {
+            return Err(altered(&format!("log index {index}, place {ordinal} differs")));
+        }
+        after = own.after.index;
+    }
+    Ok(())
+}
+
+/// Finds out what the members have between head and mark, and fails unless the export may go on from the head.
+async fn plan_recovery(
+    writer: &Writer<'_>,
+    head: &ArchiveMark,
+    mark: &ArchiveMark,
+    gaps: &[Gap],
+    accept_gap: bool,
+) -> Result<RecoveryPlan, ArchiveError> {
     let is_ahead = head.index > mark.index;
-    let lost = survey.lost(head.index.min(mark.index));
-    if !lost.is_empty() && !survey.unheard.is_empty() && !accept_gap {
-        // A gap is for ever, and waiting costs nothing but lag.
-        return Err(waits_for_members(facts, &lost, survey));
+    let from = if is_ahead { mark } else { head };
+    let plan = RecoveryPlan::make(writer.cluster, *from, head.index.max(mark.index)).await;
+    match check_plan(head, mark, &plan, gaps, accept_gap) {
+        Err(error) if error.kind == ErrorKind::Conflict => {
+            let chain = if is_ahead { head } else { &plan.reached };
+            if is_own_chain(writer, chain).await { Ok(plan) } else { Err(error) }
+        }
+        checked => checked.map(|()| plan),
     }
-    let agreed = if is_ahead { head } else { mark };
-    // Over rows that nobody has, no chain can be compared.
-    if survey.reached == agreed || !lost.is_empty() {
-        return Ok(());
-    }
-    // A backfill was cut off between its gap and the move of the mark.
-    if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(&mark))) {
-        return Ok(());
-    }
-    // A better backup has rows where the cluster knows a gap. So has a forged one: only an operator can tell.
-    let is_fuller = !is_ahead && survey.reached.rows > mark.rows;
-    if is_fuller && accept_gap { Ok(()) } else { Err(forked(&agreed, survey, is_fuller)) }
 }
 
-/// Ends the reason of every gap, so that a backfill that was cut off is told from content that the cluster never recorded.
+fn check_plan(
+    head: &ArchiveMark,
+    mark: &ArchiveMark,
+    plan: &RecoveryPlan,
+    gaps: &[Gap],
+    accept_gap: bool,
+) -> Result<(), ArchiveError> {
+    if plan.is_uncertain() && !accept_gap {
+        // A gap is permanent, and waiting only costs lag.
+        return Err(waits_for_members(head, mark, plan));
+    }
+    let is_ahead = head.index > mark.index;
+    let expected = if is_ahead { head } else { mark };
+    // No chain can be compared across rows that nobody has.
+    if plan.reached == *expected || !plan.lost.is_empty() {
+        return Ok(());
+    }
+    // An earlier backfill wrote a gap and died before it moved the mark.
+    if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(mark))) {
+        return Ok(());
+    }
+    // A better backup has rows where the mark has a gap. So has a forged one.
+    let has_more_rows = !is_ahead && plan.reached.rows > mark.rows;
+    if has_more_rows && accept_gap { Ok(()) } else { Err(forked(expected, plan, has_more_rows)) }
+}
+
+/// Whether this node's own outbox leads to `chain`.
+///
+/// A gap changes the cluster's mark, but not the chain that runs through a node's segments. That chain tells a backup
+/// from before the gap from a forged one.
+async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveMark) -> bool {
+    let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else { return false };
+    while own.index < chain.index {
+        let Ok(batch) = writer.read(own, chain.index).await else { return false };
+        own = batch.after;
+    }
+    own == *chain
+}
+
+/// Carries out a plan that begins at `at`, and returns the new head.
+async fn recover(
+    writer: &mut Writer<'_>,
+    mut at: ArchiveMark,
+    mut plan: RecoveryPlan,
+    mark: &ArchiveMark,
+    report: &mut Backfilled,
+) -> Result<ArchiveMark, ArchiveError> {
+    for &(after, upto) in &plan.lost {
+        let before = copy_rows(writer, at, after, &mut plan.answers, report).await?;
+        at = before;
+        at.skip(upto);
+        let reason = format!("neither the database nor a member that answered had it {}", agreed_on(mark));
+        report.baseline = writer.write_gap(&before, &at, &reason).await?;
+        report.gaps.push((after, upto));
+    }
+    at = copy_rows(writer, at, plan.reached.index, &mut plan.answers, report).await?;
+    report.unheard.extend(plan.answers.unheard());
+    // The rows were fetched a second time, and the mark must only follow those that were checked.
+    if at == plan.reached { Ok(at) } else { Err(forked(&at, &plan, false)) }
+}
+
+/// Copies the rows after `at`, up to log index `upto`, from the members to the database.
+async fn copy_rows(
+    writer: &mut Writer<'_>,
+    mut at: ArchiveMark,
+    upto: u64,
+    answers: &mut PeerAnswers,
+    report: &mut Backfilled,
+) -> Result<ArchiveMark, ArchiveError> {
+    while at.index < upto {
+        let page = writer.cluster.fetch_rows(at.index, upto, answers).await;
+        let Some(page) = page.filter(|page| page.after == at.index) else {
+            let message = format!("rows after log index {} went away while they were copied", at.index);
+            return Err(ErrorKind::Hole.error(message));
+        };
+        let rows_before = at.rows;
+        for batch in batches(at, &page, writer.batch_size.rows()) {
+            writer.write(&batch).await?;
+            at = batch.after;
+        }
+        add_given(
+            report,
+            GivenRows { nodes: page.nodes, after: page.after, upto: page.upto, rows: at.rows - rows_before },
+        );
+    }
+    Ok(at)
+}
+
+/// Adjacent pages from the same members are reported as one.
+fn add_given(report: &mut Backfilled, given: GivenRows) {
+    report.rows += given.rows;
+    match report.given.last_mut() {
+        Some(last) if last.nodes == given.nodes && last.upto == given.after => {
+            last.upto = given.upto;
+            last.rows += given.rows;
+        }
+        Some(_) | None => report.given.push(given),
+    }
+}
+
+/// The end of the hole in this node's outbox that begins right after log index `after`, if there is one.
+async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveError> {
+    let range = read_outbox(cluster, move |cluster| cluster.recorded_range(after)).await?;
+    Ok(range.map(|(since, _)| since.min(cluster.applied_index())).filter(|end| *end > after))
+}
+
+/// Ends the reason of every gap, so that an interrupted backfill can be told from foreign content. Stored in the database.
 fn agreed_on(mark: &ArchiveMark) -> String {
     format!("when the cluster had agreed on log index {} with chain {}", mark.index, mark.chain)
 }
@@ -165,99 +234,77 @@ fn first_difference(own: &[ArchiveRow], found: &[ArchiveRow]) -> Option<(u64, u3
     [own.get(same), found.get(same)].into_iter().flatten().map(|row| (row.index, row.ordinal)).min()
 }
 
-fn waits_for_members(facts: &Facts, lost: &[(u64, u64)], survey: &Survey) -> Trouble {
-    let lost: Vec<String> = lost.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
-    let unheard = survey.unheard.iter().map(|(node, why)| format!("; node {node} may have some: {why}"));
-    let reason = format!(
+fn check_not_ahead(head: &ArchiveMark, applied: u64) -> Result<(), ArchiveError> {
+    if head.index <= applied {
+        return Ok(());
+    }
+    Err(ErrorKind::Conflict.error(format!(
+        "the archive is ahead of the cluster: at log index {}, the cluster at {applied}; another cluster with the same id \
+         writes there, or this one lost its log",
+        head.index
+    )))
+}
+
+fn waits_for_members(head: &ArchiveMark, mark: &ArchiveMark, plan: &RecoveryPlan) -> ArchiveError {
+    let lost: Vec<String> = plan.lost.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
+    let unheard = plan.unheard.iter().map(|(node, why)| format!("; node {node} may have some: {why}"));
+    ErrorKind::Behind.error(format!(
         "the archive is at log index {}, the cluster's mark at {}, and no member that answers has the records of the log \
          indexes {}{}; the export goes on when all members answer, or at once and with a gap after `consigner archive \
          backfill --accept-gap`",
-        facts.head().index,
-        facts.mark().index,
+        head.index,
+        mark.index,
         lost.join(", "),
         unheard.collect::<String>()
-    );
-    Trouble::new("behind", reason)
+    ))
 }
 
-pub(super) fn check_not_ahead(facts: &Facts) -> Result<(), Trouble> {
-    let head = facts.head().index;
-    let applied = facts.applied;
-    if head <= applied {
-        return Ok(());
-    }
-    let reason = format!(
-        "the archive is ahead of the cluster: at log index {head}, the cluster at {applied}; another cluster with the \
-         same id writes there, or this one lost its log"
-    );
-    Err(Trouble::new("conflict", reason))
-}
-
-fn altered(what: &str) -> Trouble {
-    let reason = format!(
+fn altered(what: &str) -> ArchiveError {
+    ErrorKind::Conflict.error(format!(
         "the archive has another content than the cluster recorded ({what}): it was altered, or is another one; see \
          `consigner archive verify`"
-    );
-    Trouble::new("conflict", reason)
+    ))
 }
 
-fn forked(agreed: &ArchiveMark, survey: &Survey, is_fuller: bool) -> Trouble {
-    let ArchiveMark { index, rows, chain } = survey.reached;
-    let mut trouble = altered(&format!(
+fn forked(expected: &ArchiveMark, plan: &RecoveryPlan, has_more_rows: bool) -> ArchiveError {
+    let ArchiveMark { index, rows, chain } = plan.reached;
+    let mut error = altered(&format!(
         "at log index {index} chain {chain} with {rows} rows, and {} with {}",
-        agreed.chain, agreed.rows
+        expected.chain, expected.rows
     ));
-    if is_fuller {
-        trouble.reason += "; if it is a backup that has the rows of an earlier gap, `consigner archive backfill \
-                           --accept-gap` goes on from it";
-    } else if !survey.givers.is_empty() {
-        let givers: Vec<String> = survey.givers.iter().map(ToString::to_string).collect();
-        trouble.reason += &format!("; or the rows on these nodes are not those recorded: {}", givers.join(", "));
+    if has_more_rows {
+        error.message += "; if it is a backup that has the rows of an earlier gap, `consigner archive backfill \
+                          --accept-gap` goes on from it";
+    } else if !plan.sources.is_empty() {
+        let sources: Vec<String> = plan.sources.iter().map(ToString::to_string).collect();
+        error.message += &format!("; or the rows on these nodes are not those recorded: {}", sources.join(", "));
     }
-    trouble
-}
-
-fn fault(trouble: Trouble) -> ArchiveFault {
-    match trouble.class {
-        "behind" | "conflict" | "foreign" | "schema" => ArchiveFault::Refused(trouble.reason),
-        _other => ArchiveFault::Away(trouble.reason),
-    }
+    error
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::facts::Holes;
     use super::*;
-    use consigner_raft::Unheard;
     use consigner_rules::archive::archive_rows;
-    use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, Root};
 
     fn at(index: u64, rows: u64, chain: u8) -> ArchiveMark {
         ArchiveMark { index, rows, chain: Root([chain; 32]) }
     }
 
-    fn facts(head: ArchiveMark, mark: ArchiveMark) -> Facts {
-        let begin = ArchiveMark::begin(&ClusterId([1; 16]));
-        Facts { begin, mark: Some(mark), head: Some(head), applied: 1000, holes: Holes::default() }
-    }
-
-    fn survey(pieces: &[Piece], reached: ArchiveMark) -> Survey {
-        Survey { pieces: pieces.to_vec(), reached, unheard: Unheard::new(), givers: vec![1] }
-    }
-
     #[test]
     fn a_gap_waits_until_every_member_has_answered() {
-        let facts = facts(at(40, 4, 1), at(100, 10, 2));
-        let mut partly = survey(&[Piece::Gap(60), Piece::Given(100)], at(100, 8, 3));
-        assert_eq!(judge(&facts, &partly, &[], false), Ok(()));
+        let head = at(40, 4, 1);
+        let mark = at(100, 10, 2);
+        let mut partly = RecoveryPlan { lost: vec![(40, 60)], ..RecoveryPlan::new(at(100, 8, 3)) };
+        assert_eq!(check_plan(&head, &mark, &partly, &[], false), Ok(()));
         partly.unheard.insert(3, "connection refused".to_owned());
-        let Trouble { class, reason, .. } = judge(&facts, &partly, &[], false).unwrap_err();
-        assert!(class == "behind" && reason.contains("(40, 60]; node 3 may have some: connection refused"), "{reason}");
-        assert_eq!(judge(&facts, &partly, &[], true), Ok(()));
-        let whole = Survey { unheard: partly.unheard, ..survey(&[Piece::Given(100)], facts.mark()) };
-        assert_eq!(judge(&facts, &whole, &[], false), Ok(()), "nobody is waited for when the others have everything");
+        let error = check_plan(&head, &mark, &partly, &[], false).unwrap_err();
+        assert_eq!(error.class(), "behind");
+        assert!(error.message.contains("(40, 60]; node 3 may have some: connection refused"), "{error}");
+        assert_eq!(check_plan(&head, &mark, &partly, &[], true), Ok(()));
+        let whole = RecoveryPlan { unheard: partly.unheard, ..RecoveryPlan::new(mark) };
+        assert_eq!(check_plan(&head, &mark, &whole, &[], false), Ok(()), "the others have everything");
     }
 
     #[test]
@@ -270,16 +317,38 @@ mod tests {
         for (head, reached) in
             [(at(40, 4, 1), at(100, 10, 3)), (at(100, 10, 3), at(100, 10, 3)), (at(120, 12, 4), at(120, 12, 5))]
         {
-            let facts = facts(head, mark);
-            let survey = survey(&[], reached);
-            assert_eq!(judge(&facts, &survey, &[], true).unwrap_err().class, "conflict", "{head:?}");
-            assert_eq!(judge(&facts, &survey, &gap(at(30, 3, 9)), false).unwrap_err().class, "conflict", "an old gap");
-            assert_eq!(judge(&facts, &survey, &gap(mark), false), Ok(()));
+            let check = |gaps: &[Gap], accept_gap| {
+                check_plan(&head, &mark, &RecoveryPlan::new(reached), gaps, accept_gap).map_err(|error| error.class())
+            };
+            assert_eq!(check(&[], true), Err("conflict"), "{head:?}");
+            assert_eq!(check(&gap(at(30, 3, 9)), false), Err("conflict"), "an old gap");
+            assert_eq!(check(&gap(mark), false), Ok(()));
         }
-        let facts = facts(at(40, 9, 1), mark);
-        let fuller = survey(&[Piece::Given(100)], at(100, 15, 3));
-        assert!(judge(&facts, &fuller, &[], false).unwrap_err().reason.contains("--accept-gap"));
-        assert_eq!(judge(&facts, &fuller, &[], true), Ok(()));
+        let head = at(40, 9, 1);
+        let more_rows = RecoveryPlan::new(at(100, 15, 3));
+        assert!(check_plan(&head, &mark, &more_rows, &[], false).unwrap_err().message.contains("--accept-gap"));
+        assert_eq!(check_plan(&head, &mark, &more_rows, &[], true), Ok(()));
+    }
+
+    #[test]
+    fn a_database_ahead_of_the_log_is_a_conflict() {
+        assert_eq!(check_not_ahead(&at(20, 7, 1), 20), Ok(()));
+        let error = check_not_ahead(&at(99, 7, 1), 20).unwrap_err();
+        assert!(error.class() == "conflict" && error.message.contains("ahead of the cluster"), "{error}");
+    }
+
+    #[test]
+    fn adjacent_pages_from_the_same_members_are_reported_as_one() {
+        let mut report = Backfilled::default();
+        for (nodes, after, upto, rows) in
+            [(vec![3], 10, 20, 4), (vec![3], 20, 30, 1), (vec![3], 40, 50, 2), (vec![2, 3], 50, 60, 3)]
+        {
+            add_given(&mut report, GivenRows { nodes, after, upto, rows });
+        }
+        let given: Vec<_> =
+            report.given.iter().map(|part| (part.nodes.len(), part.after, part.upto, part.rows)).collect();
+        assert_eq!(given, [(1, 10, 30, 5), (1, 40, 50, 2), (2, 50, 60, 3)]);
+        assert_eq!(report.rows, 10);
     }
 
     #[test]

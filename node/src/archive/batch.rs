@@ -1,15 +1,16 @@
-//! Rows of whole entries, as many as go into one transaction.
-//!
-//! In: what was recorded, entry by entry. Out: a [`Batch`] with the marks before and behind it. An entry is never
-//! divided: the mark knows entries only.
+//! The rows that go into one transaction. An entry is never split, because the mark only counts entries.
 
-use consigner_raft::Recorded;
+use consigner_base::error::one_line;
+use consigner_raft::{Cluster, Recorded, RecordedError};
 use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
 use consigner_rules::codec;
+use consigner_storage::archive::{ArchiveError, ErrorKind};
 use std::time::Duration;
 
-/// A batch is closed at this size of its changes, bytes: what a node holds for the archive stays bounded also when single
-/// changes are large (a policy has up to 256 KiB).
+/// Entries read from the outbox at a time; one has at most 256 KiB.
+const ENTRIES_AT_ONCE: usize = 32;
+
+/// Bounds memory even when single changes are large: a policy has up to 256 KiB.
 const BYTES_MAX: usize = 8 << 20;
 
 /// Rows that go to the database together.
@@ -26,8 +27,50 @@ impl Batch {
         Self { before, rows: Vec::new(), after: before, bytes: 0 }
     }
 
-    /// Takes one entry.
-    pub(super) fn take(&mut self, entry: Recorded) {
+    /// Reads about `rows` rows after `from` out of this node's outbox, stopping at log index `upto` or before a hole.
+    /// Fails if the hole comes first.
+    pub(super) async fn read(
+        cluster: &Cluster,
+        from: ArchiveMark,
+        upto: u64,
+        rows: usize,
+    ) -> Result<Self, ArchiveError> {
+        let batch = read_outbox(cluster, move |cluster| Self::read_blocking(cluster, from, upto, rows)).await?;
+        batch.ok_or_else(|| {
+            ErrorKind::Hole.error(format!(
+                "this node lacks records after log index {}; the other members are asked for them, and all must answer \
+                 before a gap is written",
+                from.index
+            ))
+        })
+    }
+
+    fn read_blocking(
+        cluster: &Cluster,
+        from: ArchiveMark,
+        upto: u64,
+        rows: usize,
+    ) -> Result<Option<Self>, RecordedError> {
+        let Some(upto) = complete_upto(cluster, from.index)?.map(|end| end.min(upto)) else { return Ok(None) };
+        let mut batch = Self::new(from);
+        let mut is_read = false;
+        while !is_read && !batch.is_full(rows) {
+            let entries = cluster.recorded_after(batch.after.index, ENTRIES_AT_ONCE)?;
+            is_read = entries.is_empty();
+            for entry in entries {
+                is_read = entry.index > upto;
+                if is_read || batch.is_full(rows) {
+                    break;
+                }
+                batch.push(entry);
+            }
+            is_read |= batch.after.index >= upto;
+        }
+        // Asked again: reading may have found damage, and that must not be skipped.
+        Ok(batch.close(complete_upto(cluster, from.index)?, upto, is_read).then_some(batch))
+    }
+
+    pub(super) fn push(&mut self, entry: Recorded) {
         for row in archive_rows(entry.index, entry.proposed_at_ms, entry.changes) {
             self.after.add(&row);
             self.bytes += codec::encode(&row.change).len();
@@ -35,23 +78,37 @@ impl Batch {
         }
     }
 
-    /// Closes it, given up to where no row behind its begin is missing (`None`: the next is), how far rows were wanted, and
-    /// whether all up to there were read; `false` if rows are missing among its own. Entries that are known to have changed
-    /// nothing are passed.
+    /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, it also passes the entries without
+    /// rows up to there.
     #[must_use]
-    pub(super) fn closes(&mut self, reach: Option<u64>, upto: u64, is_read: bool) -> bool {
-        let Some(edge) = reach.map(|reach| reach.min(upto)) else { return false };
-        // Where the log has no end yet, the batch ends with its last row.
+    fn close(&mut self, complete_upto: Option<u64>, upto: u64, is_read: bool) -> bool {
+        let Some(edge) = complete_upto.map(|end| end.min(upto)) else { return false };
+        // Without a bound, the batch ends with its last row.
         if is_read && edge != u64::MAX && self.after.index <= edge {
             self.after.pass(edge);
         }
         self.after.index <= edge
     }
 
-    /// Whether no further entry shall come in.
     pub(super) const fn is_full(&self, rows: usize) -> bool {
         self.rows.len() >= rows || self.bytes >= BYTES_MAX
     }
+}
+
+/// Up to which log index no row after `after` is missing here; `None` if the very next entry lies in a hole.
+fn complete_upto(cluster: &Cluster, after: u64) -> Result<Option<u64>, RecordedError> {
+    Ok(cluster.recorded_range(after)?.filter(|(since, _)| *since == after).map(|(_, upto)| upto))
+}
+
+/// Runs `read` on a thread that may block.
+pub(super) async fn read_outbox<T: Send + 'static>(
+    cluster: &Cluster,
+    read: impl FnOnce(&Cluster) -> Result<T, RecordedError> + Send + 'static,
+) -> Result<T, ArchiveError> {
+    let cluster = cluster.clone();
+    let done = tokio::task::spawn_blocking(move || read(&cluster)).await;
+    let result = done.map_err(|_| ErrorKind::Other.error("reading the outbox failed"))?;
+    result.map_err(|error| ErrorKind::Other.error(one_line(&error)))
 }
 
 /// How many rows go into a batch: as configured, or fewer while the database is too slow for so many.
@@ -70,12 +127,12 @@ impl BatchSize {
         self.rows
     }
 
-    /// A batch of so many rows missed its deadline: the same again would, too.
+    /// Shrinks after a batch of this many rows missed its deadline.
     pub(super) fn missed(&mut self, rows: usize) {
         self.rows = (rows.min(self.rows) / 4).max(1);
     }
 
-    /// A batch of so many rows was written. The size grows only where twice as many would fit well.
+    /// Grows if twice as many rows would easily have met the deadline.
     pub(super) fn took(&mut self, rows: usize, time: Duration, deadline: Duration) {
         if time < deadline / 4 {
             self.rows = self.rows.max(rows.saturating_mul(2)).min(self.configured);
@@ -93,7 +150,7 @@ mod tests {
         let mut batch = Batch::new(ArchiveMark { index: 100, ..ArchiveMark::begin(&ClusterId([1; 16])) });
         for &index in entries {
             let changes = vec![Change::KeyAdded(PublicKey([1; 48]))];
-            batch.take(Recorded { index, proposed_at_ms: 1, changes });
+            batch.push(Recorded { index, proposed_at_ms: 1, changes });
         }
         batch
     }
@@ -101,7 +158,7 @@ mod tests {
     /// The index behind it, if it may be written.
     fn closed(entries: &[u64], reach: Option<u64>, upto: u64, is_read: bool) -> Option<u64> {
         let mut batch = batch(entries);
-        batch.closes(reach, upto, is_read).then_some(batch.after.index)
+        batch.close(reach, upto, is_read).then_some(batch.after.index)
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! A database that lost everything gets back what any node still has, and says what none has.
 
 use crate::postgres::Postgres;
-use crate::site::Site;
+use crate::site::{LOST, Site};
 use crate::support::{DEADLINE, until};
+use crate::trouble::{GIB, TINY, disk_of_size};
 use consigner_api::{ArchiveAccess as _, GivenRows};
-use consigner_raft::{OutboxMode, OutboxOptions, Recorded, Retention, SpillLimits};
+use consigner_raft::{Leadership, OutboxMode, OutboxOptions, Recorded, Retention, SpillLimits};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Of a node whose rows go to the database, or stay.
@@ -75,6 +78,55 @@ async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
     site.archived(1, &[1, 2]).await;
     assert!(site.verified(1).await.gaps.is_empty());
     assert_eq!(site.targets(), site.newest());
+}
+
+/// The database is emptied and gets a gap; then a backup turns up that has the rows of the gap.
+pub async fn a_backup_from_before_a_gap_needs_no_command(postgres: &Postgres) {
+    let size = Arc::new(AtomicU64::new(TINY));
+    let keeping = OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) };
+    let mut site = Site::start(postgres, "backup", [(1, keeping)].into(), &[1], Some(disk_of_size(&size))).await;
+    site.attest(1, 40).await;
+    site.archived(1, &[1]).await;
+    until("old rows leave the node", || site.cluster(1).outbox_status().since > 0).await;
+    size.store(100 * GIB, Ordering::Relaxed);
+    until("the others stay", || site.cluster(1).outbox_status().limit_bytes > GIB).await;
+    let tables: Vec<&str> = LOST.split("consigner.").skip(1).map(|table| table.trim().trim_end_matches(',')).collect();
+    let for_each_table = |sql: &str| tables.iter().map(|table| sql.replace('?', table)).collect::<String>();
+    site.sql(&for_each_table("CREATE TABLE backup_? AS TABLE consigner.?;"));
+    let restore = for_each_table("INSERT INTO consigner.? TABLE backup_?;");
+
+    site.lose();
+    site.attest(1, 3).await;
+    site.archived(1, &[1]).await;
+    assert_eq!(site.verified(1).await.gaps.len(), 1);
+
+    let forge = "UPDATE consigner.batches SET chain_after = sha256(chain_after)";
+    site.sql(&format!("BEGIN; {LOST}; {restore} {forge}; COMMIT"));
+    assert!(site.troubled(1, "conflict").await.reason.contains("another content"));
+
+    site.sql(&format!("BEGIN; {LOST}; {restore} COMMIT"));
+    site.attest(1, 3).await;
+    site.archived(1, &[1]).await;
+    assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
+}
+
+/// A cluster that was its own archive, with retention, gets a database.
+pub async fn rows_that_retention_removed_before_the_first_export_become_a_gap(postgres: &Postgres) {
+    let embedded = options(OutboxMode::Embedded(Retention { age: None, bytes: Some(1) }));
+    let mut site = Site::start(postgres, "late", [(1, embedded)].into(), &[], None).await;
+    site.attest(1, 40).await;
+    until("retention", || site.cluster(1).outbox_status().since > 0).await;
+    site.lab.stop(1).await;
+    site.lab.outboxes = [(1, options(OutboxMode::Archived))].into();
+    site.lab.start(1).await;
+    until("it leads", || site.cluster(1).leadership() == Leadership::This).await;
+    let since = site.cluster(1).recorded_since().unwrap();
+    site.export(1);
+    site.attest(1, 1).await;
+    site.archived(1, &[1]).await;
+    let gaps = site.verified(1).await.gaps;
+    assert_eq!(gaps.iter().map(|gap| (gap.after, gap.upto, gap.baseline)).collect::<Vec<_>>(), [(0, since, 1)]);
 }
 
 /// A database falls back, and a row that it still has was altered: before its new head, or behind it.

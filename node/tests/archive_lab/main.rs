@@ -26,4 +26,13 @@ async fn the_exporter_beside_a_real_database() {
     backfill::what_stands_in_the_database_is_compared(&postgres).await;
     trouble::a_database_that_hangs_or_is_full_is_waited_for(&postgres).await;
     successor::a_cluster_that_was_replaced_stops_exporting_and_alarms(&postgres).await;
+    backfill::a_backup_from_before_a_gap_needs_no_command(&postgres).await;
+    backfill::rows_that_retention_removed_before_the_first_export_become_a_gap(&postgres).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_mark_moves_only_after_the_rows_are_committed() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(postgres) = Postgres::start(dir.path()) else { return };
+    trouble::a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(&postgres).await;
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio_util::task::AbortOnDropHandle;
 
 /// What empties the archive.
-const LOST: &str = "TRUNCATE consigner.batches, consigner.gaps, consigner.baselines, consigner.signed_blocks,
+pub const LOST: &str = "TRUNCATE consigner.batches, consigner.gaps, consigner.baselines, consigner.signed_blocks,
     consigner.signed_attestations, consigner.signed_exits, consigner.refusals, consigner.key_events,
     consigner.policy_events, consigner.cluster_events";
 

@@ -1,20 +1,21 @@
 //! A database whose disk is full, and one that takes a question and never answers: both are named, signing goes on even
 //! when the outbox is full, and everything resumes by itself.
 
-use crate::postgres::Postgres;
+use crate::postgres::{Postgres, WRITER};
 use crate::site::Site;
 use crate::support::until;
 use consigner_raft::{DiskOptions, OutboxLevel, OutboxMode, OutboxOptions};
+use consigner_rules::archive::archive_rows;
 use consigner_storage::DiskSpace;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const GIB: u64 = 1 << 30;
+pub const GIB: u64 = 1 << 30;
 
 /// A size of the disk, bytes, of which a fifth is less than a few rows take.
-const TINY: u64 = 1_000;
+pub const TINY: u64 = 1_000;
 
 pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres) {
     let size = Arc::new(AtomicU64::new(100 * GIB));
@@ -68,6 +69,40 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     assert_eq!(site.targets(), site.newest());
 }
 
+pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(postgres: &Postgres) {
+    let outbox = OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() };
+    let mut site = Site::start(postgres, "commits", [(1, outbox)].into(), &[1], None).await;
+    site.attest(1, 3).await;
+    site.archived(1, &[1]).await;
+
+    // Every statement succeeds, and the commit fails.
+    site.sql(
+        "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS
+         'BEGIN RAISE EXCEPTION ''no space left on device'' USING ERRCODE = ''53100''; END';
+         CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON consigner.batches INITIALLY DEFERRED
+         FOR EACH ROW EXECUTE FUNCTION refuse()",
+    );
+    site.attest(1, 3).await;
+    site.troubled(1, "full").await;
+    site.exporters.clear();
+    let mark = site.cluster(1).archive_mark().unwrap();
+    assert_eq!(site.sql("SELECT max(last_index) FROM consigner.batches"), mark.index.to_string());
+    site.sql("DROP TRIGGER refuse ON consigner.batches");
+
+    // A leader commits a batch, and dies before it moves the mark.
+    let entry = site.cluster(1).recorded_after(mark.index, 1).unwrap().remove(0);
+    let rows: Vec<_> = archive_rows(entry.index, entry.proposed_at_ms, entry.changes).collect();
+    let mut head = mark;
+    rows.iter().for_each(|row| head.add(row));
+    let mut archive = site.connect(WRITER).await;
+    let lineages = archive.lineages().await.unwrap();
+    archive.write(&lineages[0], &mark, &rows, &head, 1).await.unwrap();
+    site.export(1);
+    site.archived(1, &[1]).await;
+    assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
+}
+
 /// A process that does nothing until this is dropped.
 struct Stopped(Pid);
 
@@ -86,7 +121,7 @@ impl Drop for Stopped {
 }
 
 /// A disk of so many bytes, of which nothing is used.
-fn disk_of_size(total: &Arc<AtomicU64>) -> DiskOptions {
+pub fn disk_of_size(total: &Arc<AtomicU64>) -> DiskOptions {
     let total = Arc::clone(total);
     let probe = move |_: &Path| Ok(DiskSpace { total: total.load(Ordering::Relaxed), used: 0, free: GIB });
     DiskOptions { probe: Arc::new(probe), ..DiskOptions::default() }

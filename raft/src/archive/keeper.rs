@@ -6,15 +6,15 @@
 //!
 //! Everything that touches the disk runs on a thread that may block, one turn at a time: applying never waits for it.
 
-use super::heal::above;
-use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus};
+use super::repair::above;
+use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus, on_disk};
 use crate::cluster::Cluster;
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_rules::archive::ArchiveMark;
 use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
-use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
 /// How often the outbox is looked at: a mark moves every second or two, and rows come by some hundred a second.
@@ -35,28 +35,24 @@ impl Cluster {
         let mut settled = Settled::new(Instant::now());
         loop {
             tick.tick().await;
-            let Ok(outbox) = self.outbox() else { return };
-            let failed = match self.tidy(&outbox, &mut settled).await {
+            let failed = match self.tidy(&mut settled).await {
                 Ok((seen, failed)) => {
                     self.saw_outbox(seen);
                     failed.map(KeepError::Outbox)
                 }
+                Err(KeepError::Stopping(_)) => return,
                 Err(error) => Some(error),
             };
             if let Some(error) = failed {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
                 tracing::error!(error = one_line(&error), "the outbox cannot be kept");
             }
-            self.heal(&outbox).await;
+            self.outbox.heals(self.repair_outbox().await);
         }
     }
 
     /// One turn on the disk: what was seen, and what failed first.
-    async fn tidy(
-        &self,
-        outbox: &Arc<Outbox>,
-        settled: &mut Settled,
-    ) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
+    async fn tidy(&self, settled: &mut Settled) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
         let (mark, applied) = (self.archive_mark(), self.applied_index());
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, mark, applied);
@@ -83,8 +79,7 @@ impl Cluster {
             now_ms: now_ms(),
             before,
         };
-        let outbox = Arc::clone(outbox);
-        super::off_the_runtime(move || Ok(orders.carry_out(&outbox))).await
+        on_disk(self, move |outbox| Ok(orders.carry_out(outbox))).await
     }
 
     fn saw_outbox(&self, seen: OutboxStatus) {
@@ -263,12 +258,6 @@ fn gauge(name: &'static str, value: u64) {
     metrics::gauge!(name).set(value as f64);
 }
 
-/// By this node's clock, milliseconds since the Unix epoch: for ages, which bound nothing but retention.
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
@@ -276,6 +265,7 @@ mod tests {
     use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, Root, codec};
     use consigner_storage::{StateStore, StateWrite};
+    use std::sync::Arc;
 
     fn mark(index: u64) -> Option<ArchiveMark> {
         Some(ArchiveMark { index, rows: 1, chain: Root([1; 32]) })

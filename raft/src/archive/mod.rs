@@ -4,31 +4,22 @@
 //! apply -> outbox (rows in the store -> segments) -> exporter, on the leader -> archive -> AdvanceArchive -> mark
 //!              ^-- filled from members                                                     all nodes keep it a while
 //! ```
-//! In: options, the applied mark, rows of members. Out: an outbox that loses nothing before the archive has it, and that
-//! says so before it takes more than its share of the disk. Deliberately absent: Postgres and the exporter (`node`).
-//!
-//! | module | what it owns |
-//! |---|---|
-//! | `advance` | the mark: where it stands, how it moves |
-//! | `keeper` | purging, spilling, retention, once a second |
-//! | `guard` | the share of the disk, and how much of it is taken |
-//! | `heal`, `serve` | rows that this node misses, or that another one asks for |
-//! | `salvage` | rows below the mark that any node still has |
+//! The outbox loses no row before the archive has it. Postgres and the exporter are in the crate `node`.
 
 mod advance;
+mod fetch;
 pub(crate) mod guard;
-mod heal;
 mod keeper;
-mod salvage;
+mod repair;
 mod serve;
 
 pub use advance::AdvanceError;
-pub use salvage::{Salvaged, Unheard};
+pub use fetch::{PeerAnswers, PeerRows};
 
 use crate::cluster::Cluster;
 use crate::types::Unavailable;
-use consigner_storage::OutboxError;
 pub use consigner_storage::outbox::{Retention, SpillLimits};
+use consigner_storage::{Outbox, OutboxError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -129,17 +120,6 @@ pub struct Healing {
     pub members: BTreeMap<u64, MemberRows>,
 }
 
-impl Healing {
-    /// Whether every other member answered, and none has anything of what is missing.
-    #[must_use]
-    pub fn is_hopeless(&self) -> bool {
-        self.members.values().all(|member| match member {
-            MemberRows::Since(since) => *since >= self.upto,
-            MemberRows::Silent(_) | MemberRows::Contradicts(_) => false,
-        })
-    }
-}
-
 /// What a member said about the rows that are missing here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -177,9 +157,11 @@ pub(crate) enum KeepError {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// Runs what touches the disk on a thread that may block.
-async fn off_the_runtime<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, KeepError> + Send + 'static,
+/// Works on the outbox on a thread that may block.
+async fn on_disk<T: Send + 'static>(
+    cluster: &Cluster,
+    work: impl FnOnce(&Outbox) -> Result<T, OutboxError> + Send + 'static,
 ) -> Result<T, KeepError> {
-    tokio::task::spawn_blocking(work).await?
+    let outbox = cluster.outbox()?;
+    Ok(tokio::task::spawn_blocking(move || work(&outbox)).await??)
 }

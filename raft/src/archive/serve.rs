@@ -4,14 +4,14 @@
 //! and up to `upto`. It is judged for each question: who misses rows itself may still have others, between its holes, that
 //! nobody else has. Deliberately absent: whether the asker needs them.
 
-use super::KeepError;
+use super::{KeepError, on_disk};
 use crate::cluster::Cluster;
 use crate::peer::wire::{AskRows, Row, Rows};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::Arc;
 
 /// Rows in one answer.
-pub(super) const ROWS_MAX: usize = 8_192;
+pub(super) const ROWS_MAX: u32 = 8_192;
 
 /// Bytes of rows after which an answer is full; with one row more, which holds the changes of one entry, it stays below
 /// [`crate::peer::wire::BODY_BYTES_MAX`].
@@ -28,12 +28,11 @@ impl Cluster {
     pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, KeepError> {
         let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| KeepError::Busy)?;
         // Before the rows: what is applied now has its row in the store.
-        let (outbox, applied) = (self.outbox()?, self.applied_index());
-        super::off_the_runtime(move || {
-            let answer = read(&outbox, asked, applied);
-            // Held until the disk has answered, even if the asker gives up before.
-            drop(place);
-            Ok(answer?)
+        let applied = self.applied_index();
+        on_disk(self, move |outbox| {
+            // Held until the disk has answered, even if the caller gives up before.
+            let _permit = place;
+            read(outbox, asked, applied)
         })
         .await
     }
@@ -42,7 +41,7 @@ impl Cluster {
 pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows, OutboxError> {
     let nothing = |since| Rows { since, applied, upto: asked.after, rows: Vec::new() };
     let Some((since, end)) = outbox.covered_after(asked.after)? else { return Ok(nothing(u64::MAX)) };
-    let max = usize::try_from(asked.max).unwrap_or(ROWS_MAX).min(ROWS_MAX);
+    let max = asked.max.min(ROWS_MAX) as usize;
     if max == 0 || since > asked.after {
         // Asked only where its rows begin, or from where they do not: the next question begins there.
         return Ok(nothing(since));

@@ -1,234 +1,167 @@
-//! The rows of one table as one statement: an array per column, and the arrays as parameters.
+//! The rows of one table as one statement, with an array parameter per column.
 //!
-//! Text is the same for any number of rows, and so is the number of parameters. (`COPY` would need a named statement,
-//! which a pooler in transaction mode may give to another client.)
+//! `COPY` would need a named statement, which a pooler in transaction mode may give to another client.
 
 use std::collections::HashMap;
+use std::error::Error;
 
+use bytes::BytesMut;
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{AgreedDuty, PublicKey};
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 
 use super::ArchiveError;
 use super::numeric::Uint;
-use super::place::ValidatorIds;
-use super::project::{EventColumns, Marks, Projection, RefusedColumns, SignedColumns, Table};
+use super::project::{Marks, Projection, SignedColumns, Table};
 use super::session::Parameter;
 
-/// A column: its name and the name of its type.
-type Column = (&'static str, &'static str);
-
-const PLACE: [Column; 3] = [("log_index", "bigint"), ("ordinal", "integer"), ("proposed_at_ms", "bigint")];
-const MARKS: [Column; 3] = [("slot", "numeric"), ("source_epoch", "numeric"), ("target_epoch", "numeric")];
-
-/// Rows of one table, column by column.
+/// The rows of one table, column by column.
 pub(super) struct TableRows<'a> {
-    pub(super) table: Table,
-    names: Vec<Column>,
-    values: Vec<Values<'a>>,
+    table: Table,
+    columns: Vec<Column<'a>>,
 }
 
-/// The values of one column.
-enum Values<'a> {
-    Int(Vec<Option<i32>>),
-    Big(Vec<Option<i64>>),
-    Number(Vec<Option<Uint>>),
-    Bytes(Vec<&'a [u8]>),
-    Text(Vec<&'a str>),
+struct Column<'a> {
+    name: &'static str,
+    array_type: Type,
+    values: Vec<Value<'a>>,
+}
+
+/// A value of any type; the driver checks it against its column's.
+#[derive(Debug)]
+struct Value<'a>(Box<dyn ToSql + Sync + Send + 'a>);
+
+impl ToSql for Value<'_> {
+    fn to_sql(&self, kind: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+        self.0.to_sql_checked(kind, out)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    to_sql_checked!();
 }
 
 impl<'a> TableRows<'a> {
-    /// The rows that belong to this table, with the numbers of their validators; `None`: there are none.
+    /// Those of `rows` that belong to this table; `None` if there are none.
     pub(super) fn of(
         table: Table,
-        rows: &'a [(&'a ArchiveRow, Projection)],
-        ids: &ValidatorIds,
-        fresh: &HashMap<PublicKey, i32>,
+        rows: &'a [(&ArchiveRow, Projection)],
+        ids: &HashMap<PublicKey, i32>,
     ) -> Result<Option<Self>, ArchiveError> {
-        let own: Vec<&(&ArchiveRow, Projection)> =
-            rows.iter().filter(|(_, columns)| columns.table() == table).collect();
-        if own.is_empty() {
-            return Ok(None);
+        let mut own = Self { table, columns: Vec::new() };
+        for (row, projection) in rows.iter().filter(|(_, projection)| projection.table() == table) {
+            let ordinal = i32::try_from(row.ordinal)
+                .map_err(|_| ArchiveError::bad_batch("an entry has more than 31 bits of changes"))?;
+            own.push("log_index", Type::INT8_ARRAY, signed_index(row.index)?);
+            own.push("ordinal", Type::INT4_ARRAY, ordinal);
+            own.push("proposed_at_ms", Type::INT8_ARRAY, row.proposed_at_ms.cast_signed());
+            own.push("validator", Type::INT4_ARRAY, projection.public_key().and_then(|key| ids.get(key).copied()));
+            own.push_projection(projection);
         }
-        let validators =
-            own.iter().map(|(_, columns)| columns.public_key().map(|key| ids.number(fresh, key)).transpose());
-        let validators = validators.collect::<Result<Vec<Option<i32>>, _>>()?;
-        let (mut names, mut values) = (PLACE.to_vec(), place(&own)?);
-        let (more, own_values) = match table {
-            Table::Blocks | Table::Attestations | Table::Exits => signed(table, validators, &own),
-            Table::Refusals => refused(validators, &own),
-            Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents => events(validators, &own),
-        };
-        names.extend(more);
-        values.extend(own_values);
-        Ok(Some(Self { table, names, values }))
+        Ok(Some(own).filter(|own| !own.columns.is_empty()))
     }
 
-    /// Inserts all; `known_too`: some may be there already.
-    pub(super) fn insert(&self, known_too: bool) -> String {
-        let names = self.joined(|(name, _)| (*name).to_owned());
-        let conflict = if known_too { " ON CONFLICT (cluster, log_index, ordinal) DO NOTHING" } else { "" };
-        let table = self.table.name();
+    fn push_projection(&mut self, projection: &'a Projection) {
+        match projection {
+            Projection::Signed(signed) => {
+                self.push_request(signed);
+                self.push_duty(signed.duty);
+            }
+            Projection::Refused(refused) => {
+                self.push_request(&refused.asked);
+                self.push_marks(refused.marks);
+                self.push("duty", Type::TEXT_ARRAY, &refused.kind);
+                self.push("reason", Type::TEXT_ARRAY, &refused.reason);
+                self.push("content", Type::BYTEA_ARRAY, &refused.content);
+            }
+            Projection::Event(_, event) => {
+                self.push_marks(event.marks);
+                self.push("kind", Type::TEXT_ARRAY, &event.kind);
+                self.push("node", Type::INT8_ARRAY, event.node.map(u64::cast_signed));
+                self.push("subject", Type::TEXT_ARRAY, &event.subject);
+                self.push("content", Type::BYTEA_ARRAY, &event.content);
+            }
+        }
+    }
+
+    fn push_request(&mut self, request: &'a SignedColumns) {
+        self.push("signing_root", Type::BYTEA_ARRAY, request.signing_root.0.as_slice());
+        self.push("peer", Type::TEXT_ARRAY, &request.peer);
+        self.push("node", Type::INT8_ARRAY, request.node.map(u64::cast_signed));
+    }
+
+    fn push_duty(&mut self, duty: AgreedDuty) {
+        match duty {
+            AgreedDuty::Block { slot } => self.push("slot", Type::NUMERIC_ARRAY, Uint(slot)),
+            AgreedDuty::Attestation { source_epoch, target_epoch } => {
+                self.push("source_epoch", Type::NUMERIC_ARRAY, Uint(source_epoch));
+                self.push("target_epoch", Type::NUMERIC_ARRAY, Uint(target_epoch));
+            }
+            AgreedDuty::VoluntaryExit { epoch, validator_index } => {
+                self.push("epoch", Type::NUMERIC_ARRAY, Uint(epoch));
+                self.push("validator_index", Type::NUMERIC_ARRAY, Uint(validator_index));
+            }
+        }
+    }
+
+    fn push_marks(&mut self, marks: Marks) {
+        self.push("slot", Type::NUMERIC_ARRAY, marks.slot.map(Uint));
+        self.push("source_epoch", Type::NUMERIC_ARRAY, marks.source_epoch.map(Uint));
+        self.push("target_epoch", Type::NUMERIC_ARRAY, marks.target_epoch.map(Uint));
+    }
+
+    fn push(&mut self, name: &'static str, array_type: Type, value: impl ToSql + Sync + Send + 'a) {
+        let value = Value(Box::new(value));
+        match self.columns.iter_mut().find(|column| column.name == name) {
+            Some(column) => column.values.push(value),
+            None => self.columns.push(Column { name, array_type, values: vec![value] }),
+        }
+    }
+
+    /// The statement that inserts all rows; with `skip_known`, those whose place is taken are left out.
+    pub(super) fn insert(&self, skip_known: bool) -> String {
+        let conflict = if skip_known { " ON CONFLICT (cluster, log_index, ordinal) DO NOTHING" } else { "" };
         format!(
-            "INSERT INTO consigner.{table} (cluster, {names}) SELECT $1, * FROM unnest({}){conflict}",
+            "INSERT INTO consigner.{} (cluster, {}) SELECT $1, * FROM unnest({}){conflict}",
+            self.table.name(),
+            self.names(""),
             self.arrays()
         )
     }
 
-    /// Finds the first of these rows that lies there with another content, or not at all.
+    /// The query for the first of these rows that is stored with another content, or not at all.
     pub(super) fn differing(&self) -> String {
-        let names = self.joined(|(name, _)| (*name).to_owned());
-        let (own, theirs) =
-            (self.joined(|(name, _)| format!("o.{name}")), self.joined(|(name, _)| format!("t.{name}")));
         format!(
-            "SELECT o.log_index, o.ordinal FROM unnest({}) AS o ({names})
+            "SELECT o.log_index, o.ordinal FROM unnest({}) AS o ({})
              LEFT JOIN consigner.{} t ON t.cluster = $1 AND t.log_index = o.log_index AND t.ordinal = o.ordinal
-             WHERE ({own}) IS DISTINCT FROM ({theirs}) ORDER BY 1, 2 LIMIT 1",
+             WHERE ({}) IS DISTINCT FROM ({}) ORDER BY 1, 2 LIMIT 1",
             self.arrays(),
-            self.table.name()
+            self.names(""),
+            self.table.name(),
+            self.names("o."),
+            self.names("t.")
         )
     }
 
-    /// The parameters of both: the lineage, then the columns.
+    /// The parameters of both statements: the lineage, then the columns.
     pub(super) fn parameters<'s>(&'s self, lineage: &'s i32) -> Vec<Parameter<'s>> {
         let mut parameters: Vec<Parameter<'s>> = vec![(lineage, Type::INT4)];
-        parameters.extend(self.values.iter().map(Values::parameter));
+        parameters.extend(self.columns.iter().map(|column| (&column.values as _, column.array_type.clone())));
         parameters
     }
 
     fn arrays(&self) -> String {
-        let arrays = (2..).zip(&self.names).map(|(number, (_, kind))| format!("${number}::{kind}[]"));
-        arrays.collect::<Vec<_>>().join(", ")
+        (2..).zip(&self.columns).map(|(number, _)| format!("${number}")).collect::<Vec<_>>().join(", ")
     }
 
-    fn joined(&self, each: impl FnMut(&Column) -> String) -> String {
-        self.names.iter().map(each).collect::<Vec<_>>().join(", ")
-    }
-}
-
-impl Values<'_> {
-    fn parameter(&self) -> Parameter<'_> {
-        match self {
-            Self::Int(values) => (values, Type::INT4_ARRAY),
-            Self::Big(values) => (values, Type::INT8_ARRAY),
-            Self::Number(values) => (values, Type::NUMERIC_ARRAY),
-            Self::Bytes(values) => (values, Type::BYTEA_ARRAY),
-            Self::Text(values) => (values, Type::TEXT_ARRAY),
-        }
+    fn names(&self, prefix: &str) -> String {
+        self.columns.iter().map(|column| format!("{prefix}{}", column.name)).collect::<Vec<_>>().join(", ")
     }
 }
 
-/// A log index as the tables have it.
+/// A log index as the tables store it.
 pub(super) fn signed_index(index: u64) -> Result<i64, ArchiveError> {
-    i64::try_from(index).map_err(|_| ArchiveError::Batch("a log index has more than 63 bits"))
-}
-
-fn place<'a>(own: &[&'a (&'a ArchiveRow, Projection)]) -> Result<Vec<Values<'a>>, ArchiveError> {
-    let indices = own.iter().map(|(row, _)| signed_index(row.index).map(Some)).collect::<Result<_, _>>()?;
-    let ordinal = |row: &ArchiveRow| i32::try_from(row.ordinal).map(Some);
-    let ordinals = own.iter().map(|(row, _)| ordinal(row)).collect::<Result<_, _>>();
-    let ordinals = ordinals.map_err(|_| ArchiveError::Batch("an entry has more than 31 bits of changes"))?;
-    let times = own.iter().map(|(row, _)| Some(row.proposed_at_ms.cast_signed())).collect();
-    Ok(vec![Values::Big(indices), Values::Int(ordinals), Values::Big(times)])
-}
-
-type Named<'a> = (Vec<Column>, Vec<Values<'a>>);
-
-fn signed<'a>(table: Table, validators: Vec<Option<i32>>, own: &[&'a (&'a ArchiveRow, Projection)]) -> Named<'a> {
-    let rows: Vec<&SignedColumns> = own
-        .iter()
-        .filter_map(|(_, columns)| match columns {
-            Projection::Signed(signed) => Some(signed),
-            Projection::Refused(_) | Projection::Event(..) => None,
-        })
-        .collect();
-    let (mut names, mut values) = (vec![("validator", "integer")], vec![Values::Int(validators)]);
-    let number =
-        |of: fn(AgreedDuty) -> Option<u64>| Values::Number(rows.iter().map(|row| of(row.duty).map(Uint)).collect());
-    match table {
-        Table::Attestations => {
-            names.extend([("source_epoch", "numeric"), ("target_epoch", "numeric")]);
-            values.extend([number(|duty| duty_marks(duty)[1]), number(|duty| duty_marks(duty)[2])]);
-        }
-        Table::Exits => {
-            names.extend([("epoch", "numeric"), ("validator_index", "numeric")]);
-            values.extend([number(|duty| duty_marks(duty)[3]), number(|duty| duty_marks(duty)[4])]);
-        }
-        Table::Blocks | Table::Refusals | Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents => {
-            names.push(("slot", "numeric"));
-            values.push(number(|duty| duty_marks(duty)[0]));
-        }
-    }
-    let (more, asked) = asked(rows.iter().copied());
-    names.extend(more);
-    values.extend(asked);
-    (names, values)
-}
-
-/// Slot; source, target; epoch and index of an exit.
-const fn duty_marks(duty: AgreedDuty) -> [Option<u64>; 5] {
-    match duty {
-        AgreedDuty::Block { slot } => [Some(slot), None, None, None, None],
-        AgreedDuty::Attestation { source_epoch, target_epoch } => {
-            [None, Some(source_epoch), Some(target_epoch), None, None]
-        }
-        AgreedDuty::VoluntaryExit { epoch, validator_index } => [None, None, None, Some(epoch), Some(validator_index)],
-    }
-}
-
-fn asked<'a>(rows: impl Iterator<Item = &'a SignedColumns> + Clone) -> Named<'a> {
-    let names = vec![("signing_root", "bytea"), ("peer", "text"), ("node", "bigint")];
-    let roots = rows.clone().map(|row| row.signing_root.0.as_slice()).collect();
-    let peers = rows.clone().map(|row| row.peer.as_str()).collect();
-    let nodes = rows.map(|row| row.node.map(u64::cast_signed)).collect();
-    (names, vec![Values::Bytes(roots), Values::Text(peers), Values::Big(nodes)])
-}
-
-fn refused<'a>(validators: Vec<Option<i32>>, own: &[&'a (&'a ArchiveRow, Projection)]) -> Named<'a> {
-    let rows: Vec<&RefusedColumns> = own
-        .iter()
-        .filter_map(|(_, columns)| match columns {
-            Projection::Refused(refused) => Some(refused),
-            Projection::Signed(_) | Projection::Event(..) => None,
-        })
-        .collect();
-    let mut names = vec![("validator", "integer"), ("duty", "text")];
-    let kinds = rows.iter().map(|row| row.kind.as_str()).collect();
-    let mut values = vec![Values::Int(validators), Values::Text(kinds)];
-    names.extend(MARKS);
-    values.extend(marks(rows.iter().map(|row| row.marks)));
-    let (more, asked) = asked(rows.iter().map(|row| &row.asked));
-    names.extend(more);
-    values.extend(asked);
-    names.extend([("reason", "text"), ("content", "bytea")]);
-    values.push(Values::Text(rows.iter().map(|row| row.reason.as_str()).collect()));
-    values.push(Values::Bytes(rows.iter().map(|row| row.content.as_slice()).collect()));
-    (names, values)
-}
-
-fn events<'a>(validators: Vec<Option<i32>>, own: &[&'a (&'a ArchiveRow, Projection)]) -> Named<'a> {
-    let rows: Vec<&EventColumns> = own
-        .iter()
-        .filter_map(|(_, columns)| match columns {
-            Projection::Event(_, event) => Some(event),
-            Projection::Signed(_) | Projection::Refused(_) => None,
-        })
-        .collect();
-    let mut names = vec![("kind", "text"), ("validator", "integer"), ("node", "bigint"), ("subject", "text")];
-    let mut values = vec![
-        Values::Text(rows.iter().map(|row| row.kind.as_str()).collect()),
-        Values::Int(validators),
-        Values::Big(rows.iter().map(|row| row.node.map(u64::cast_signed)).collect()),
-        Values::Text(rows.iter().map(|row| row.subject.as_str()).collect()),
-    ];
-    names.extend(MARKS);
-    values.extend(marks(rows.iter().map(|row| row.marks)));
-    names.push(("content", "bytea"));
-    values.push(Values::Bytes(rows.iter().map(|row| row.content.as_slice()).collect()));
-    (names, values)
-}
-
-fn marks<'a>(rows: impl Iterator<Item = Marks> + Clone) -> [Values<'a>; 3] {
-    let of = |each: fn(Marks) -> Option<u64>| Values::Number(rows.clone().map(|marks| each(marks).map(Uint)).collect());
-    [of(|marks| marks.slot), of(|marks| marks.source_epoch), of(|marks| marks.target_epoch)]
+    i64::try_from(index).map_err(|_| ArchiveError::bad_batch("a log index has more than 63 bits"))
 }

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 use tokio_postgres::config;
 use zeroize::Zeroizing;
 
-use super::place::ValidatorIds;
-use super::{Archive, ArchiveDb, ArchiveError, ChannelBinding, PasswordSource, ServerProof, session};
+use super::classify::{connect_error, password_error};
+use super::{Archive, ArchiveDb, ArchiveError, ChannelBinding, ErrorKind, PasswordSource, ServerProof};
 use crate::postgres::{self, ConnectFault, Target};
 
 /// The longest password that is read, in bytes; stops a path that points at a device.
@@ -25,34 +25,23 @@ const LOOSE: u32 = 0o027;
 
 impl ArchiveDb {
     /// Whether [`ArchiveDb::connect`] can use the URL; nothing outside is touched.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Url`].
     pub fn check_url(&self) -> Result<(), ArchiveError> {
         postgres::check_url(&self.url, &self.server).map_err(|fault| self.error(fault))
     }
 
     /// Connects, with what certificates and password are now. Of several servers the primary is preferred, because a
     /// standby may lag.
-    ///
-    /// # Errors
-    /// Of the classes `address`, `tls`, `auth`, `deadline`.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
         let has_several = postgres::has_several_hosts(&self.url, &self.server);
         match self.open(has_several).await {
-            Err(ArchiveError::ReadOnly(_)) => self.open(false).await,
+            Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
             // The error of a primary that starts or stops hides a standby that would answer.
-            Err(error) if has_several && !matches!(error, ArchiveError::Deadline { .. }) => {
-                self.open(false).await.map_err(|_| error)
-            }
+            Err(error) if has_several && error.kind != ErrorKind::Deadline => self.open(false).await.map_err(|_| error),
             opened => opened,
         }
     }
 
     /// Connects to the first server that takes writes.
-    ///
-    /// # Errors
-    /// As [`ArchiveDb::connect`]; [`ArchiveError::ReadOnly`] if only others answer.
     pub async fn connect_to_primary(&self) -> Result<Archive, ArchiveError> {
         self.open(true).await
     }
@@ -63,7 +52,7 @@ impl ArchiveDb {
         let opening = async move {
             // Files may lie on something that hangs.
             let read = tokio::task::spawn_blocking(move || asked.read_secrets());
-            let password = read.await.map_err(|_| ArchiveError::Password("reading it failed".to_owned()))??;
+            let password = read.await.map_err(|_| password_error("reading it failed"))??;
             let channel_binding = match self.channel_binding {
                 ChannelBinding::Require => config::ChannelBinding::Require,
                 ChannelBinding::Prefer => config::ChannelBinding::Prefer,
@@ -75,41 +64,33 @@ impl ArchiveDb {
         };
         let opened = timeout(deadline + FILES_DEADLINE, opening).await;
         let session = opened.map_err(|_| self.error(ConnectFault::Silent(deadline)))??;
-        Ok(Archive { session, deadline, validators: ValidatorIds::default() })
+        Ok(Archive { session, deadline })
     }
 
     fn error(&self, fault: ConnectFault) -> ArchiveError {
-        match fault {
-            ConnectFault::Url(why) => ArchiveError::Url(why),
-            ConnectFault::File { path, problem } => ArchiveError::File { path, problem },
-            ConnectFault::Connect(error) => session::not_connected(self.deadline, error),
-            ConnectFault::ReadOnly(error) => ArchiveError::ReadOnly(error),
-            ConnectFault::Silent(limit) => ArchiveError::Deadline { what: "answer the call for a connection", limit },
-        }
+        connect_error(fault, self.deadline)
     }
 
     fn read_secrets(&self) -> Result<Option<Zeroizing<String>>, ArchiveError> {
         if let ServerProof::Tls { identity: Some((_, key)), .. } = &self.server {
             let read = private(key).map(drop);
-            read.map_err(|problem| ArchiveError::File { path: key.clone(), problem })?;
+            read.map_err(|problem| self.error(ConnectFault::File { path: key.clone(), problem }))?;
         }
         let text = match &self.password {
             PasswordSource::None => return Ok(None),
             PasswordSource::File(path) => {
                 let read =
                     |file| consigner_base::text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|why| why.to_string());
-                private(path)
-                    .and_then(read)
-                    .map_err(|why| ArchiveError::Password(format!("{}: {why}", path.display())))?
+                private(path).and_then(read).map_err(|why| password_error(&format!("{}: {why}", path.display())))?
             }
             PasswordSource::Env(name) => {
                 let value = std::env::var(name);
-                Zeroizing::new(value.map_err(|_| ArchiveError::Password(format!("no variable {name} with a text")))?)
+                Zeroizing::new(value.map_err(|_| password_error(&format!("no variable {name} with a text")))?)
             }
         };
         let password = text.lines().next().unwrap_or_default();
         if password.is_empty() {
-            return Err(ArchiveError::Password("it is empty".to_owned()));
+            return Err(password_error("it is empty"));
         }
         Ok(Some(Zeroizing::new(password.to_owned())))
     }

@@ -2,13 +2,12 @@
 
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
-use tokio::time::timeout;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::maxima::key;
 use super::read::unsigned;
-use super::session::{Parameter, ask, begin_read, column, ended, fixed};
+use super::session::{Parameter, Transaction, column, fixed};
 use super::{Archive, ArchiveError, Lineage};
 
 /// Keys whose newest row says that they went, in this lineage or a later one.
@@ -54,74 +53,45 @@ impl Archive {
     /// The validators whose keys were deleted in a lineage or in a later one, and did not come back. Each with the time
     /// of its deletion (milliseconds since the Unix epoch; `None` if the proposer had no clock), and with its log index
     /// (`None` if a later lineage deleted it, whose log is another one).
-    ///
-    /// # Errors
-    /// As [`Archive::maxima`].
     pub async fn removed_keys(
         &mut self,
         lineage: &Lineage,
     ) -> Result<Vec<(PublicKey, Option<u64>, Option<u64>)>, ArchiveError> {
-        let what = "name the keys that were deleted";
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let work = async {
-            let transaction = begin_read(client, limit).await?;
-            let rows = ask(&transaction, what, limit, REMOVED, &[(&lineage.id, Type::INT4)]).await?;
-            rows.iter().map(removed).collect()
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, what, limit, answer)
+        let transaction = self.begin_read("name the keys that were deleted").await?;
+        transaction.query(REMOVED, &[(&lineage.id, Type::INT4)]).await?.iter().map(removed).collect()
     }
 
     /// The keys that a lineage held when it wrote last.
-    ///
-    /// # Errors
-    /// As [`Archive::maxima`].
     pub async fn held_keys(&mut self, lineage: &Lineage) -> Result<Vec<PublicKey>, ArchiveError> {
-        let what = "name the keys that were held";
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let work = async {
-            let transaction = begin_read(client, limit).await?;
-            let all: Option<Vec<&[u8]>> = None;
-            let values: [Parameter<'_>; 2] = [(&lineage.id, Type::INT4), (&all, Type::BYTEA_ARRAY)];
-            ask(&transaction, what, limit, HELD, &values).await?.iter().map(key).collect()
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, what, limit, answer)
+        held(&self.begin_read("name the keys that were held").await?, lineage.id, None).await
     }
 
     /// The cluster that wrote last, and which of the keys `among` it holds, or all of its keys. `None` if nobody ever
     /// wrote, or if the cluster `own` was let in.
-    ///
-    /// # Errors
-    /// As [`Archive::maxima`].
     pub async fn other_writer(
         &mut self,
         own: &ClusterId,
         among: Option<&[PublicKey]>,
     ) -> Result<Option<OtherWriter>, ArchiveError> {
-        let what = "say which cluster wrote to it last";
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let own = own.0.as_slice();
-        let among: Option<Vec<&[u8]>> = among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
-        let work = async {
-            let transaction = begin_read(client, limit).await?;
-            let writers = ask(&transaction, what, limit, LAST_WRITER, &[(&own, Type::BYTEA)]).await?;
-            let Some(writer) = writers.first() else { return Ok(None) };
-            let lineage: i32 = column(writer, 0)?;
-            let values: [Parameter<'_>; 2] = [(&lineage, Type::INT4), (&among, Type::BYTEA_ARRAY)];
-            let held = ask(&transaction, what, limit, HELD, &values).await?;
-            Ok(Some(OtherWriter {
-                cluster_id: ClusterId(fixed(writer, 1)?),
-                written_ms: unsigned(column(writer, 2)?)?,
-                keys: held.iter().map(key).collect::<Result<_, _>>()?,
-            }))
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, what, limit, answer)
+        let transaction = self.begin_read("say which cluster wrote to it last").await?;
+        let writers = transaction.query(LAST_WRITER, &[(&own.0.as_slice(), Type::BYTEA)]).await?;
+        let Some(writer) = writers.first() else { return Ok(None) };
+        Ok(Some(OtherWriter {
+            cluster_id: ClusterId(fixed(writer, 1)?),
+            written_ms: unsigned(column(writer, 2)?)?,
+            keys: held(&transaction, column(writer, 0)?, among).await?,
+        }))
     }
+}
+
+async fn held(
+    transaction: &Transaction<'_>,
+    lineage: i32,
+    among: Option<&[PublicKey]>,
+) -> Result<Vec<PublicKey>, ArchiveError> {
+    let among: Option<Vec<&[u8]>> = among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
+    let values: [Parameter<'_>; 2] = [(&lineage, Type::INT4), (&among, Type::BYTEA_ARRAY)];
+    transaction.query(HELD, &values).await?.iter().map(key).collect()
 }
 
 fn removed(row: &Row) -> Result<(PublicKey, Option<u64>, Option<u64>), ArchiveError> {

@@ -8,12 +8,11 @@ use std::time::Duration;
 use consigner_rules::Root;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
-use tokio::time::timeout;
+use tokio_postgres::Row;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Row, Transaction};
 
-use super::session::{Parameter, ask, begin, column, ended, failed, fixed};
-use super::{Archive, ArchiveError};
+use super::session::{Parameter, Transaction, column, fixed};
+use super::{Archive, ArchiveError, ErrorKind};
 
 /// A lineage that the archive knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +32,11 @@ pub struct Lineage {
 const ALL: &str =
     "SELECT id, cluster_id, network, genesis_validators_root, adopted FROM consigner.clusters ORDER BY id";
 
-/// Nobody enters twice, or beside somebody who enters.
+/// Serializes registrations.
 pub(super) const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -1)";
 
 const ENTER: &str = "INSERT INTO consigner.clusters (cluster_id, network, genesis_validators_root, adopted)
-    VALUES ($1, $2, $3, $4)";
+    VALUES ($1, $2, $3, $4) RETURNING id";
 
 /// By the database's clock. `adopt` enters a lineage behind the one that it goes on for.
 const SUCCESSOR: &str = "SELECT c.cluster_id FROM consigner.clusters c CROSS JOIN LATERAL (
@@ -45,79 +44,62 @@ const SUCCESSOR: &str = "SELECT c.cluster_id FROM consigner.clusters c CROSS JOI
     WHERE c.id > $1 AND newest.written_at > clock_timestamp() - make_interval(secs => $2)
     ORDER BY c.id DESC LIMIT 1";
 
-const WHAT: &str = "enter its lineage";
-
 impl Archive {
-    /// Finds this cluster's lineage; enters it, if the archive is empty.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Foreign`], [`ArchiveError::OtherNetwork`], and those of every call.
+    /// Finds this cluster's lineage, and registers it if the archive is empty.
     pub async fn enter(&mut self, identity: &ClusterIdentity) -> Result<Lineage, ArchiveError> {
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let work = async {
-            let transaction = begin(client, limit).await?;
-            let known = all(&transaction, limit).await?;
-            if let Some(lineage) = admitted(&known, identity)? {
-                return Ok(lineage);
-            }
-            ask(&transaction, WHAT, limit, LOCK, &[]).await?;
-            let known = all(&transaction, limit).await?;
-            if let Some(lineage) = admitted(&known, identity)? {
-                return Ok(lineage);
-            }
-            let lineage = insert(&transaction, limit, identity, false).await?;
-            transaction.commit().await.map_err(|error| failed(WHAT, limit, error))?;
-            Ok(lineage)
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, WHAT, limit, answer)
+        let transaction = self.begin("register this cluster").await?;
+        if let Some(lineage) = admitted(&all(&transaction).await?, identity)? {
+            return Ok(lineage);
+        }
+        transaction.query(LOCK, &[]).await?;
+        if let Some(lineage) = admitted(&all(&transaction).await?, identity)? {
+            return Ok(lineage);
+        }
+        insert(transaction, identity, false).await
     }
 
-    /// All lineages, in the order in which they came.
-    ///
-    /// # Errors
-    /// Those of every call.
+    /// All lineages, oldest first.
     pub async fn lineages(&mut self) -> Result<Vec<Lineage>, ArchiveError> {
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let answer = timeout(limit, async { all(&begin(client, limit).await?, limit).await }).await;
-        ended(&self.session, "list its lineages", limit, answer)
+        all(&self.begin("list its clusters").await?).await
     }
 
     /// The newest cluster that was adopted after this one and has written within this time.
-    ///
-    /// # Errors
-    /// Those of every call.
     pub async fn successor(&mut self, lineage: &Lineage, within: Duration) -> Result<Option<ClusterId>, ArchiveError> {
-        let (what, limit) = ("name the clusters that write to it", self.deadline);
-        let client = &mut self.session.client;
-        let work = async {
-            let values: [Parameter<'_>; 2] = [(&lineage.id, Type::INT4), (&within.as_secs_f64(), Type::FLOAT8)];
-            let rows = ask(&begin(client, limit).await?, what, limit, SUCCESSOR, &values).await?;
-            rows.first().map(|row| fixed(row, 0).map(ClusterId)).transpose()
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, what, limit, answer)
+        let transaction = self.begin("name the clusters that write to it").await?;
+        let values: [Parameter<'_>; 2] = [(&lineage.id, Type::INT4), (&within.as_secs_f64(), Type::FLOAT8)];
+        let rows = transaction.query(SUCCESSOR, &values).await?;
+        rows.first().map(|row| fixed(row, 0).map(ClusterId)).transpose()
     }
 }
 
-/// Whether the cluster is known; an error if it may not come in.
-fn admitted(known: &[Lineage], identity: &ClusterIdentity) -> Result<Option<Lineage>, ArchiveError> {
-    let own = identity.genesis_validators_root;
-    if let Some(other) = known.iter().find(|lineage| lineage.genesis_validators_root != own) {
-        return Err(ArchiveError::OtherNetwork { found: other.genesis_validators_root, own });
+/// Fails unless all lineages belong to the chain with this genesis validators root.
+pub fn check_network(lineages: &[Lineage], own: Root) -> Result<(), ArchiveError> {
+    match lineages.iter().map(|lineage| lineage.genesis_validators_root).find(|root| *root != own) {
+        None => Ok(()),
+        Some(found) => Err(ErrorKind::OtherNetwork.error(format!(
+            "the archive belongs to the chain with genesis validators root {found}, this cluster to {own}"
+        ))),
     }
+}
+
+/// The cluster's lineage, `None` in an empty archive, and an error if it may not write here.
+fn admitted(known: &[Lineage], identity: &ClusterIdentity) -> Result<Option<Lineage>, ArchiveError> {
+    check_network(known, identity.genesis_validators_root)?;
     let own = known.iter().find(|lineage| lineage.cluster_id == identity.cluster_id);
     if own.is_none() && !known.is_empty() {
-        let lineages = known.iter().map(|lineage| lineage.cluster_id.to_string()).collect();
-        return Err(ArchiveError::Foreign { lineages, own: identity.cluster_id.to_string() });
+        let others: Vec<String> = known.iter().map(|lineage| lineage.cluster_id.to_string()).collect();
+        return Err(ErrorKind::Foreign.error(format!(
+            "the archive holds the records of another cluster ({}); if this one goes on in its place, run `consigner \
+             archive migrate --adopt {}`",
+            others.join(", "),
+            identity.cluster_id
+        )));
     }
     Ok(own.cloned())
 }
 
-pub(super) async fn all(transaction: &Transaction<'_>, limit: Duration) -> Result<Vec<Lineage>, ArchiveError> {
-    let rows = ask(transaction, "list its lineages", limit, ALL, &[]).await?;
+pub(super) async fn all(transaction: &Transaction<'_>) -> Result<Vec<Lineage>, ArchiveError> {
+    let rows = transaction.query(ALL, &[]).await?;
     rows.iter().map(of_row).collect()
 }
 
@@ -131,17 +113,20 @@ fn of_row(row: &Row) -> Result<Lineage, ArchiveError> {
     })
 }
 
+/// Registers a lineage, and commits.
 pub(super) async fn insert(
-    transaction: &Transaction<'_>,
-    limit: Duration,
+    transaction: Transaction<'_>,
     identity: &ClusterIdentity,
     adopted: bool,
 ) -> Result<Lineage, ArchiveError> {
-    let (id, root) = (identity.cluster_id.0.as_slice(), identity.genesis_validators_root.0.as_slice());
-    let values: [Parameter<'_>; 4] =
-        [(&id, Type::BYTEA), (&identity.network, Type::TEXT), (&root, Type::BYTEA), (&adopted, Type::BOOL)];
-    ask(transaction, WHAT, limit, ENTER, &values).await?;
-    let known = all(transaction, limit).await?;
-    let own = known.into_iter().find(|lineage| lineage.cluster_id == identity.cluster_id);
-    own.ok_or_else(|| ArchiveError::Content("a lineage that was entered is not there".to_owned()))
+    let ClusterIdentity { cluster_id, network, genesis_validators_root } = identity.clone();
+    let values: [Parameter<'_>; 4] = [
+        (&cluster_id.0.as_slice(), Type::BYTEA),
+        (&network, Type::TEXT),
+        (&genesis_validators_root.0.as_slice(), Type::BYTEA),
+        (&adopted, Type::BOOL),
+    ];
+    let id = transaction.value(ENTER, &values).await?;
+    transaction.commit().await?;
+    Ok(Lineage { id, cluster_id, network, genesis_validators_root, adopted })
 }

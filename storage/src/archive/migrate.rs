@@ -1,21 +1,17 @@
 //! Brings the tables to the version of this binary, and gives the writer and the reader their rights.
 //!
-//! In: a connection as the role that owns the tables, or is to own them. Out: what is to be done, or what was done.
 //! Forward only: nothing is ever dropped or rewritten. Everything happens in one transaction, under a lock, so that two
 //! of them are as one. The writer may read and insert, the reader may read, and neither may anything else.
 
-use std::time::Duration;
-
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
-use tokio::time::timeout;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Transaction};
 
-use super::migrations::{MIGRATIONS, Migration, VERSION, VIEW_SCHEMAS};
+pub use super::migrations::Migration;
+use super::migrations::{MIGRATIONS, VERSION, VIEW_SCHEMAS};
 use super::project::Table;
-use super::session::{ask, begin, column, ended, failed};
-use super::{Archive, ArchiveError, Lineage, SchemaFault, lineage};
+use super::session::{Transaction, column};
+use super::{Archive, ArchiveError, ErrorKind, Lineage, lineage};
 
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 
@@ -65,129 +61,77 @@ pub struct Plan {
     /// The version of this binary.
     pub needed: i32,
     /// The migrations that are missing, with their statements.
-    pub steps: Vec<Step>,
+    pub steps: Vec<Migration>,
     /// The statements that give rights.
     pub grants: Vec<String>,
     /// The roles that get them, and whether they may insert.
     pub roles: Vec<(String, bool)>,
 }
 
-/// One migration.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
-    /// Its number.
-    pub version: i32,
-    /// What it does.
-    pub name: &'static str,
-    /// Its statements.
-    pub sql: &'static str,
-}
-
 impl Archive {
-    /// Whether the tables are those that this binary knows.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Schema`], and those of every call.
+    /// Fails unless the tables are those that this binary knows.
     pub async fn check_schema(&mut self) -> Result<(), ArchiveError> {
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let work = async {
-            let found = found(&begin(client, limit).await?, limit).await?;
-            match found {
-                0 => Err(SchemaFault::Missing.into()),
-                VERSION => Ok(()),
-                older => Err(SchemaFault::Older { found: older, needed: VERSION }.into()),
-            }
+        let problem = match found(&self.begin("say the version of its tables").await?).await? {
+            VERSION => return Ok(()),
+            0 => "the database has no archive schema".to_owned(),
+            older => format!("the archive has schema version {older}, this binary needs {VERSION}"),
         };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, "say the version of its tables", limit, answer)
+        Err(ErrorKind::Schema.error(format!("{problem}; run `consigner archive migrate`")))
     }
 }
 
 /// What [`apply`] would do.
-///
-/// # Errors
-/// [`ArchiveError::NoRole`], [`ArchiveError::OwnRole`], [`ArchiveError::Schema`], and those of every call.
 pub async fn plan(archive: &mut Archive, roles: &Roles) -> Result<Plan, ArchiveError> {
-    let limit = archive.deadline;
-    let client = &mut archive.session.client;
-    let answer = timeout(limit, async { planned(&begin(client, limit).await?, limit, roles).await }).await;
-    ended(&archive.session, "plan a migration", limit, answer)
+    planned(&archive.begin("plan a migration").await?, roles).await
 }
 
-/// Applies what is missing, and answers what that was. All or nothing.
-///
-/// # Errors
-/// As [`plan`]; [`ArchiveError::Denied`] if this role may not create a schema in the database.
+/// Applies the missing migrations and grants, all or nothing, and returns what they were.
 pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, ArchiveError> {
-    let limit = archive.deadline;
-    let answer = timeout(limit, applied(&mut archive.session.client, limit, roles)).await;
-    ended(&archive.session, "migrate", limit, answer)
-}
-
-/// Lets another lineage write to this archive, beside those that are there: a restored cluster that goes on for them.
-///
-/// # Errors
-/// [`ArchiveError::Adopt`] if the archive is empty (then the first cluster enters by itself); those of every call.
-pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<Lineage, ArchiveError> {
-    let limit = archive.deadline;
-    let client = &mut archive.session.client;
-    let work = async {
-        let transaction = begin(client, limit).await?;
-        ask(&transaction, "adopt a lineage", limit, lineage::LOCK, &[]).await?;
-        let known = lineage::all(&transaction, limit).await?;
-        if let Some(there) = known.iter().find(|lineage| lineage.cluster_id == *cluster) {
-            return Ok(there.clone());
-        }
-        let Some(first) = known.first() else {
-            return Err(ArchiveError::Adopt("the archive holds no lineage yet, so the first cluster enters by itself"));
-        };
-        let identity = ClusterIdentity {
-            cluster_id: *cluster,
-            network: first.network.clone(),
-            genesis_validators_root: first.genesis_validators_root,
-        };
-        let adopted = lineage::insert(&transaction, limit, &identity, true).await?;
-        transaction.commit().await.map_err(|error| failed("adopt a lineage", limit, error))?;
-        Ok(adopted)
-    };
-    let answer = timeout(limit, work).await;
-    ended(&archive.session, "adopt a lineage", limit, answer)
-}
-
-async fn applied(client: &mut Client, limit: Duration, roles: &Roles) -> Result<Plan, ArchiveError> {
-    let what = "migrate";
-    let transaction = begin(client, limit).await?;
-    ask(&transaction, what, limit, LOCK, &[]).await?;
-    let plan = planned(&transaction, limit, roles).await?;
+    let transaction = archive.begin("migrate").await?;
+    transaction.query(LOCK, &[]).await?;
+    let plan = planned(&transaction, roles).await?;
     for step in &plan.steps {
-        transaction.batch_execute(step.sql).await.map_err(|error| failed(what, limit, error))?;
-        let migration = Migration { version: step.version, name: step.name, sql: step.sql };
-        let checksum = migration.checksum();
+        transaction.script(step.sql).await?;
+        let checksum = step.checksum();
         let record = [(&step.version as _, Type::INT4), (&step.name as _, Type::TEXT), (&checksum as _, Type::BYTEA)];
-        ask(&transaction, what, limit, RECORD, &record).await?;
+        transaction.query(RECORD, &record).await?;
     }
     for grant in &plan.grants {
-        transaction.batch_execute(grant).await.map_err(|error| failed(what, limit, error))?;
+        transaction.script(grant).await?;
     }
     for (role, writes) in &plan.roles {
-        ask(&transaction, what, limit, GRANT, &[(role as _, Type::TEXT), (writes as _, Type::BOOL)]).await?;
+        transaction.query(GRANT, &[(role as _, Type::TEXT), (writes as _, Type::BOOL)]).await?;
     }
-    transaction.commit().await.map_err(|error| failed(what, limit, error))?;
+    transaction.commit().await?;
     Ok(plan)
 }
 
-async fn planned(transaction: &Transaction<'_>, limit: Duration, roles: &Roles) -> Result<Plan, ArchiveError> {
-    let found = found(transaction, limit).await?;
-    let missing = MIGRATIONS.iter().filter(|migration| migration.version > found);
-    let step = |migration: &Migration| {
-        let Migration { version, name, sql } = *migration;
-        Step { version, name, sql }
+/// Lets a restored cluster write to this archive beside the clusters that it replaces.
+pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<Lineage, ArchiveError> {
+    let transaction = archive.begin("adopt a cluster").await?;
+    transaction.query(lineage::LOCK, &[]).await?;
+    let known = lineage::all(&transaction).await?;
+    if let Some(there) = known.iter().find(|lineage| lineage.cluster_id == *cluster) {
+        return Ok(there.clone());
+    }
+    let Some(first) = known.first() else {
+        let message = "nothing to adopt: the archive holds no cluster yet, so the first cluster enters by itself";
+        return Err(ErrorKind::Foreign.error(message));
     };
-    let steps = missing.map(step).collect();
+    let identity = ClusterIdentity {
+        cluster_id: *cluster,
+        network: first.network.clone(),
+        genesis_validators_root: first.genesis_validators_root,
+    };
+    lineage::insert(transaction, &identity, true).await
+}
+
+async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, ArchiveError> {
+    let found = found(transaction).await?;
+    let steps = MIGRATIONS.iter().filter(|migration| migration.version > found).copied().collect();
     let mut named: Vec<(String, bool)> = Vec::new();
     if found > 0 {
-        for row in ask(transaction, "list the roles that were given rights", limit, GRANTED, &[]).await? {
+        for row in transaction.query(GRANTED, &[]).await? {
             named.push((column(&row, 0)?, column(&row, 1)?));
         }
     }
@@ -197,58 +141,63 @@ async fn planned(transaction: &Transaction<'_>, limit: Duration, roles: &Roles) 
             named.push((role.clone(), writes));
         }
     }
-    check_roles(transaction, limit, &named).await?;
+    check_roles(transaction, &named).await?;
     let grants = named.iter().flat_map(|(role, writes)| grants(role, *writes)).collect();
     Ok(Plan { found, needed: VERSION, steps, grants, roles: named })
 }
 
 /// The version of the tables; 0: there are none. An error if they are not of this binary's making.
-async fn found(transaction: &Transaction<'_>, limit: Duration) -> Result<i32, ArchiveError> {
-    let what = "say the version of its tables";
-    let rows = ask(transaction, what, limit, THERE, &[]).await?;
-    if !rows.first().map_or(Ok(false), |row| column(row, 0))? {
+async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
+    if !transaction.value::<bool>(THERE, &[]).await? {
         return Ok(0);
     }
     let mut newest = 0;
-    for row in ask(transaction, what, limit, APPLIED, &[]).await? {
-        let (version, checksum): (i32, &[u8]) = (column(&row, 0)?, column(&row, 1)?);
-        match MIGRATIONS.iter().find(|migration| migration.version == version) {
-            Some(own) if own.checksum() != checksum => return Err(SchemaFault::Altered { version }.into()),
-            Some(_) | None => newest = version,
+    for row in transaction.query(APPLIED, &[]).await? {
+        newest = column(&row, 0)?;
+        let checksum: &[u8] = column(&row, 1)?;
+        if MIGRATIONS.iter().any(|own| own.version == newest && own.checksum() != checksum) {
+            let message =
+                format!("migration {newest} of the archive was applied with another content than this binary's");
+            return Err(ErrorKind::Schema.error(message));
         }
     }
     if newest > VERSION {
-        return Err(SchemaFault::Newer { found: newest, known: VERSION }.into());
+        let message =
+            format!("the archive has schema version {newest}, this binary knows up to {VERSION}; run a newer binary");
+        return Err(ErrorKind::Schema.error(message));
     }
     if newest == VERSION {
-        check_tables(transaction, limit).await?;
+        check_tables(transaction).await?;
     }
     Ok(newest)
 }
 
 /// A table that was dropped took its rows along, and no migration brings them back.
-async fn check_tables(transaction: &Transaction<'_>, limit: Duration) -> Result<(), ArchiveError> {
+async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError> {
     let tables = [Table::ALL.map(Table::name).as_slice(), &OTHER_TABLES].concat();
-    let absent = ask(transaction, "list its tables", limit, ABSENT, &[(&tables, Type::TEXT_ARRAY)]).await?;
+    let absent = transaction.query(ABSENT, &[(&tables, Type::TEXT_ARRAY)]).await?;
     let name = |row| Ok(format!("table consigner.{} is missing", column::<&str>(row, 0)?));
     let absent = absent.iter().map(name).collect::<Result<Vec<_>, ArchiveError>>()?;
-    if absent.is_empty() { Ok(()) } else { Err(SchemaFault::Damaged(absent.join(", ")).into()) }
+    if absent.is_empty() { Ok(()) } else { Err(ArchiveError::damaged(&absent.join(", "))) }
 }
 
-async fn check_roles(
-    transaction: &Transaction<'_>,
-    limit: Duration,
-    named: &[(String, bool)],
-) -> Result<(), ArchiveError> {
+async fn check_roles(transaction: &Transaction<'_>, named: &[(String, bool)]) -> Result<(), ArchiveError> {
     let names: Vec<&str> = named.iter().map(|(role, _)| role.as_str()).collect();
-    for row in ask(transaction, "look for roles", limit, ROLES, &[(&names, Type::TEXT_ARRAY)]).await? {
-        let (role, there, owner): (String, bool, bool) = (column(&row, 0)?, column(&row, 1)?, column(&row, 2)?);
-        if !there {
-            let sql = format!("CREATE ROLE {} LOGIN PASSWORD '...'", quoted(&role));
-            return Err(ArchiveError::NoRole { role, sql });
+    for row in transaction.query(ROLES, &[(&names, Type::TEXT_ARRAY)]).await? {
+        let role: String = column(&row, 0)?;
+        let exists: bool = column(&row, 1)?;
+        let is_too_powerful: bool = column(&row, 2)?;
+        if !exists {
+            return Err(ErrorKind::Schema.error(format!(
+                "the database has no role \"{role}\"; create it first, as superuser: CREATE ROLE {} LOGIN PASSWORD '...'",
+                quoted(&role)
+            )));
         }
-        if owner {
-            return Err(ArchiveError::OwnRole { role });
+        if is_too_powerful {
+            return Err(ErrorKind::Schema.error(format!(
+                "the role \"{role}\" owns the archive's tables, or is a superuser or a member of pg_write_all_data: \
+                 choose one that may do nothing yet"
+            )));
         }
     }
     Ok(())

@@ -1,13 +1,13 @@
 //! The archive: every decision of the cluster in a Postgres database, exactly once, chained in log order.
 //!
-//! In: rows of applied entries with the marks before and after them. Out: the same rows, durable, or the precise reason
-//! why not. The tables are the operator's to query; the chain in `batches` proves that nothing in them is missing,
-//! altered or doubled. Deliberately absent: who decides when to write (the exporter, in `node`), retries, and any state
-//! of a session on the server: each call is one transaction, so a pooler may give each to another server process.
+//! The chain in the table `batches` proves that no row is missing, altered or doubled. Each call is one transaction
+//! and leaves no session state behind, so it works through a pooler.
 //!
-//! Every call has a deadline. A call that missed it leaves a closed connection behind: connect anew. What it did is then
-//! unknown and harmless: the next look at the head tells, and writing the same rows again changes nothing.
+//! A call that misses its deadline closes the connection, and may or may not have taken effect. That is harmless: the
+//! head shows which, and writing the same rows again changes nothing.
 
+mod chain;
+mod classify;
 mod columns;
 mod connect;
 mod error;
@@ -15,18 +15,17 @@ pub mod filter;
 mod gap;
 mod keys;
 mod lineage;
-mod link;
 mod maxima;
 pub mod migrate;
 mod migrations;
 mod numeric;
-mod place;
 pub mod project;
 mod read;
 mod rows;
 mod session;
 mod show;
 mod text;
+mod validators;
 mod verify;
 mod verify_report;
 mod verify_walk;
@@ -36,9 +35,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use crate::postgres::ServerProof;
-pub use error::{ArchiveError, SchemaFault, ServerFault};
+pub use error::{ArchiveError, ErrorKind};
 pub use keys::OtherWriter;
-pub use lineage::Lineage;
+pub use lineage::{Lineage, check_network};
 pub use migrate::{Plan, Roles};
 pub use read::Gap;
 pub use rows::RowFault;
@@ -91,5 +90,4 @@ pub enum ChannelBinding {
 pub struct Archive {
     session: Session,
     deadline: Duration,
-    validators: place::ValidatorIds,
 }

@@ -1,9 +1,7 @@
 //! A change as columns of a table, and back.
 //!
-//! In: a [`Change`]. Out: the table it belongs to and its columns; and from columns the same change again, or the
-//! column that disagrees. Deliberately absent: the database. What a validator signed is columns alone, so that who looks
-//! at the tables and who verifies the chain see the same; the rest is kept byte for byte, and its columns are compared
-//! with those bytes.
+//! A signature is stored as columns alone, so that SQL users and the verifier see the same. Every other change is also
+//! kept byte for byte, and its columns are checked against those bytes.
 
 use consigner_rules::codec;
 use consigner_rules::command::{Floor, HighWatermark, HistoryImport};
@@ -110,7 +108,7 @@ pub struct RefusedColumns {
 }
 
 /// Anything else that happened.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventColumns {
     /// What, in one word.
     pub kind: String,
@@ -173,7 +171,7 @@ impl Projection {
     /// The columns of a change.
     #[must_use]
     pub fn of(change: &Change) -> Self {
-        let (events, event) = match change {
+        let (events, columns) = match change {
             Change::Signed { public_key, duty, signing_root, peer } => {
                 return Self::Signed(asked(public_key, duty, signing_root, peer, None));
             }
@@ -186,44 +184,43 @@ impl Projection {
             Change::RefusedVia { public_key, duty, signing_root, peer, violation, node } => {
                 return refused(change, asked(public_key, duty, signing_root, peer, Some(*node)), violation);
             }
-            Change::DataKeyAdded(id) => (Events::Key, Event::new("data_key_added").about(hex::encode(id))),
-            Change::DataKeyRemoved(id) => (Events::Key, Event::new("data_key_removed").about(hex::encode(id))),
+            Change::DataKeyAdded(id) => (Events::Key, event("data_key_added").about(hex::encode(id))),
+            Change::DataKeyRemoved(id) => (Events::Key, event("data_key_removed").about(hex::encode(id))),
             Change::KeysResealed { data_key, keys } => {
                 let about = format!("{keys} keys under {}", hex::encode(data_key));
-                (Events::Key, Event::new("keys_resealed").about(about))
+                (Events::Key, event("keys_resealed").about(about))
             }
-            Change::KeyAdded(key) => (Events::Key, Event::new("key_added").key(*key)),
-            Change::KeyRemoved(key) => (Events::Key, Event::new("key_removed").key(*key)),
+            Change::KeyAdded(key) => (Events::Key, event("key_added").key(*key)),
+            Change::KeyRemoved(key) => (Events::Key, event("key_removed").key(*key)),
             Change::HistoryMerged(history) => {
-                let event = Event::new("history_merged").key(history.public_key);
-                (Events::Key, event.marks(Marks::of_history(history)))
+                (Events::Key, event("history_merged").key(history.public_key).marks(Marks::of_history(history)))
             }
             Change::HighWatermarkSet(limit) => (Events::Policy, high_watermark(limit.as_ref())),
             Change::PolicyRenewed(version) => {
-                (Events::Policy, Event::new("policy_renewed").about(format!("version {version}")))
+                (Events::Policy, event("policy_renewed").about(format!("version {version}")))
             }
             Change::TokenAdded { id, name } => (Events::Policy, token("token_added", id, name)),
             Change::TokenRevoked { id, name } => (Events::Policy, token("token_revoked", id, name)),
             Change::ClusterInitialised(identity) => {
                 let about = format!("{} on {}", identity.cluster_id, identity.network);
-                (Events::Cluster, Event::new("cluster_initialised").about(about))
+                (Events::Cluster, event("cluster_initialised").about(about))
             }
             Change::AuditAnchored(anchor) => {
                 let about = format!("line {}, hash {}", anchor.sequence, hex::encode(anchor.hash));
-                (Events::Cluster, Event::new("audit_anchored").node(anchor.node).about(about))
+                (Events::Cluster, event("audit_anchored").node(anchor.node).about(about))
             }
             Change::RulesRaised(version) => {
-                (Events::Cluster, Event::new("rules_raised").about(format!("version {version}")))
+                (Events::Cluster, event("rules_raised").about(format!("version {version}")))
             }
             Change::JoinTokenAdded { id, node } => (Events::Cluster, join_token("join_token_added", id, *node)),
             Change::JoinTokenRevoked { id, node } => (Events::Cluster, join_token("join_token_revoked", id, *node)),
             Change::NodeAdmitted { node, name, incarnation: _ } => {
-                (Events::Cluster, Event::new("node_admitted").node(*node).about(name.clone()))
+                (Events::Cluster, event("node_admitted").node(*node).about(name))
             }
-            Change::NodeRetired { node } => (Events::Cluster, Event::new("node_retired").node(*node)),
-            Change::Resumed(floor) => (Events::Cluster, Event::new("resumed").marks(Marks::of_floor(floor))),
+            Change::NodeRetired { node } => (Events::Cluster, event("node_retired").node(*node)),
+            Change::Resumed(floor) => (Events::Cluster, event("resumed").marks(Marks::of_floor(floor))),
         };
-        Self::Event(events, event.encoded(change))
+        Self::Event(events, EventColumns { content: codec::encode(change), ..columns })
     }
 
     /// Where it belongs.
@@ -288,38 +285,29 @@ fn refused(change: &Change, asked: SignedColumns, violation: &Violation) -> Proj
         }
         AgreedDuty::VoluntaryExit { .. } => ("exit", none),
     };
-    let (kind, reason, content) = (kind.to_owned(), violation.to_string(), codec::encode(change));
-    Projection::Refused(RefusedColumns { asked, kind, marks, reason, content })
+    let content = codec::encode(change);
+    Projection::Refused(RefusedColumns { asked, kind: kind.to_owned(), marks, reason: violation.to_string(), content })
 }
 
-fn high_watermark(limit: Option<&HighWatermark>) -> Event {
-    let event = Event::new("high_watermark_set");
-    let Some(HighWatermark { epoch, slot }) = limit.copied() else { return event.about("none".to_owned()) };
+fn high_watermark(limit: Option<&HighWatermark>) -> EventColumns {
+    let event = event("high_watermark_set");
+    let Some(HighWatermark { epoch, slot }) = limit.copied() else { return event.about("none") };
     event.marks(Marks { slot: Some(slot), source_epoch: Some(epoch), target_epoch: Some(epoch) })
 }
 
-fn token(kind: &'static str, id: &[u8; 8], name: &str) -> Event {
-    Event::new(kind).about(format!("{} {name}", hex::encode(id)))
+fn token(kind: &'static str, id: &[u8; 8], name: &str) -> EventColumns {
+    event(kind).about(format!("{} {name}", hex::encode(id)))
 }
 
-fn join_token(kind: &'static str, id: &[u8; 8], node: u64) -> Event {
-    Event::new(kind).node(node).about(hex::encode(id))
+fn join_token(kind: &'static str, id: &[u8; 8], node: u64) -> EventColumns {
+    event(kind).node(node).about(hex::encode(id))
 }
 
-/// [`EventColumns`] in the making.
-struct Event {
-    kind: &'static str,
-    public_key: Option<PublicKey>,
-    node: Option<u64>,
-    subject: String,
-    marks: Marks,
+fn event(kind: &str) -> EventColumns {
+    EventColumns { kind: kind.to_owned(), ..EventColumns::default() }
 }
 
-impl Event {
-    fn new(kind: &'static str) -> Self {
-        Self { kind, public_key: None, node: None, subject: String::new(), marks: Marks::default() }
-    }
-
+impl EventColumns {
     fn key(self, public_key: PublicKey) -> Self {
         Self { public_key: Some(public_key), ..self }
     }
@@ -328,18 +316,12 @@ impl Event {
         Self { node: Some(node), ..self }
     }
 
-    fn about(self, subject: String) -> Self {
-        Self { subject, ..self }
+    fn about(self, subject: impl AsRef<str>) -> Self {
+        Self { subject: escape(subject.as_ref()).into_owned(), ..self }
     }
 
     fn marks(self, marks: Marks) -> Self {
         Self { marks, ..self }
-    }
-
-    fn encoded(self, change: &Change) -> EventColumns {
-        let Self { kind, public_key, node, subject, marks } = self;
-        let (subject, content) = (escape(&subject).into_owned(), codec::encode(change));
-        EventColumns { kind: kind.to_owned(), public_key, node, subject, marks, content }
     }
 }
 

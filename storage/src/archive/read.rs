@@ -3,20 +3,14 @@
 //! In: a range of log indices. Out: the rows as they were archived, whole entries only. Each call is one read-only
 //! transaction that sees one moment. Deliberately absent: proof that nothing is missing ([`super::verify`]).
 
-use std::time::Duration;
-
 use consigner_rules::archive::ArchiveRow;
 use serde::Serialize;
-use tokio::time::timeout;
-use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 
 use super::project::Table;
 use super::rows::{Stored, select};
-use super::session::{Parameter, ask, begin_read, column, ended};
+use super::session::{Parameter, Transaction, column};
 use super::{Archive, ArchiveError, Lineage};
-
-const ROWS: &str = "read rows";
 
 const GAPS: &str = "SELECT g.after_index, g.last_index, g.reason, g.written_by,
         (extract(epoch FROM g.written_at) * 1000)::bigint,
@@ -43,9 +37,6 @@ pub struct Gap {
 impl Archive {
     /// The first rows of the entries (after, upto], in log order: whole entries, at most `max` rows, but one entry at
     /// least. Nothing is left in the range if nothing is answered.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Content`] names a row that was altered; those of every call.
     pub async fn rows_after(
         &mut self,
         lineage: &Lineage,
@@ -53,26 +44,13 @@ impl Archive {
         upto: u64,
         max: usize,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        let limit = self.deadline;
-        let client = &mut self.session.client;
         let range = (lineage.id, index_of(after), index_of(upto));
-        let work = async {
-            let transaction = begin_read(client, limit).await?;
-            entries(&transaction, limit, range, max.max(1)).await
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, ROWS, limit, answer)
+        entries(&self.begin_read("read rows").await?, range, max.max(1)).await
     }
 
     /// The gaps of a lineage, in log order.
-    ///
-    /// # Errors
-    /// Those of every call.
     pub async fn gaps(&mut self, lineage: &Lineage) -> Result<Vec<Gap>, ArchiveError> {
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let answer = timeout(limit, async { gaps(&begin_read(client, limit).await?, limit, lineage.id).await }).await;
-        ended(&self.session, "list its gaps", limit, answer)
+        gaps(&self.begin_read("list its gaps").await?, lineage.id).await
     }
 }
 
@@ -83,15 +61,11 @@ pub(super) fn index_of(index: u64) -> i64 {
 
 /// A number that the tables keep without a sign bit.
 pub(super) fn unsigned(number: i64) -> Result<u64, ArchiveError> {
-    u64::try_from(number).map_err(|_| ArchiveError::Content("a number is below zero".to_owned()))
+    u64::try_from(number).map_err(|_| ArchiveError::content("a number is below zero"))
 }
 
-pub(super) async fn gaps(
-    transaction: &Transaction<'_>,
-    limit: Duration,
-    lineage: i32,
-) -> Result<Vec<Gap>, ArchiveError> {
-    let rows = ask(transaction, "list its gaps", limit, GAPS, &[(&lineage, Type::INT4)]).await?;
+pub(super) async fn gaps(transaction: &Transaction<'_>, lineage: i32) -> Result<Vec<Gap>, ArchiveError> {
+    let rows = transaction.query(GAPS, &[(&lineage, Type::INT4)]).await?;
     let gap = |row| {
         Ok(Gap {
             after: unsigned(column(row, 0)?)?,
@@ -108,19 +82,14 @@ pub(super) async fn gaps(
 /// Lineage, after, upto.
 type Range = (i32, i64, i64);
 
-async fn entries(
-    transaction: &Transaction<'_>,
-    limit: Duration,
-    range: Range,
-    max: usize,
-) -> Result<Vec<ArchiveRow>, ArchiveError> {
-    let mut found = first(transaction, limit, range, Some(max.saturating_add(1))).await?;
+async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Result<Vec<ArchiveRow>, ArchiveError> {
+    let mut found = first(transaction, range, Some(max.saturating_add(1))).await?;
     if let Some(cut) = found.get(max).map(|row| row.index) {
         // The last entry may go on behind what was read.
         let whole = found.partition_point(|row| row.index < cut);
         if whole == 0 {
             let (lineage, _, _) = range;
-            found = first(transaction, limit, (lineage, cut - 1, cut), None).await?;
+            found = first(transaction, (lineage, cut - 1, cut), None).await?;
         } else {
             found.truncate(whole);
         }
@@ -131,7 +100,6 @@ async fn entries(
 /// The first rows of all tables: they are among the first ones of each.
 async fn first(
     transaction: &Transaction<'_>,
-    limit: Duration,
     (lineage, after, upto): Range,
     max: Option<usize>,
 ) -> Result<Vec<Stored>, ArchiveError> {
@@ -144,7 +112,7 @@ async fn first(
             "{} WHERE t.cluster = $1 AND t.log_index > $2 AND t.log_index <= $3 ORDER BY t.log_index, t.ordinal LIMIT $4",
             select(table)
         );
-        for row in ask(transaction, ROWS, limit, &question, &values).await? {
+        for row in transaction.query(&question, &values).await? {
             found.push(Stored::of(table, &row)?);
         }
     }

@@ -71,7 +71,7 @@ impl Stored {
     pub(super) fn believed(self) -> Result<ArchiveRow, ArchiveError> {
         let place = format!("{}, log index {}, place {}", self.table.name(), self.index, self.ordinal);
         self.archived()
-            .map_err(|fault| ArchiveError::Content(format!("{place}: {fault}; run `consigner archive verify`")))
+            .map_err(|fault| ArchiveError::content(format!("{place}: {fault}; run `consigner archive verify`")))
     }
 }
 

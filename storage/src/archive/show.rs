@@ -1,10 +1,7 @@
 //! Translates a row filter to SQL.
 
-use std::time::Duration;
 
 use consigner_rules::archive::ArchiveRow;
-use tokio::time::timeout;
-use tokio_postgres::Transaction;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::filter::{RowFilter, SHOWN_MAX};
@@ -12,29 +9,18 @@ use super::numeric::Uint;
 use super::project::{Table, escape};
 use super::read::index_of;
 use super::rows::{Stored, select};
-use super::session::{Parameter, ask, begin_read, ended};
+use super::session::{Parameter, Transaction};
 use super::{Archive, ArchiveError, Lineage};
 
 impl Archive {
     /// The newest rows of a lineage that answer the question, in log order.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Content`] names a row that was altered; those of every call.
     pub async fn show(&mut self, lineage: &Lineage, question: &RowFilter) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        let limit = self.deadline;
-        let client = &mut self.session.client;
-        let work = async {
-            let transaction = begin_read(client, limit).await?;
-            newest(&transaction, limit, lineage.id, question).await
-        };
-        let answer = timeout(limit, work).await;
-        ended(&self.session, "show rows", limit, answer)
+        newest(&self.begin_read("show rows").await?, lineage.id, question).await
     }
 }
 
 async fn newest(
     transaction: &Transaction<'_>,
-    limit: Duration,
     lineage: i32,
     question: &RowFilter,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
@@ -42,7 +28,7 @@ async fn newest(
     for table in Table::ALL {
         let Some(conditions) = Conditions::of(table, lineage, question) else { continue };
         let text = conditions.text(table);
-        for row in ask(transaction, "show rows", limit, &text, &conditions.parameters()).await? {
+        for row in transaction.query(&text, &conditions.parameters()).await? {
             found.push(Stored::of(table, &row)?);
         }
     }

@@ -3,23 +3,20 @@
 //! One read-only transaction sees one moment, so an exporter may keep writing.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::future::Future;
-use std::time::Duration;
 
 use consigner_rules::Root;
 use consigner_rules::archive::ArchiveMark;
 use consigner_rules::codec;
 use consigner_rules::command::HistoryImport;
-use tokio::time::timeout;
+use tokio_postgres::Row;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Row, Transaction};
 
 use super::lineage::all;
 use super::numeric::Uint;
 use super::project::{Marks, Table};
 use super::read::{Gap, gaps, unsigned};
 use super::rows::{Stored, select};
-use super::session::{Parameter, ask, begin_read, column, failed, fixed};
+use super::session::{Parameter, Transaction, column, fixed};
 use super::verify_report::{RowLocation, VerifyReport};
 use super::verify_walk::{Batch, Walk};
 use super::{Archive, ArchiveError, Lineage};
@@ -49,25 +46,10 @@ pub async fn verify(
     archive: &mut Archive,
     lineage: &Lineage,
     mark: Option<ArchiveMark>,
-    progress: impl FnMut(u64, u64),
-) -> Result<VerifyReport, ArchiveError> {
-    let limit = archive.deadline;
-    let answer = verified(archive, limit, lineage, mark, progress).await;
-    if matches!(answer, Err(ArchiveError::Deadline { .. })) {
-        archive.session.close();
-    }
-    answer
-}
-
-async fn verified(
-    archive: &mut Archive,
-    limit: Duration,
-    lineage: &Lineage,
-    mark: Option<ArchiveMark>,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
-    let transaction = within(limit, begin_read(&mut archive.session.client, limit)).await?;
-    let reader = Reader { transaction: &transaction, limit, lineage: lineage.id };
+    let transaction = archive.begin_read(WHAT).await?.with_deadline_per_statement();
+    let reader = Reader { transaction: &transaction, lineage: lineage.id };
     let total = reader.total().await?;
     let mut batches = reader.cursor("consigner_batches", BATCHES, "last_index, after_index").await?;
     let mut rows = Rows::open(&reader).await?;
@@ -86,15 +68,11 @@ async fn verified(
     while let Some(row) = rows.next(&reader, i64::MAX).await? {
         walk.add_row(None, row);
     }
-    let explained = within(limit, gaps(&transaction, limit, lineage.id)).await?;
+    let explained = gaps(&transaction, lineage.id).await?;
     let mut report = walk.finish(explained);
     baselines(&reader, &mut report).await?;
     strays(&reader, &mut report).await?;
     Ok(report)
-}
-
-async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, ArchiveError>>) -> Result<T, ArchiveError> {
-    timeout(limit, work).await.unwrap_or(Err(ArchiveError::Deadline { what: WHAT, limit }))
 }
 
 fn batch(row: &Row) -> Result<Batch, ArchiveError> {
@@ -106,20 +84,19 @@ fn batch(row: &Row) -> Result<Batch, ArchiveError> {
 /// The transaction, and what all its questions share.
 struct Reader<'t> {
     transaction: &'t Transaction<'t>,
-    limit: Duration,
     lineage: i32,
 }
 
 impl Reader<'_> {
     async fn total(&self) -> Result<u64, ArchiveError> {
         let values = [(&self.lineage as _, Type::INT4)];
-        let rows = within(self.limit, ask(self.transaction, WHAT, self.limit, TOTAL, &values)).await?;
+        let rows = self.transaction.query(TOTAL, &values).await?;
         rows.first().map_or(Ok(0), |row| unsigned(column(row, 0)?))
     }
 
     /// The number that a question answers, if any.
     async fn number(&self, question: &str, values: &[Parameter<'_>]) -> Result<Option<i32>, ArchiveError> {
-        let rows = within(self.limit, ask(self.transaction, WHAT, self.limit, question, values)).await?;
+        let rows = self.transaction.query(question, values).await?;
         rows.first().map_or(Ok(None), |row| column(row, 0))
     }
 
@@ -129,11 +106,7 @@ impl Reader<'_> {
             "DECLARE {name} NO SCROLL CURSOR FOR {question} WHERE t.cluster = {} ORDER BY {order}",
             self.lineage
         );
-        let declare = async {
-            let done = self.transaction.batch_execute(&declared).await;
-            done.map_err(|error| failed(WHAT, self.limit, error))
-        };
-        within(self.limit, declare).await?;
+        self.transaction.script(&declared).await?;
         let fetch = format!("FETCH FORWARD {FETCHED} FROM {name}");
         Ok(Cursor { fetch, rows: VecDeque::new(), over: false })
     }
@@ -149,8 +122,7 @@ struct Cursor {
 impl Cursor {
     async fn fill(&mut self, reader: &Reader<'_>) -> Result<(), ArchiveError> {
         if self.rows.is_empty() && !self.over {
-            let asked = ask(reader.transaction, WHAT, reader.limit, &self.fetch, &[]);
-            self.rows = within(reader.limit, asked).await?.into();
+            self.rows = reader.transaction.query(&self.fetch, &[]).await?.into();
             self.over = self.rows.len() < FETCHED;
         }
         Ok(())
@@ -195,7 +167,7 @@ impl Rows {
 /// Rows under a number that no lineage has are in nobody's chain, and in every view: each number is named once. The rows
 /// of other lineages are proven by a verification of their own.
 async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), ArchiveError> {
-    let lineages = within(reader.limit, all(reader.transaction, reader.limit)).await?;
+    let lineages = all(reader.transaction).await?;
     let tables = Table::ALL.map(Table::name).into_iter().chain(["batches", "gaps", "baselines"]);
     for table in tables {
         // From number to number by the index that begins with it: no row in between is read.
@@ -241,7 +213,7 @@ fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
         let marks = Marks { slot: mark(3)?, source_epoch: mark(4)?, target_epoch: mark(5)? };
         let content: &[u8] = column(row, 6)?;
         let decoded: Result<HistoryImport, _> = codec::decode(content);
-        let history = decoded.map_err(|error| ArchiveError::Content(error.to_string()))?;
+        let history = decoded.map_err(|error| ArchiveError::content(error.to_string()))?;
         Ok(key == Some(history.public_key.0.as_slice()) && marks == Marks::of_history(&history))
     };
     let why = match compared() {

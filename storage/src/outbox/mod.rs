@@ -23,6 +23,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use consigner_rules::archive::ArchiveMark;
 use consigner_rules::primitives::ClusterId;
 
 use crate::disk::{self, Disk, RealDisk, TEMPORARY_EXTENSION};
@@ -132,6 +133,12 @@ impl Outbox {
     pub fn covered_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let coverage = self.coverage(&self.catalog())?;
         Ok(coverage.within(after, u64::MAX).as_slice().first().copied())
+    }
+
+    /// This node's own chain over the rows that it has removed; the rows that it still has continue it.
+    #[must_use]
+    pub fn base(&self) -> ArchiveMark {
+        self.catalog().base.unwrap_or_else(|| ArchiveMark::begin(&self.lineage))
     }
 
     /// Files, and parts of files, that are not what was written, and rows that contradict a segment.

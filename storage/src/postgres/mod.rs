@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::JoinHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio_postgres::config::{ChannelBinding, SslMode, TargetSessionAttrs};
 use tokio_postgres::{Client, Config, Connection, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -75,9 +75,9 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Ends the connection at once; the server rolls back what was not committed. Later calls fail as closed.
-    pub(crate) fn close(&self) {
-        self.driver.abort();
+    /// Aborting closes the connection at once, and the server rolls back what was not committed.
+    pub(crate) fn abort_handle(&self) -> AbortHandle {
+        self.driver.abort_handle()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Who does not prove who it is gets the precise reason; what is renewed on the disk is used by the next connection.
 
-use consigner_storage::archive::ArchiveError;
-use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, SchemaFault, ServerProof};
+use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::time::Duration;
 
 use crate::common::{Door, Servers, told};
@@ -38,7 +37,7 @@ async fn who_is_not_right_gets_the_reason() {
         let with =
             |ca: &str, certificate: Option<&str>| ArchiveDb { server: tls(&servers, ca, certificate), ..right() };
         let fresh = right().connect().await.unwrap().check_schema().await.unwrap_err();
-        assert!(matches!(fresh, ArchiveError::Schema(SchemaFault::Missing)), "{fresh}");
+        assert!(fresh.class() == "schema" && fresh.message.contains("no archive schema"), "{fresh}");
         refused("unknown CA", with("other-ca.pem", Some(WRITER)), "tls", "no CA that is given").await;
         refused("no certificate", with("ca.pem", None), "tls", "got none").await;
         refused("no such file", with("ca.pem", Some("absent")), "tls", "absent-key.pem").await;

@@ -1,6 +1,6 @@
 //! Tables of every age, and clusters that are not alone.
 
-use consigner_storage::archive::{ArchiveError, Roles, SchemaFault, migrate};
+use consigner_storage::archive::{ErrorKind, Roles, migrate};
 
 use crate::common::{Door, Servers, identity, roles};
 use crate::support::postgres::{OWNER, READER, WRITER};
@@ -29,11 +29,13 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
     }
     postgres.sql(database, &format!("GRANT pg_write_all_data TO {READER}"));
     let refused = migrate::apply(&mut owner, &roles()).await.unwrap_err();
-    assert!(matches!(&refused, ArchiveError::OwnRole { role } if role == READER), "{refused}");
+    assert!(refused.message.contains(&format!("\"{READER}\" owns the archive's tables")), "{refused}");
     postgres.sql(database, &format!("REVOKE pg_write_all_data FROM {READER}"));
     assert_eq!(schemas().trim(), "0");
-    let refused = migrate::apply(&mut servers.db(WRITER, database).connect().await.unwrap(), &Roles::default()).await;
-    assert!(matches!(refused, Err(ArchiveError::Denied { .. })), "{refused:?}");
+    let refused = migrate::apply(&mut servers.db(WRITER, database).connect().await.unwrap(), &Roles::default())
+        .await
+        .unwrap_err();
+    assert!(refused.class() == "auth" && refused.message.contains("lacks the right"), "{refused}");
 
     // Two at once are as one.
     let mut other = servers.db(OWNER, database).connect().await.unwrap();
@@ -65,18 +67,18 @@ async fn versions(servers: &Servers, database: &str, archive: &mut consigner_sto
     assert!(damaged.contains("table consigner.refusals is missing; restore the database"), "{damaged}");
     sql("ALTER TABLE consigner.gone RENAME TO refusals");
     sql("INSERT INTO consigner.schema_version VALUES (1000, 'of the future', 'x')");
-    let fault = SchemaFault::Newer { found: 1000, known: version };
+    let fault = format!("schema version 1000, this binary knows up to {version};");
     let newer = archive.check_schema().await.unwrap_err();
-    assert!(matches!(&newer, ArchiveError::Schema(found) if *found == fault), "{newer}");
+    assert!(newer.class() == "schema" && newer.message.contains(&fault), "{newer}");
     let refused = migrate::plan(archive, &Roles::default()).await.unwrap_err();
-    assert!(matches!(&refused, ArchiveError::Schema(found) if *found == fault), "{refused}");
+    assert_eq!(refused, newer);
     sql("DELETE FROM consigner.schema_version WHERE version = 1000");
     sql("UPDATE consigner.schema_version SET checksum = 'x' WHERE version = 1");
     let altered = archive.check_schema().await.unwrap_err();
-    assert!(matches!(altered, ArchiveError::Schema(SchemaFault::Altered { version: 1 })), "{altered}");
+    assert!(altered.class() == "schema" && altered.message.starts_with("migration 1 of"), "{altered}");
     sql("DELETE FROM consigner.schema_version");
     let missing = archive.check_schema().await.unwrap_err();
-    assert!(matches!(missing, ArchiveError::Schema(SchemaFault::Missing)), "{missing}");
+    assert!(missing.message.contains("no archive schema"), "{missing}");
     assert_eq!(missing.class(), "schema");
 }
 
@@ -88,7 +90,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
         servers.migrated(database).await;
         let mut owner = servers.db(OWNER, database).connect().await.unwrap();
         let empty = migrate::adopt(&mut owner, &identity(2).cluster_id).await.unwrap_err();
-        assert!(matches!(empty, ArchiveError::Adopt(_)), "{empty}");
+        assert!(empty.message.starts_with("nothing to adopt"), "{empty}");
         // Two at once into an empty archive: one is the first.
         let mut one = servers.writer(door, database).connect().await.unwrap();
         let mut two = servers.writer(door, database).connect().await.unwrap();
@@ -99,7 +101,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
             (Err(refused), Ok(first)) => (first, own, refused),
             (left, right) => panic!("{left:?} {right:?}"),
         };
-        assert!(matches!(&refused, ArchiveError::Foreign { .. }) && refused.class() == "foreign", "{refused}");
+        assert!(refused.kind == ErrorKind::Foreign && refused.class() == "foreign", "{refused}");
         let text = refused.to_string();
         assert!(text.contains(&first.cluster_id.to_string()), "{text}");
         assert!(text.contains(&format!("--adopt {}", late.cluster_id)), "{text}");
@@ -112,6 +114,6 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
         let mut other = late.clone();
         other.genesis_validators_root = consigner_rules::Root([1; 32]);
         let refused = one.enter(&other).await.unwrap_err();
-        assert!(matches!(refused, ArchiveError::OtherNetwork { .. }) && refused.class() == "foreign", "{refused}");
+        assert!(refused.kind == ErrorKind::OtherNetwork && refused.class() == "foreign", "{refused}");
     }
 }

@@ -1,7 +1,7 @@
 //! Rows that lie beyond the head: harmless if they are the same, a conflict if they are not.
 
 use consigner_rules::archive::ArchiveMark;
-use consigner_storage::archive::{ArchiveError, Written};
+use consigner_storage::archive::Written;
 
 use crate::common::{Servers, batch, begin, one_of_each, vote};
 
@@ -41,13 +41,13 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
             sql("DELETE FROM consigner.batches");
             sql(alter);
             let refused = archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap_err();
-            let at = matches!(refused, ArchiveError::Conflict { index, ordinal } if (index, ordinal) == place);
+            let at = refused.message.contains(&format!("log index {}, place {}:", place.0, place.1));
             assert!(at && refused.class() == "conflict", "{door:?} {alter}: {refused}");
             assert_eq!(archive.head(&lineage).await.unwrap(), None, "nothing was written");
             let mut gap = begin();
             gap.skip(after.index);
             let refused = archive.write_gap(&lineage, &begin(), &gap, &[], "lost", 1).await.unwrap_err();
-            assert!(matches!(refused, ArchiveError::Conflict { .. }), "what lies there is not lost: {refused}");
+            assert_eq!(refused.class(), "conflict", "what lies there is not lost: {refused}");
             sql(repair);
             archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
         }

@@ -103,7 +103,7 @@ async fn full(case: &Case<'_>) {
          CREATE TRIGGER no_room BEFORE INSERT ON consigner.batches EXECUTE FUNCTION public.no_room()");
     let (mut archive, lineage) = case.fresh().await;
     let refused = case.write(&mut archive, &lineage).await.unwrap_err();
-    assert!(matches!(refused, ArchiveError::Full(_)) && refused.class() == "full", "{refused}");
+    assert_eq!(refused.class(), "full", "{refused}");
     case.nothing();
     sql("DROP TRIGGER no_room ON consigner.batches; DROP FUNCTION public.no_room()");
     // The same connection goes on.
@@ -123,7 +123,7 @@ async fn cut(case: &Case<'_>) {
     };
     let (answer, ()) = tokio::join!(case.write(&mut archive, &lineage), end);
     let refused = answer.unwrap_err();
-    assert!(matches!(refused, ArchiveError::Unreachable(_)) && refused.class() == "address", "{refused}");
+    assert_eq!(refused.class(), "address", "{refused}");
     hold.release().await;
     case.nothing();
 }
@@ -135,7 +135,7 @@ async fn late(case: &Case<'_>) {
     let db = ArchiveDb { deadline: Duration::from_secs(3), ..case.db.clone() };
     let (mut archive, lineage) = known(&db).await;
     let refused = case.write(&mut archive, &lineage).await.unwrap_err();
-    assert!(matches!(refused, ArchiveError::Deadline { .. }) && refused.class() == "deadline", "{refused}");
+    assert_eq!(refused.class(), "deadline", "{refused}");
     hold.release().await;
     // The lineage's lock is free again, whether the server or this side gave up first.
     let (mut archive, lineage) = case.fresh().await;
@@ -169,7 +169,7 @@ async fn read_only(case: &Case<'_>) {
         if refused.class() == "address" && Instant::now() < until {
             continue;
         }
-        assert!(matches!(refused, ArchiveError::ReadOnly(_)) && refused.class() == "read_only", "{refused}");
+        assert_eq!(refused.class(), "read_only", "{refused}");
         break;
     }
     postgres.read_only(case.database, false);
@@ -182,7 +182,7 @@ async fn killed(case: &Case<'_>) {
     let (mut archive, lineage) = reached(case).await;
     postgres.kill();
     let refused = case.write(&mut archive, &lineage).await.unwrap_err();
-    assert!(matches!(refused, ArchiveError::Unreachable(_)) && refused.class() == "address", "{refused}");
+    assert_eq!(refused.class(), "address", "{refused}");
     postgres.go();
     let (mut archive, lineage) = reached(case).await;
     assert_eq!(archive.head(&lineage).await.unwrap(), None);

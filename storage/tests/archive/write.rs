@@ -1,7 +1,7 @@
 //! Batches arrive whole, in order, once.
 
 use consigner_rules::archive::ArchiveMark;
-use consigner_storage::archive::{ArchiveError, Written};
+use consigner_storage::archive::Written;
 
 use crate::common::{Door, Servers, batch, begin, history, identity, one_of_each, vote};
 use crate::support::postgres::OWNER;
@@ -96,7 +96,7 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
             }
             (left, right) => panic!("{left:?} {right:?}"),
         };
-        assert!(matches!(moved, ArchiveError::HeadMoved { head: Some(head) } if head == after), "{moved}");
+        assert!(moved.class() == "behind" && moved.message.contains(&after.chain.to_string()), "{moved}");
         assert_eq!(moved.class(), "behind");
         before = after;
     }
@@ -155,13 +155,13 @@ async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
         ("too far", &rows, beyond),
     ] {
         let refused = archive.write(&lineage, &begin(), rows, &after, 1).await.unwrap_err();
-        assert!(matches!(refused, ArchiveError::Batch(_)), "{what}: {refused}");
+        assert!(refused.message.starts_with("the batch is not consistent"), "{what}: {refused}");
     }
     let refused = archive.write_gap(&lineage, &begin(), &after, &[], "", 1).await.unwrap_err();
-    assert!(matches!(refused, ArchiveError::Batch(_)), "{refused}");
+    assert!(refused.message.starts_with("the batch is not consistent"), "{refused}");
     // From another head: said before anything is written.
     let (rows, far) = batch(&after, 9, vec![vec![vote(3, 1, 2)]]);
     let moved = archive.write(&lineage, &after, &rows, &far, 1).await.unwrap_err();
-    assert!(matches!(moved, ArchiveError::HeadMoved { head: None }), "{moved}");
+    assert!(moved.class() == "behind" && moved.message.contains("head is empty"), "{moved}");
     assert_eq!(servers.count(database, "validators") + servers.count(database, "batches"), 0);
 }

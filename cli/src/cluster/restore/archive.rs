@@ -44,7 +44,7 @@ async fn records(
 ) -> Result<Records> {
     use consigner_base::error::Error;
     use consigner_raft::restore::{RecordsKind, Removal};
-    use consigner_storage::archive::{ArchiveError, Lineage};
+    use consigner_storage::archive::{ArchiveError, Lineage, check_network};
     let name = config.place();
     let failed = |source: ArchiveError| {
         let hint =
@@ -56,9 +56,7 @@ async fn records(
     archive.check_schema().await.map_err(failed)?;
     let lineages = archive.lineages().await.map_err(failed)?;
     let own = new.genesis_validators_root;
-    if let Some(other) = lineages.iter().find(|lineage| lineage.genesis_validators_root != own) {
-        return Err(failed(ArchiveError::OtherNetwork { found: other.genesis_validators_root, own }));
-    }
+    check_network(&lineages, own).map_err(failed)?;
     // The new cluster may have been let in already, but has written nothing.
     if let Some(same) = lineages.iter().find(|lineage| lineage.cluster_id == new.cluster_id)
         && archive.head(same).await.map_err(failed)?.is_some()

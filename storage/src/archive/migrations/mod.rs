@@ -3,13 +3,14 @@
 use aws_lc_rs::digest;
 
 /// One step of the schema.
-pub(super) struct Migration {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Migration {
     /// Its number, from 1, without holes.
-    pub(super) version: i32,
+    pub version: i32,
     /// What it does, for people.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// Its statements.
-    pub(super) sql: &'static str,
+    pub sql: &'static str,
 }
 
 impl Migration {

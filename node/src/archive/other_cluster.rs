@@ -1,0 +1,46 @@
+//! Warnings about two clusters that share an archive, and so probably their keys.
+
+use consigner_base::time::format_ms;
+use consigner_rules::PublicKey;
+use consigner_rules::primitives::ClusterId;
+use consigner_storage::archive::{ArchiveError, ErrorKind, OtherWriter};
+use std::time::Duration;
+
+/// A newer cluster that has not written for this long has stopped: every validator votes once per epoch.
+pub const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
+
+pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {
+    ErrorKind::Superseded.error(format!(
+        "cluster {newer} was restored from this one, or adopted in its place, and writes to the archive: stop one of the \
+         two at once, because two clusters that sign with the same keys get them slashed; this one exports again {} \
+         minutes after the last record of the other",
+        SUCCESSOR_SILENT.as_secs() / 60
+    ))
+}
+
+/// Describes the cluster that wrote last, and the risk of running both.
+pub fn one_must_stop(other: &OtherWriter) -> String {
+    let OtherWriter { cluster_id, written_ms, keys, .. } = other;
+    let written = format_ms(*written_ms);
+    let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
+    if keys.is_empty() {
+        return format!("{wrote}; keys that both may sign with: none");
+    }
+    format!(
+        "{wrote}; keys that both may sign with: {} ({}). One of the two clusters must be stopped for good first, or \
+         these keys get slashed",
+        keys.len(),
+        first_few(keys)
+    )
+}
+
+/// Lists the first three keys.
+pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
+    const NAMED_MAX: usize = 3;
+    let mut named: Vec<String> = keys.into_iter().take(NAMED_MAX + 1).map(ToString::to_string).collect();
+    if named.len() > NAMED_MAX {
+        named.truncate(NAMED_MAX);
+        named.push("..".to_owned());
+    }
+    named.join(", ")
+}

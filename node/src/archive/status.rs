@@ -1,0 +1,187 @@
+//! Reports how the export stands: in `archive status`, in metrics and in the log.
+
+use consigner_api::{ArchiveTrouble, ExporterState, ExporterStatus, MarkView};
+use consigner_base::time::now_ms;
+use consigner_rules::archive::ArchiveMark;
+use consigner_storage::archive::{ArchiveError, ErrorKind};
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+const LAG_ENTRIES: &str = "consigner_archive_lag_entries";
+const LAG_SECONDS: &str = "consigner_archive_lag_seconds";
+const MARK_INDEX: &str = "consigner_archive_mark_index";
+const ROWS: &str = "consigner_archive_rows_total";
+const BATCH_ROWS: &str = "consigner_archive_batch_rows";
+const WRITE_SECONDS: &str = "consigner_archive_write_seconds";
+const ERRORS: &str = "consigner_archive_errors_total";
+const STATE: &str = "consigner_archive_state";
+const BACKFILLED: &str = "consigner_archive_backfilled_rows_total";
+const GAPS: &str = "consigner_archive_gaps_total";
+
+const FOLLOWS: &str = "another node leads, and exports";
+
+/// Registers the help texts.
+fn describe() {
+    describe_gauge!(LAG_ENTRIES, "Entries of the log that wait for the archive");
+    describe_gauge!(LAG_SECONDS, "How long the oldest of them has waited");
+    describe_gauge!(MARK_INDEX, "Log index up to which the cluster has agreed that everything is archived");
+    describe_counter!(ROWS, "Rows that this node wrote to the archive");
+    describe_histogram!(BATCH_ROWS, "Rows per batch");
+    describe_histogram!(WRITE_SECONDS, "Time to write a batch");
+    describe_counter!(ERRORS, "Failures of the export, by class");
+    // An alert on an increase would miss the first failure of a class that did not start at 0.
+    let of_database = ["address", "tls", "auth", "read_only", "schema", "foreign", "conflict", "behind", "full"];
+    for class in of_database.into_iter().chain(["deadline", "hole", "cluster", "superseded", "other"]) {
+        counter!(ERRORS, "class" => class).increment(0);
+    }
+    describe_counter!(BACKFILLED, "Rows that this node wrote again because the database had lost them");
+    describe_counter!(GAPS, "Gaps that this node wrote: rows that neither the database nor a member had any more");
+    counter!(BACKFILLED).increment(0);
+    counter!(GAPS).increment(0);
+    describe_gauge!(STATE, "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong");
+}
+
+/// The status that the exporter updates and the admin API reads.
+pub(super) struct SharedStatus(Mutex<ExporterStatus>);
+
+impl SharedStatus {
+    pub(super) fn new(database: String, insecure: bool) -> Self {
+        describe();
+        Self(Mutex::new(ExporterStatus { reason: Some(FOLLOWS.to_owned()), database, insecure, ..Default::default() }))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, ExporterStatus> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn following(&self) {
+        let mut status = self.lock();
+        // Only the leader looks at the database.
+        status.head = None;
+        status.gaps.clear();
+        status.warning = None;
+        enter(&mut status, ExporterState::Following, Some(FOLLOWS.to_owned()));
+    }
+
+    pub(super) fn exporting(&self) {
+        let mut status = self.lock();
+        if let Some(trouble) = &status.trouble {
+            tracing::info!(class = trouble.class, "the archive takes records again");
+        }
+        enter(&mut status, ExporterState::Exporting, None);
+    }
+
+    pub(super) fn failed(&self, error: &ArchiveError, now_ms: u64) {
+        let class = error.class();
+        let reason = error.message.clone();
+        let mut status = self.lock();
+        if error.kind == ErrorKind::NotReady {
+            return enter(&mut status, ExporterState::Waiting, Some(reason));
+        }
+        counter!(ERRORS, "class" => class).increment(1);
+        if error.kind == ErrorKind::Superseded {
+            // Logged on every try: it must not go unnoticed.
+            tracing::error!(class, reason, "another cluster has taken this one's place in the archive");
+        } else if status.trouble.as_ref().is_none_or(|known| known.reason != reason) {
+            tracing::warn!(class, reason, "the archive takes no records; signing goes on, they wait in the outbox");
+        }
+        let series = status.trouble.take_if(|known| known.class == class);
+        let (since_ms, times) = series.map_or((now_ms, 1), |known| (known.since_ms, known.times + 1));
+        enter(&mut status, ExporterState::Paused, Some(reason.clone()));
+        status.trouble = Some(ArchiveTrouble { class: class.to_owned(), reason, since_ms, last_ms: now_ms, times });
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "a batch has at most 60,000 rows")]
+    pub(super) fn wrote(&self, rows: usize, took: Duration, head: &ArchiveMark) {
+        counter!(ROWS).increment(rows as u64);
+        histogram!(BATCH_ROWS).record(rows as f64);
+        histogram!(WRITE_SECONDS).record(took.as_secs_f64());
+        self.lock().head = Some(MarkView::from(head));
+    }
+
+    pub(super) fn wrote_gap(&self, after: u64, head: &ArchiveMark) {
+        counter!(GAPS).increment(1);
+        let upto = head.index;
+        tracing::error!(after, upto, "the archive has a gap: no member has these records any more; the export goes on");
+        let mut status = self.lock();
+        status.gaps.push((after, upto));
+        status.head = Some(MarkView::from(head));
+    }
+
+    /// A database that had fallen back from `mark` to `head` is up to date again. This stays visible as a past failure.
+    pub(super) fn backfilled(&self, head: u64, mark: u64, rows: u64) {
+        counter!(BACKFILLED).increment(rows);
+        let reason =
+            format!("the database had fallen back from log index {mark} to {head}; {rows} rows were written again");
+        tracing::info!(reason, "the archive takes records again");
+        let now_ms = now_ms();
+        let mut status = self.lock();
+        enter(&mut status, ExporterState::Exporting, None);
+        status.last_trouble =
+            Some(ArchiveTrouble { class: "behind".to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 });
+    }
+
+    /// Warns while the database has standbys and its commits wait for none of them.
+    pub(super) fn asynchronous_standbys(&self, standbys: u64) {
+        let warning = (standbys > 0).then(|| {
+            format!(
+                "the database has standbys ({standbys}) and none is synchronous: a failover can lose records that it has \
+                 confirmed, which the nodes then write again; set synchronous_standby_names on the primary"
+            )
+        });
+        let known = std::mem::replace(&mut self.lock().warning, warning.clone());
+        if let (None, Some(warning)) = (known, warning) {
+            tracing::warn!(warning, "the archive's database is replicated asynchronously");
+        }
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "gauges are floating point")]
+    pub(super) fn lag(&self, mark: u64, entries: u64, seconds: u64) {
+        gauge!(MARK_INDEX).set(mark as f64);
+        gauge!(LAG_ENTRIES).set(entries as f64);
+        gauge!(LAG_SECONDS).set(seconds as f64);
+        let mut status = self.lock();
+        status.lag_entries = entries;
+        status.lag_seconds = seconds;
+    }
+}
+
+/// Changes the state; the current failure, if any, becomes the last one.
+fn enter(status: &mut ExporterStatus, state: ExporterState, reason: Option<String>) {
+    status.last_trouble = status.trouble.take().or_else(|| status.last_trouble.take());
+    status.reason = reason;
+    status.state = state;
+    gauge!(STATE).set(match state {
+        ExporterState::Following => 0.0,
+        ExporterState::Exporting => 1.0,
+        ExporterState::Waiting => 2.0,
+        ExporterState::Paused => 3.0,
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_of_one_class_count_as_one_series() {
+        let shared = SharedStatus::new("db:5432/archive".to_owned(), false);
+        assert_eq!(shared.lock().clone().state, ExporterState::Following);
+        shared.failed(&ErrorKind::Tls.error("expired"), 10);
+        shared.failed(&ErrorKind::Tls.error("expired still"), 20);
+        let status = shared.lock().clone();
+        let trouble = status.trouble.unwrap();
+        assert_eq!((trouble.since_ms, trouble.last_ms, trouble.times), (10, 20, 2));
+        assert_eq!((status.state, status.reason.as_deref()), (ExporterState::Paused, Some("expired still")));
+        shared.failed(&ErrorKind::Auth.error("password"), 30);
+        assert_eq!(shared.lock().clone().last_trouble.unwrap().class, "tls");
+        shared.exporting();
+        let status = shared.lock().clone();
+        assert_eq!((status.state, status.trouble, status.reason), (ExporterState::Exporting, None, None));
+        assert_eq!(status.last_trouble.unwrap().class, "auth", "it stays to be seen");
+        shared.failed(&ErrorKind::NotReady.error("older rules"), 40);
+        let status = shared.lock().clone();
+        assert_eq!((status.state, status.trouble), (ExporterState::Waiting, None), "nobody's fault");
+    }
+}

@@ -1,0 +1,139 @@
+//! The exporter's connection: writes batches and gaps to the database, and moves the cluster's mark after them.
+
+use super::batch::{Batch, BatchSize};
+use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded};
+use super::status::SharedStatus;
+use consigner_base::error::one_line;
+use consigner_raft::{AdvanceError, Cluster, ProposeError};
+use consigner_rules::archive::ArchiveMark;
+use consigner_rules::command::ClusterIdentity;
+use consigner_rules::{Command, PublicKey};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ErrorKind, Lineage};
+use std::time::{Duration, Instant};
+
+/// How long to wait until this node has applied everything that was committed.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
+
+/// How often the standbys are counted: they come and go while the connection stays.
+const STANDBYS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Dropped after any error, so that the next try reads certificates and password again.
+pub(super) struct Writer<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) status: &'a SharedStatus,
+    pub(super) batch_size: &'a mut BatchSize,
+    pub(super) archive: Archive,
+    pub(super) lineage: Lineage,
+    deadline: Duration,
+    standbys_counted: Option<Instant>,
+}
+
+impl<'a> Writer<'a> {
+    /// Waits until this node is up to date, connects to the primary, and checks that this cluster may write there.
+    pub(super) async fn connect(
+        database: &ArchiveDb,
+        cluster: &'a Cluster,
+        status: &'a SharedStatus,
+        batch_size: &'a mut BatchSize,
+    ) -> Result<Self, ArchiveError> {
+        let identity = cluster.read(|state| state.identity().cloned());
+        let identity = identity.ok_or_else(|| ErrorKind::NotReady.error("the cluster is not initialised yet"))?;
+        cluster.barrier(BARRIER_DEADLINE).await.map_err(|error| ErrorKind::Cluster.error(error.to_string()))?;
+        check_rules(cluster).await?;
+        let mut archive = database.connect_to_primary().await?;
+        archive.check_schema().await?;
+        let lineage = enter(&mut archive, cluster, &identity).await?;
+        Ok(Self { cluster, status, batch_size, archive, lineage, deadline: database.deadline, standbys_counted: None })
+    }
+
+    /// Fails if a newer cluster writes here. It can start at any time, so this runs before every batch.
+    pub(super) async fn check_successor(&mut self) -> Result<(), ArchiveError> {
+        let newer = self.archive.successor(&self.lineage, SUCCESSOR_SILENT).await?;
+        newer.map_or(Ok(()), |newer| Err(superseded(&newer)))
+    }
+
+    /// Only feeds a warning: a server that does not list its standbys still gets rows.
+    pub(super) async fn check_standbys(&mut self) -> Result<(), ArchiveError> {
+        if self.standbys_counted.is_some_and(|counted| counted.elapsed() < STANDBYS_INTERVAL) {
+            return Ok(());
+        }
+        self.standbys_counted = Some(Instant::now());
+        match self.archive.asynchronous_standbys().await {
+            Ok(standbys) => self.status.asynchronous_standbys(standbys),
+            Err(error) if matches!(error.kind, ErrorKind::Deadline | ErrorKind::Address) => return Err(error),
+            Err(error) => tracing::debug!(%error, "the archive's database does not list its standbys"),
+        }
+        Ok(())
+    }
+
+    /// The next batch out of this node's outbox.
+    pub(super) async fn read(&self, from: ArchiveMark, upto: u64) -> Result<Batch, ArchiveError> {
+        Batch::read(self.cluster, from, upto, self.batch_size.rows()).await
+    }
+
+    pub(super) async fn write(&mut self, batch: &Batch) -> Result<(), ArchiveError> {
+        let begun = Instant::now();
+        let Batch { before, rows, after, .. } = batch;
+        let written = self.archive.write(&self.lineage, before, rows, after, self.cluster.node_id()).await;
+        if written.as_ref().is_err_and(|error| error.kind == ErrorKind::Deadline) {
+            self.batch_size.missed(rows.len());
+        }
+        written?;
+        self.batch_size.took(rows.len(), begun.elapsed(), self.deadline);
+        self.status.wrote(rows.len(), begun.elapsed(), after);
+        Ok(())
+    }
+
+    /// Records that the rows between the two marks are lost. Returns how many validators' maxima stand in for them.
+    pub(super) async fn write_gap(
+        &mut self,
+        before: &ArchiveMark,
+        after: &ArchiveMark,
+        reason: &str,
+    ) -> Result<u64, ArchiveError> {
+        let baseline: Vec<_> = self.cluster.read(|state| state.histories().collect());
+        self.archive.write_gap(&self.lineage, before, after, &baseline, reason, self.cluster.node_id()).await?;
+        self.status.wrote_gap(before.index, after);
+        Ok(baseline.len() as u64)
+    }
+
+    /// Moves the cluster's mark. Nodes may delete rows up to it, so the database must have confirmed `to` before.
+    pub(super) async fn advance(&self, from: &ArchiveMark, to: ArchiveMark) -> Result<(), ArchiveError> {
+        self.cluster.advance_archive(from.index, to).await.map_err(|error| {
+            let needs_rules = matches!(error, AdvanceError::Propose(ProposeError::NeedsRules { .. }));
+            let kind = if needs_rules { ErrorKind::NotReady } else { ErrorKind::Cluster };
+            kind.error(one_line(&error))
+        })
+    }
+}
+
+/// Finds this cluster in the archive. If the archive is another cluster's, the error names the keys that both hold.
+async fn enter(archive: &mut Archive, cluster: &Cluster, identity: &ClusterIdentity) -> Result<Lineage, ArchiveError> {
+    let mut error = match archive.enter(identity).await {
+        Err(error) if error.kind == ErrorKind::Foreign => error,
+        entered => return entered,
+    };
+    let keys: Vec<PublicKey> = cluster.read(|state| state.keys().map(|sealed| sealed.public_key).collect());
+    if let Ok(Some(other)) = archive.other_writer(&identity.cluster_id, Some(&keys)).await {
+        error.message += &format!("; {}", one_must_stop(&other));
+    }
+    Err(error)
+}
+
+/// Moving the mark needs newer rules than a cluster starts with.
+async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
+    let mark = ArchiveMark::begin(&cluster.lineage());
+    let needed = Command::AdvanceArchive { after: 0, mark }.rules_needed();
+    let current = cluster.read(|state| state.rules_version());
+    if current >= needed {
+        return Ok(());
+    }
+    let lacking = cluster.members_lacking_rules(needed).await;
+    let lacking: Vec<String> = lacking.iter().map(ToString::to_string).collect();
+    let reason = format!(
+        "the cluster runs version {current} of its rules, the archive needs {needed}; nodes that do not know it or \
+         do not answer: {}",
+        if lacking.is_empty() { "none, it is about to be raised".to_owned() } else { lacking.join(", ") }
+    );
+    Err(ErrorKind::NotReady.error(reason))
+}

@@ -1,0 +1,100 @@
+//! Fills the holes in this node's outbox with rows from the other members, page by page.
+//!
+//! Holes below the mark are left alone, because the archive has those rows; so is what was removed on purpose.
+
+use super::fetch::PeerAnswers;
+use super::{Healing, KeepError, MemberRows, OutboxMode, on_disk};
+use crate::cluster::Cluster;
+use crate::peer::wire::AskRows;
+use consigner_base::error::one_line;
+use consigner_storage::{Outbox, OutboxError, SegmentError};
+use std::time::{Duration, Instant};
+
+/// No new page is fetched after this long, so that purging and spilling get their turn.
+const TURN: Duration = Duration::from_secs(5);
+
+impl Cluster {
+    /// Repairs for one turn, and returns the first hole that is left.
+    pub(super) async fn repair_outbox(&self) -> Option<Healing> {
+        // The keeper reports an outbox that cannot be read.
+        let holes = on_disk(self, Outbox::holes).await.ok()?;
+        let archived = match self.outbox.options.mode {
+            OutboxMode::Archived => self.archive_mark().map_or(0, |mark| mark.index),
+            OutboxMode::Embedded(_) => 0,
+        };
+        let end = Instant::now() + TURN;
+        let mut answers = PeerAnswers::default();
+        let mut first_left = None;
+        for (mut after, upto) in above(archived, &holes) {
+            if first_left.is_some() && Instant::now() >= end {
+                break;
+            }
+            // A page from the middle splits the hole; the next turn sees the parts.
+            while after < upto
+                && Instant::now() < end
+                && let Some(filled) = self.fill_page(after, upto, &mut answers).await.filter(|filled| filled.0 == after)
+            {
+                after = filled.1;
+            }
+            if after < upto && first_left.is_none() {
+                let mut members = answers.0.clone();
+                members.remove(&self.node_id());
+                first_left = Some(Healing { after, upto, members });
+            }
+        }
+        first_left
+    }
+
+    /// Stores the first page of `(after, upto]` that any member has, and returns its range.
+    async fn fill_page(&self, after: u64, upto: u64, answers: &mut PeerAnswers) -> Option<(u64, u64)> {
+        if !self.disk.has_room_for_healing() {
+            // The status still shows who has the rows.
+            self.ask_members(AskRows { after, upto, max: 0 }, answers).await;
+            return None;
+        }
+        let page = self.fetch_rows(after, upto, answers).await?;
+        let rows = page.encoded.len() as u64;
+        match on_disk(self, move |outbox| outbox.fill(page.after, page.upto, page.encoded)).await {
+            Ok(()) => {
+                metrics::counter!("consigner_outbox_healed_rows_total").increment(rows);
+                tracing::info!(
+                    after = page.after,
+                    upto = page.upto,
+                    rows,
+                    "rows that were missing in the outbox came from a member"
+                );
+                return Some((page.after, page.upto));
+            }
+            Err(KeepError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) => {
+                page.nodes.into_iter().for_each(|node| answers.contradicts(node, index));
+            }
+            Err(error) => {
+                metrics::counter!("consigner_outbox_failures_total").increment(1);
+                tracing::error!(error = one_line(&error), "rows from a member cannot be stored");
+                let said = MemberRows::Silent(format!("its rows cannot be stored: {}", one_line(&error)));
+                answers.0.extend(page.nodes.into_iter().map(|node| (node, said.clone())));
+            }
+        }
+        None
+    }
+}
+
+/// The parts of the holes that lie above log index `floor`.
+pub(super) fn above(floor: u64, holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
+    let parts = holes.iter().map(|(after, upto)| (floor.max(*after), *upto));
+    parts.filter(|(after, upto)| after < upto).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_archive_has_is_not_asked_for() {
+        let holes = [(10, 20), (30, 40)];
+        assert_eq!(above(0, &holes), holes);
+        assert_eq!(above(15, &holes), [(15, 20), (30, 40)]);
+        assert_eq!(above(20, &holes), [(30, 40)]);
+        assert_eq!(above(99, &holes), []);
+    }
+}

@@ -1,0 +1,116 @@
+//! The chain of batches: its head, and appending a link to it.
+
+use consigner_rules::Root;
+use consigner_rules::archive::ArchiveMark;
+use tokio_postgres::types::Type;
+
+use super::columns::signed_index;
+use super::read::unsigned;
+use super::session::{Parameter, Transaction, column, fixed};
+use super::{Archive, ArchiveError, ErrorKind, Lineage};
+
+/// One writer per lineage at a time. The first key is "CNSG"; other locks of this program have a second key below 0.
+const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, $1)";
+
+const HEAD: &str = "SELECT last_index, rows_after, chain_after
+    FROM consigner.batches WHERE cluster = $1 ORDER BY last_index DESC LIMIT 1";
+
+const LINK: &str = "INSERT INTO consigner.batches
+    (cluster, after_index, last_index, rows, rows_after, chain_before, chain_after, gap, written_by)
+    VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+
+const NEWEST: &str = "SELECT coalesce((extract(epoch FROM max(written_at)) * 1000)::bigint, 0) FROM consigner.batches";
+
+/// Any role may count the standbys, though not see which is synchronous; a commit waits only if the setting names some.
+const ASYNCHRONOUS: &str = "SELECT count(*) FROM pg_catalog.pg_stat_replication
+    WHERE current_setting('synchronous_standby_names') = ''";
+
+impl Archive {
+    /// Where this lineage's chain ends; `None` if nothing was ever written.
+    pub async fn head(&mut self, lineage: &Lineage) -> Result<Option<ArchiveMark>, ArchiveError> {
+        head(&self.begin("say where its head is").await?, lineage).await
+    }
+
+    /// Fails with [`ErrorKind::Behind`] unless the chain ends at `expected`.
+    pub async fn check_head(&mut self, lineage: &Lineage, expected: &ArchiveMark) -> Result<(), ArchiveError> {
+        check_head(&self.begin("say where its head is").await?, lineage, expected).await
+    }
+
+    /// How many standbys follow the server while its commits wait for none: a failover to one may lose confirmed rows.
+    pub async fn asynchronous_standbys(&mut self) -> Result<u64, ArchiveError> {
+        unsigned(self.begin("count its standbys").await?.value(ASYNCHRONOUS, &[]).await?)
+    }
+
+    /// When any lineage last wrote, in Unix milliseconds by the database's clock; 0 if none has.
+    pub async fn newest_ms(&mut self) -> Result<u64, ArchiveError> {
+        let newest: i64 = self.begin("say when it was last written").await?.value(NEWEST, &[]).await?;
+        Ok(u64::try_from(newest).unwrap_or(0))
+    }
+}
+
+/// A link that is being appended: the transaction holds the lineage's lock, and the head is where the link begins.
+pub(super) struct Append<'a> {
+    pub(super) transaction: Transaction<'a>,
+    pub(super) lineage: i32,
+    pub(super) after_index: i64,
+    pub(super) last_index: i64,
+    before: ArchiveMark,
+    after: ArchiveMark,
+}
+
+impl<'a> Append<'a> {
+    pub(super) async fn begin(
+        transaction: Transaction<'a>,
+        lineage: &Lineage,
+        before: ArchiveMark,
+        after: ArchiveMark,
+    ) -> Result<Self, ArchiveError> {
+        let after_index = signed_index(before.index)?;
+        let last_index = signed_index(after.index)?;
+        transaction.query(LOCK, &[(&lineage.id, Type::INT4)]).await?;
+        // A statement of its own, so that it sees what was committed while this one waited for the lock.
+        check_head(&transaction, lineage, &before).await?;
+        Ok(Self { transaction, lineage: lineage.id, after_index, last_index, before, after })
+    }
+
+    /// Inserts the link, written by `node`, and commits.
+    pub(super) async fn commit(self, is_gap: bool, node: u64) -> Result<(), ArchiveError> {
+        let counted = |count: u64| i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"));
+        let values: [Parameter<'_>; 9] = [
+            (&self.lineage, Type::INT4),
+            (&self.after_index, Type::INT8),
+            (&self.last_index, Type::INT8),
+            (&counted(self.after.rows.saturating_sub(self.before.rows))?, Type::INT8),
+            (&counted(self.after.rows)?, Type::INT8),
+            (&self.before.chain.0.as_slice(), Type::BYTEA),
+            (&self.after.chain.0.as_slice(), Type::BYTEA),
+            (&is_gap, Type::BOOL),
+            (&node.cast_signed(), Type::INT8),
+        ];
+        self.transaction.query(LINK, &values).await?;
+        self.transaction.commit().await
+    }
+}
+
+async fn check_head(
+    transaction: &Transaction<'_>,
+    lineage: &Lineage,
+    expected: &ArchiveMark,
+) -> Result<(), ArchiveError> {
+    let head = head(transaction, lineage).await?;
+    if head.unwrap_or_else(|| ArchiveMark::begin(&lineage.cluster_id)) == *expected {
+        return Ok(());
+    }
+    let found = match head {
+        Some(ArchiveMark { index, rows, chain }) => format!("at log index {index} with {rows} rows and chain {chain}"),
+        None => "empty".to_owned(),
+    };
+    Err(ErrorKind::Behind.error(format!("the archive's head is {found}, not where this batch begins")))
+}
+
+async fn head(transaction: &Transaction<'_>, lineage: &Lineage) -> Result<Option<ArchiveMark>, ArchiveError> {
+    let rows = transaction.query(HEAD, &[(&lineage.id, Type::INT4)]).await?;
+    let Some(row) = rows.first() else { return Ok(None) };
+    let index = unsigned(column(row, 0)?)?;
+    Ok(Some(ArchiveMark { index, rows: unsigned(column(row, 1)?)?, chain: Root(fixed(row, 2)?) }))
+}

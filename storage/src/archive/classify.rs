@@ -1,0 +1,174 @@
+//! Turns errors of the Postgres driver into an [`ArchiveError`] that names the cause and the remedy.
+//!
+//! The driver keeps some of its error kinds private; those are recognised by their text.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use consigner_base::error::one_line;
+use rustls::{AlertDescription, CertificateError};
+use tokio_postgres::Error;
+use tokio_postgres::error::SqlState;
+
+use super::error::{ArchiveError, ErrorKind};
+use crate::postgres::ConnectFault;
+
+/// A table, column or function is missing.
+const UNKNOWN: [SqlState; 4] = [
+    SqlState::UNDEFINED_TABLE,
+    SqlState::INVALID_SCHEMA_NAME,
+    SqlState::UNDEFINED_FUNCTION,
+    SqlState::UNDEFINED_COLUMN,
+];
+
+/// The server, or the pooler, cannot serve anybody now.
+const AWAY: [SqlState; 9] = [
+    SqlState::ADMIN_SHUTDOWN,
+    SqlState::CRASH_SHUTDOWN,
+    SqlState::CANNOT_CONNECT_NOW,
+    SqlState::TOO_MANY_CONNECTIONS,
+    SqlState::CONNECTION_EXCEPTION,
+    SqlState::CONNECTION_FAILURE,
+    SqlState::CONNECTION_DOES_NOT_EXIST,
+    SqlState::INVALID_CATALOG_NAME,
+    // PgBouncer's code for its own failures: no server, or one that refuses it.
+    SqlState::PROTOCOL_VIOLATION,
+];
+
+/// The server hit a time limit of the transaction.
+const LATE: [SqlState; 3] =
+    [SqlState::QUERY_CANCELED, SqlState::LOCK_NOT_AVAILABLE, SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT];
+
+const READ_ONLY: &str = "the archive's database is read-only: a standby, or default_transaction_read_only is on";
+
+/// Classifies a statement that failed while the database was to do `what`.
+pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> ArchiveError {
+    match error.code() {
+        Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => caused(ErrorKind::ReadOnly, READ_ONLY, error),
+        Some(&SqlState::DISK_FULL) => caused(ErrorKind::Full, "the disk of the archive's database is full", error),
+        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            let message = format!(
+                "the role lacks the right to {what}: the owner of the archive gives rights with `consigner archive \
+                 migrate --writer ROLE --reader ROLE`"
+            );
+            caused(ErrorKind::Auth, &message, error)
+        }
+        Some(code) if UNKNOWN.contains(code) => {
+            ArchiveError::damaged(error.as_db_error().map_or("", |error| error.message()))
+        }
+        Some(code) if LATE.contains(code) => ArchiveError::deadline(what, limit),
+        code if code.map_or_else(|| is_connection_lost(error), |code| AWAY.contains(code)) => {
+            caused(ErrorKind::Address, "the archive's database cannot be reached, or closed the connection", error)
+        }
+        _ => caused(ErrorKind::Other, &format!("the archive's database failed to {what}"), error),
+    }
+}
+
+pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveError {
+    match fault {
+        ConnectFault::Url(why) => {
+            ErrorKind::Address.error(format!("the URL of the archive's database is not usable: {why}"))
+        }
+        ConnectFault::File { path, problem } => ErrorKind::Tls.error(format!("{}: {problem}", path.display())),
+        ConnectFault::Connect(error) => login_error(&error, limit),
+        ConnectFault::ReadOnly(error) => caused(ErrorKind::ReadOnly, READ_ONLY, &error),
+        ConnectFault::Silent(limit) => ArchiveError::deadline("accept a connection", limit),
+    }
+}
+
+pub(super) fn password_error(why: &str) -> ArchiveError {
+    ErrorKind::Auth.error(format!("the password of the archive's database cannot be used: {why}"))
+}
+
+fn caused(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
+    kind.error(format!("{message}: {}", one_line(cause)))
+}
+
+fn login_error(error: &Error, limit: Duration) -> ArchiveError {
+    let untrusted = |why| caused(ErrorKind::Tls, &format!("the archive's database is not trusted: {why}"), error);
+    let rejected = |why| {
+        let message = format!("the archive's database does not accept this node's certificate: {why}");
+        caused(ErrorKind::Tls, &message, error)
+    };
+    let io = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
+    if let Some(tls) = io.and_then(std::io::Error::get_ref).and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        if let rustls::Error::InvalidCertificate(fault) = tls {
+            return untrusted(certificate_problem(fault));
+        }
+        if let rustls::Error::AlertReceived(alert) = tls
+            && let Some(why) = alert_reason(*alert)
+        {
+            return rejected(why);
+        }
+        return untrusted("the TLS handshake failed");
+    }
+    let cause = error.source().map(ToString::to_string).unwrap_or_default();
+    match error.as_db_error().map(|error| (error.code(), error.message())) {
+        Some((_, text)) if text.contains("valid client certificate") => {
+            rejected("it asks for one and got none that it knows")
+        }
+        Some((code, text)) if code.code().starts_with("28") || text.contains("authentication failed") => {
+            let message =
+                "the archive's database does not let this role in (password, or the name in the client certificate)";
+            caused(ErrorKind::Auth, message, error)
+        }
+        None if cause == "server does not support TLS" => untrusted("it does not speak TLS"),
+        None if cause == "password missing" => password_error("the server asks for one, and none is configured"),
+        None if error.to_string() == "authentication error" => {
+            let message = "the password exchange with the archive's database failed before it was sent: the server \
+                 offers no channel binding (PgBouncer), or its certificate is signed with Ed25519, RSA-PSS or ECDSA \
+                 with SHA-512, which cannot be bound (for both, set channel-binding to prefer); or it asks for another \
+                 kind of password";
+            caused(ErrorKind::Auth, message, error)
+        }
+        Some(_) | None => query_error("let this node in", limit, error),
+    }
+}
+
+fn is_connection_lost(error: &Error) -> bool {
+    let is_io = error.source().is_some_and(|source| source.is::<std::io::Error>());
+    is_io || error.is_closed() || error.to_string() == "timeout waiting for server"
+}
+
+fn certificate_problem(fault: &CertificateError) -> &'static str {
+    // rustls wraps the errors that it has no variant for in an opaque type.
+    let is_other = |name: &str| matches!(fault, CertificateError::Other(other) if format!("{other:?}").contains(name));
+    let has_no_names =
+        matches!(fault, CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty());
+    // Version 1, which `openssl x509 -req` makes, has no extensions at all.
+    if has_no_names || is_other("UnsupportedCertVersion") {
+        "its certificate has no subject alternative name (the common name does not count); issue it again with \
+         subjectAltName=DNS:HOST for the host of the URL"
+    } else if is_other("CaUsedAsEndEntity") {
+        "its certificate is that of a CA (CA:TRUE); issue one for the server with CA:FALSE and subjectAltName=DNS:HOST \
+         for the host of the URL"
+    } else if matches!(fault, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) {
+        "its certificate is for another name than the host of the URL"
+    } else if matches!(fault, CertificateError::Expired | CertificateError::ExpiredContext { .. }) {
+        "its certificate has expired"
+    } else if matches!(fault, CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }) {
+        "its certificate is not valid yet (or the clock of this machine is wrong)"
+    } else if matches!(fault, CertificateError::UnknownIssuer) {
+        "its certificate is of no CA that is given for it"
+    } else {
+        "its certificate is not acceptable"
+    }
+}
+
+fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
+    [
+        (AlertDescription::CertificateRequired, "it asks for one and got none"),
+        // How TLS 1.2 says the same.
+        (AlertDescription::HandshakeFailure, "it asks for one and got none that it knows"),
+        (AlertDescription::UnknownCA, "it is of a CA that the server does not know"),
+        (AlertDescription::CertificateExpired, "it has expired"),
+        (AlertDescription::CertificateRevoked, "it was revoked"),
+        (AlertDescription::BadCertificate, "the server finds it bad"),
+        (AlertDescription::UnsupportedCertificate, "it is of a kind that the server does not support"),
+        (AlertDescription::CertificateUnknown, "the server does not say why"),
+        (AlertDescription::AccessDenied, "the server denies access to it"),
+        (AlertDescription::DecryptError, "its signature cannot be checked"),
+    ]
+    .into_iter()
+    .find_map(|(known, reason)| (known == alert).then_some(reason))
+}
