@@ -6,11 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tokio_postgres::config;
 use zeroize::Zeroizing;
 
 use super::classify::{connect_error, password_error};
-use super::{Archive, ArchiveDb, ArchiveError, ChannelBinding, ErrorKind, PasswordSource, ServerProof};
+use super::{Archive, ArchiveDb, ArchiveError, ErrorKind, PasswordSource, ServerProof};
 use crate::postgres::{self, ConnectFault, Target};
 
 /// The longest password that is read, in bytes; stops a path that points at a device.
@@ -29,8 +28,7 @@ impl ArchiveDb {
         postgres::check_url(&self.url, &self.server).map_err(|fault| self.error(fault))
     }
 
-    /// Connects, with what certificates and password are now. Of several servers the primary is preferred, because a
-    /// standby may lag.
+    /// Connects to the primary if there is one, because a standby may lag; otherwise to a standby.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
         let has_several = postgres::has_several_hosts(&self.url, &self.server);
         match self.open(has_several).await {
@@ -50,16 +48,18 @@ impl ArchiveDb {
         let asked = self.clone();
         let deadline = self.deadline;
         let opening = async move {
-            // Files may lie on something that hangs.
+            // The file system may hang.
             let read = tokio::task::spawn_blocking(move || asked.read_secrets());
             let password = read.await.map_err(|_| password_error("reading it failed"))??;
-            let channel_binding = match self.channel_binding {
-                ChannelBinding::Require => config::ChannelBinding::Require,
-                ChannelBinding::Prefer => config::ChannelBinding::Prefer,
+            let target = Target {
+                url: &self.url,
+                password: password.as_ref(),
+                server: &self.server,
+                channel_binding: self.channel_binding,
+                application: self.application,
+                deadline,
+                writable,
             };
-            let (url, server, application) = (self.url.as_str(), &self.server, self.application);
-            let password = password.as_ref();
-            let target = Target { url, password, server, channel_binding, application, deadline, writable };
             postgres::connect(&target).await.map_err(|fault| self.error(fault))
         };
         let opened = timeout(deadline + FILES_DEADLINE, opening).await;
@@ -96,7 +96,7 @@ impl ArchiveDb {
     }
 }
 
-/// Opens a file that not everybody may read.
+/// Opens a file, unless others can access it.
 fn private(path: &Path) -> Result<File, String> {
     // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes nothing.
     let no_wait = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();

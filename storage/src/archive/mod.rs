@@ -34,7 +34,7 @@ mod write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use crate::postgres::ServerProof;
+pub use crate::postgres::{ChannelBinding, ServerProof};
 pub use error::{ArchiveError, ErrorKind};
 pub use keys::OtherWriter;
 pub use lineage::{Lineage, check_network};
@@ -55,11 +55,11 @@ pub struct ArchiveDb {
     pub url: String,
     /// Where the password comes from.
     pub password: PasswordSource,
-    /// What the server must show, and what this side shows.
+    /// The CA that the server is checked against, and the client certificate.
     pub server: ServerProof,
-    /// Whether the password exchange must be bound to the TLS channel.
+    /// Whether SCRAM must be bound to the TLS channel, so that a proxy with a valid certificate cannot relay it.
     pub channel_binding: ChannelBinding,
-    /// For each call, from its begin to its end; the server gets the same limit.
+    /// The time limit of each call; the server gets the same limit.
     pub deadline: Duration,
     /// What `pg_stat_activity` shows.
     pub application: &'static str,
@@ -74,16 +74,6 @@ pub enum PasswordSource {
     File(PathBuf),
     /// The value of this variable of the environment.
     Env(String),
-}
-
-/// Whether the password exchange (SCRAM) must be bound to the TLS channel, so that nobody in between with a certificate
-/// of a trusted CA could pass it on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChannelBinding {
-    /// It must: for a direct connection. Refused if the server does not offer it, or asks for no password.
-    Require,
-    /// If the server offers it. `PgBouncer` does not.
-    Prefer,
 }
 
 /// A connection to the archive.

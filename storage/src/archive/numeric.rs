@@ -18,13 +18,15 @@ pub(super) struct Uint(pub(super) u64);
 impl ToSql for Uint {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
         let mut digits = [0_u16; 5];
-        let (mut count, mut rest) = (0_u16, self.0);
+        let mut count = 0_u16;
+        let mut rest = self.0;
         for digit in digits.iter_mut().rev() {
             if rest == 0 {
                 break;
             }
             *digit = u16::try_from(rest % BASE)?;
-            (rest, count) = (rest / BASE, count + 1);
+            rest /= BASE;
+            count += 1;
         }
         out.put_u16(count);
         // The weight of the first digit: 0 for units.
@@ -72,7 +74,6 @@ impl<'a> FromSql<'a> for Uint {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use proptest::prelude::*;
 

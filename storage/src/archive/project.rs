@@ -248,9 +248,6 @@ impl Projection {
     }
 
     /// The change that these are the columns of.
-    ///
-    /// # Errors
-    /// [`ProjectionError`]: they are of no change.
     pub fn change(&self) -> Result<Change, ProjectionError> {
         let content = match self {
             Self::Signed(signed) => return signed_change(signed),

@@ -1,7 +1,6 @@
-//! A row of a table as the row that was archived, or what is wrong with it.
+//! Turns a table row back into the [`ArchiveRow`] that was written.
 //!
-//! In: the columns of a row. Out: the [`ArchiveRow`] that they are the columns of. Deliberately absent: any belief in
-//! `content` alone; a change is taken only if every column says the same.
+//! The column `content` is never trusted alone: a change is accepted only if every other column agrees with it.
 
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, codec};

@@ -17,7 +17,7 @@ use super::{ConnectFault, Session};
 
 const DEFAULT_PORT: u16 = 5432;
 
-/// The first session that `open` gets, or the fault that says most. Each server gets an equal part of the time that is
+/// The first session that `open` gets, or the most informative fault. Each server gets an equal part of the time that is
 /// left, and no address more than the URL's `connect_timeout`.
 pub(super) async fn first_that_answers<F: Future<Output = Result<Session, ConnectFault>>>(
     config: &Config,
@@ -87,7 +87,7 @@ fn narrowed(all: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Co
     one
 }
 
-/// A server that turns this side away says more than a standby, and that more than one that is silent or not there.
+/// How informative a fault is: a refusal beats a standby, which beats silence or absence.
 fn weight(fault: &ConnectFault) -> u8 {
     match fault {
         ConnectFault::Connect(error) => {

@@ -1,8 +1,7 @@
-//! One connection to Postgres: verified TLS, or in the clear if the operator said so in as many words.
+//! Connects to Postgres: over verified TLS, or in the clear if the operator asked for that explicitly.
 //!
-//! In: a URL, a password, files. Out: a client whose connection ends with it. Deliberately absent: TLS without a check
-//! of the certificate or of its name. It looks safe and is not; who wants less says so by naming no TLS at all. Files
-//! are read at every call, so that a certificate that was renewed on the disk is used by the next connection.
+//! There is no mode with TLS but without checking certificate and name: it would look safe and not be. Files are read on
+//! every connect, so a renewed certificate needs no restart.
 
 mod hosts;
 mod tls;
@@ -15,7 +14,8 @@ use std::time::Duration;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::{AbortHandle, JoinHandle};
-use tokio_postgres::config::{ChannelBinding, SslMode, TargetSessionAttrs};
+pub use tokio_postgres::config::ChannelBinding;
+use tokio_postgres::config::{SslMode, TargetSessionAttrs};
 use tokio_postgres::{Client, Config, Connection, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
@@ -35,7 +35,7 @@ pub enum ServerProof {
         /// This side's certificate chain and key, PEM, if the server asks for one.
         identity: Option<(PathBuf, PathBuf)>,
     },
-    /// Not at all, and in the clear: who can reach the network between reads and changes what is exchanged.
+    /// No TLS: anyone on the network path can read and change the traffic.
     None,
 }
 
@@ -142,12 +142,13 @@ fn refused(error: tokio_postgres::Error) -> ConnectFault {
     if is_read_only { ConnectFault::ReadOnly(error) } else { ConnectFault::Connect(error) }
 }
 
-/// Files may lie where reading them takes long, and the threads of the runtime sign.
+/// Reads off the async threads, which must stay free for signing.
 async fn tls_config(ca: &Path, identity: Option<&(PathBuf, PathBuf)>) -> Result<ClientConfig, ConnectFault> {
-    let (asked, identity) = (ca.to_owned(), identity.cloned());
+    let ca_file = ca.to_owned();
+    let identity = identity.cloned();
     let read = tokio::task::spawn_blocking(move || {
         let identity = identity.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
-        tls::config(&asked, identity)
+        tls::config(&ca_file, identity)
     });
     let failed = |_| ConnectFault::File { path: ca.to_owned(), problem: "reading it failed".to_owned() };
     read.await.map_err(failed)?
@@ -158,7 +159,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    // Its error reaches the question that was asked; the future holds nothing else to tell.
+    // A pending query reports the same error, so it is only logged here.
     let driver = tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "the connection to Postgres ended");

@@ -36,7 +36,6 @@ fn read<T>(path: &Path, parse: fn(&Path, &[u8]) -> Result<T, PemError>) -> Resul
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
     use super::*;
 
     #[test]

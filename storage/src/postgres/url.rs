@@ -59,7 +59,6 @@ fn without_sslmode(url: &str) -> (String, Option<String>) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
     use super::*;
 
     #[test]

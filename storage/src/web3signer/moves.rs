@@ -1,8 +1,8 @@
-//! Moves of validators between Web3Signer and a cluster, as its database sees them: one transaction to a step.
+//! Moves validators between Web3Signer and a cluster, one database transaction per step.
 //!
-//! Every Web3Signer on the database signs in a transaction that takes the validator's advisory locks and looks at
-//! `enabled` behind them. Who takes the same locks therefore sees everything that was signed before, and what he writes
-//! to `enabled` holds for every signature after. A move that is not finished has a row in `consigner_moves`.
+//! Web3Signer signs in a transaction that takes the validator's advisory locks and then reads `enabled`. Taking the same
+//! locks therefore shows everything signed so far, and a change of `enabled` holds for every later signature. An
+//! unfinished move has a row in `consigner_moves`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,14 +11,15 @@ use consigner_rules::interchange::Interchange;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use tokio_postgres::{IsolationLevel, Row, Transaction};
 
-use super::read::{self, asked};
+use super::error::{failed, reading};
+use super::read;
 use super::{Web3SignerDb, Web3SignerError, connect};
 
-/// For one step with its connection: validators may be without a signer meanwhile.
+/// The limit for one step, connecting included: validators may have no signer meanwhile.
 const STEP_MAX: Duration = Duration::from_secs(60);
 
-/// Web3Signer waits for whoever holds the locks, so nobody holds them for long. What is committed survives a crash.
-const TERMS: &str = "
+/// Short timeouts, because Web3Signer waits for our locks; and commits that survive a crash.
+const LIMITS: &str = "
 SET LOCAL lock_timeout = '5s';
 SET LOCAL statement_timeout = '20s';
 SET LOCAL idle_in_transaction_session_timeout = '20s';
@@ -29,8 +30,8 @@ SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synch
 const CREATE: &str = "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL, \
                       off_since timestamptz, asked_at timestamptz)";
 
-/// What the role lacks, as the statements that its owner has to run. A move must not fail halfway for want of a right.
-const LACKING: &str = "
+/// The statements that would give the role the rights it lacks. A move must not fail halfway for lack of a right.
+const MISSING_GRANTS: &str = "
 SELECT quote_ident(current_user), string_agg(statement, '; ' ORDER BY position) FROM (
     SELECT 1 AS position, $2::text AS statement
     WHERE to_regclass('consigner_moves') IS NULL AND NOT has_schema_privilege(current_schema(), 'CREATE')
@@ -96,7 +97,7 @@ ON CONFLICT (validator_id) DO UPDATE SET slot = greatest(low.slot, excluded.slot
     source_epoch = greatest(low.source_epoch, excluded.source_epoch),
     target_epoch = greatest(low.target_epoch, excluded.target_epoch)";
 
-/// What the database notes of a validator that moved, or that moves.
+/// The database's record of a validator's move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     /// The instance of the cluster from which or to which it moves.
@@ -120,7 +121,7 @@ pub struct Finished {
 /// Validators that Web3Signer does not sign for any more, and nobody else yet.
 #[derive(Debug)]
 pub struct SwitchedOff {
-    /// Which. Those that somebody else has switched off are not among them.
+    /// The validators, without those that somebody else had switched off.
     pub validators: Vec<PublicKey>,
     /// Everything that they have signed.
     pub histories: Vec<HistoryImport>,
@@ -137,75 +138,70 @@ pub enum Way {
     Back,
 }
 
-/// The moves that the database knows of.
-///
-/// # Errors
-/// [`Web3SignerError`]; among them that the role may not do what this way needs.
+/// The recorded moves. Fails if the role lacks a right that moving this way needs.
 pub async fn known(db: &Web3SignerDb, way: Way) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
-        let lacking = transaction.query_opt(LACKING, &[&(way == Way::Back), &CREATE]).await;
-        if let Some(row) = lacking.map_err(asked("the rights of the role"))? {
-            let text = |index| row.try_get(index).map_err(asked("the rights of the role"));
-            return Err(Web3SignerError::Rights { role: text(0)?, cure: text(1)? });
+        let lacking = transaction.query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE]).await;
+        if let Some(row) = lacking.map_err(reading("the rights of the role"))? {
+            let text = |index| row.try_get::<_, &str>(index).map_err(reading("the rights of the role"));
+            return Err(Web3SignerError::permanent(format!(
+                "the role {} may not do in the database what a move needs; let the owner of the database run this once: {}",
+                text(0)?,
+                text(1)?
+            )));
         }
         if !has_table(transaction).await? {
             return Ok(BTreeMap::new());
         }
-        let question = format!(
+        let sql = format!(
             "SELECT public_key, {OFF_FOR}, {ARRIVES}, cluster
              FROM consigner_moves JOIN validators ON id = validator_id"
         );
-        let rows = transaction.query(question.as_str(), &[]).await.map_err(asked("the moves"))?;
-        rows.iter().map(|row| Ok((public_key(row)?, noted(row)?))).collect()
+        let rows = transaction.query(sql.as_str(), &[]).await.map_err(reading("the moves"))?;
+        rows.iter().map(|row| Ok((public_key(row)?, read_move(row)?))).collect()
     })
     .await
 }
 
 /// Switches validators off, and reads what they have signed until then.
 ///
-/// Validators whose move was begun before and not finished are answered again.
-///
-/// # Errors
-/// [`Web3SignerError`]. Nothing is changed then, unless the connection was lost; the same call may be repeated.
+/// Validators with an unfinished earlier move are returned again, so the call can be repeated.
 pub async fn switch_off(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result<SwitchedOff, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
-        provide_table(transaction).await?;
+        ensure_table(transaction).await?;
         let ids = lock(transaction, keys).await?;
-        transaction.execute(SWITCH_OFF, &[&ids, &cluster]).await.map_err(changed("switching validators off"))?;
-        let question = format!(
+        transaction.execute(SWITCH_OFF, &[&ids, &cluster]).await.map_err(failed("switching validators off"))?;
+        let sql = format!(
             "SELECT validator_id, {ARRIVES} > 0 FROM consigner_moves
              WHERE validator_id = ANY($1) AND cluster = $2 AND off_since IS NOT NULL"
         );
-        let rows = transaction.query(question.as_str(), &[&ids, &cluster]).await.map_err(asked("the moves"))?;
+        let rows = transaction.query(sql.as_str(), &[&ids, &cluster]).await.map_err(reading("the moves"))?;
         let moving = column::<i32>(&rows, 0)?;
         let import_arrives = column::<bool>(&rows, 1)?.contains(&true);
         // Behind the locks: everything that was signed is committed, and nothing is signed any more.
         let (root, _) = read::metadata(transaction).await?;
         let (found, unreadable) = read::validators(transaction, Some(&moving)).await?;
         if let Some(why) = unreadable.into_iter().next() {
-            return Err(Web3SignerError::Unreadable(why));
+            return Err(Web3SignerError::permanent(format!("{why}: nothing was changed")));
         }
         let validators = found.iter().map(|validator| validator.public_key).collect();
         let histories: Vec<HistoryImport> = found.into_iter().filter_map(|validator| validator.history).collect();
         if root.is_none() && !histories.is_empty() {
-            return Err(Web3SignerError::NoRoot);
+            return Err(Web3SignerError::permanent(read::NO_ROOT));
         }
         Ok(SwitchedOff { validators, histories, import_arrives })
     })
     .await
 }
 
-/// Notes that the cluster is about to be asked to take validators. Only those that are answered may be sent to it: the
+/// Notes that the cluster is about to be asked to take validators. Only those returned may be sent to it: the
 /// others were switched on again meanwhile.
-///
-/// # Errors
-/// [`Web3SignerError`].
 pub async fn ask(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result<Vec<PublicKey>, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         let rows = transaction
-            .query(ASK, &[&names(keys), &cluster])
+            .query(ASK, &[&key_bytes(keys), &cluster])
             .await
-            .map_err(changed("noting what the cluster is asked"))?;
+            .map_err(failed("noting what the cluster is asked"))?;
         rows.iter().map(public_key).collect()
     })
     .await
@@ -214,41 +210,30 @@ pub async fn ask(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result
 /// Ends the moves of validators that the cluster has taken.
 ///
 /// `import_arrives`: a call that got no answer may still bring them to the cluster, and a way back has to wait for it.
-///
-/// # Errors
-/// [`Web3SignerError`]; the same call may be repeated.
 pub async fn finish(db: &Web3SignerDb, keys: &[PublicKey], import_arrives: bool) -> Result<Finished, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         let ids = ids(transaction, keys).await?;
-        let question = format!(
+        let sql = format!(
             "SELECT public_key, {OFF_FOR} FROM consigner_moves JOIN validators ON id = validator_id
              WHERE id = ANY($1) AND off_since IS NOT NULL"
         );
-        let rows = transaction.query(question.as_str(), &[&ids]).await.map_err(asked("the moves"))?;
+        let rows = transaction.query(sql.as_str(), &[&ids]).await.map_err(reading("the moves"))?;
         let end = if import_arrives {
             "UPDATE consigner_moves SET off_since = NULL WHERE validator_id = ANY($1)"
         } else {
             "DELETE FROM consigner_moves WHERE validator_id = ANY($1)"
         };
-        transaction.execute(end, &[&ids]).await.map_err(changed("ending the moves"))?;
+        transaction.execute(end, &[&ids]).await.map_err(failed("ending the moves"))?;
         let enabled = "SELECT public_key FROM validators WHERE id = ANY($1) AND enabled";
-        let enabled = transaction.query(enabled, &[&ids]).await.map_err(asked("the validators"))?;
-        Ok(Finished {
-            without_signer: rows
-                .iter()
-                .map(|row| Ok((public_key(row)?, seconds(row, 1)?)))
-                .collect::<Result<_, _>>()?,
-            doubled: enabled.iter().map(public_key).collect::<Result<_, _>>()?,
-        })
+        let enabled = transaction.query(enabled, &[&ids]).await.map_err(reading("the validators"))?;
+        let doubled = enabled.iter().map(public_key).collect::<Result<_, _>>()?;
+        Ok(Finished { without_signer: downtimes(&rows)?, doubled })
     })
     .await
 }
 
 /// Notes that validators are about to leave the cluster, before they do, and lets Web3Signer sign only above what they have
 /// signed until now. So it shows before they leave whether the database will take them.
-///
-/// # Errors
-/// [`Web3SignerError`]; nothing is changed then.
 pub async fn leave(
     db: &Web3SignerDb,
     cluster: &str,
@@ -256,13 +241,13 @@ pub async fn leave(
     signed: &Interchange,
 ) -> Result<(), Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
-        provide_table(transaction).await?;
+        ensure_table(transaction).await?;
         let register =
             "INSERT INTO validators (public_key, enabled) SELECT given, false FROM unnest($1::bytea[]) AS given
              ON CONFLICT DO NOTHING";
-        transaction.execute(register, &[&names(keys)]).await.map_err(changed("registering validators"))?;
+        transaction.execute(register, &[&key_bytes(keys)]).await.map_err(failed("registering validators"))?;
         let ids = ids(transaction, keys).await?;
-        transaction.execute(LEAVE, &[&ids, &cluster]).await.map_err(changed("noting the moves"))?;
+        transaction.execute(LEAVE, &[&ids, &cluster]).await.map_err(failed("noting the moves"))?;
         same_chain(transaction, signed.genesis_validators_root()).await?;
         raise(transaction, &signed.reduce()).await
     })
@@ -271,9 +256,6 @@ pub async fn leave(
 
 /// Lets Web3Signer sign for validators that have left the cluster, from above `signed` on; for how long each was
 /// without a signer, where that is known.
-///
-/// # Errors
-/// [`Web3SignerError`]; the same call may be repeated.
 pub async fn switch_on(
     db: &Web3SignerDb,
     keys: &[PublicKey],
@@ -287,13 +269,14 @@ pub async fn switch_on(
             "DELETE FROM consigner_moves USING validators WHERE id = validator_id AND id = ANY($1)
              RETURNING public_key, {OFF_FOR}, {ARRIVES} > 0"
         );
-        let rows = transaction.query(end.as_str(), &[&ids]).await.map_err(changed("ending the moves"))?;
+        let rows = transaction.query(end.as_str(), &[&ids]).await.map_err(failed("ending the moves"))?;
         if column::<bool>(&rows, 2)?.contains(&true) {
-            return Err(Web3SignerError::ImportArrives);
+            let message = "a take-over of these validators is under way: repeat this when it has ended";
+            return Err(Web3SignerError::permanent(message));
         }
         let switch_on = "UPDATE validators SET enabled = true WHERE id = ANY($1)";
-        transaction.execute(switch_on, &[&ids]).await.map_err(changed("switching validators on"))?;
-        rows.iter().map(|row| Ok((public_key(row)?, seconds(row, 1)?))).collect()
+        transaction.execute(switch_on, &[&ids]).await.map_err(failed("switching validators on"))?;
+        downtimes(&rows)
     })
     .await
 }
@@ -305,51 +288,51 @@ async fn step<T>(
 ) -> Result<T, Web3SignerError> {
     let limit = db.deadline.min(STEP_MAX);
     let step = async {
-        let mut session = connect::connect(db).await?;
+        let mut session = connect(db).await?;
         // Each statement sees what was committed before it, behind the locks too.
         let begun = session.client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start().await;
-        let transaction = begun.map_err(asked("a transaction"))?;
-        transaction.batch_execute(TERMS).await.map_err(asked("the terms of a transaction"))?;
+        let transaction = begun.map_err(reading("a transaction"))?;
+        transaction.batch_execute(LIMITS).await.map_err(reading("the limits of a transaction"))?;
         read::check_server(&transaction).await?;
         let done = work(&transaction).await?;
-        transaction.commit().await.map_err(changed("the commit")).map(|()| done)
+        transaction.commit().await.map_err(failed("the commit")).map(|()| done)
     };
-    tokio::time::timeout(limit, step).await.map_err(|_| Web3SignerError::Deadline(limit))?
+    tokio::time::timeout(limit, step).await.map_err(|_| Web3SignerError::deadline(limit))?
 }
 
 async fn has_table(transaction: &Transaction<'_>) -> Result<bool, Web3SignerError> {
-    let question = "SELECT to_regclass('consigner_moves') IS NOT NULL";
-    let row = transaction.query_one(question, &[]).await.map_err(asked("the table of moves"))?;
-    row.try_get(0).map_err(asked("the table of moves"))
+    read::value(transaction, "the table of moves", "SELECT to_regclass('consigner_moves') IS NOT NULL").await
 }
 
-async fn provide_table(transaction: &Transaction<'_>) -> Result<(), Web3SignerError> {
+async fn ensure_table(transaction: &Transaction<'_>) -> Result<(), Web3SignerError> {
     if has_table(transaction).await? {
         return Ok(());
     }
-    transaction.batch_execute(CREATE).await.map_err(changed("making the table of moves"))
+    transaction.batch_execute(CREATE).await.map_err(failed("making the table of moves"))
 }
 
 async fn ids(transaction: &Transaction<'_>, keys: &[PublicKey]) -> Result<Vec<i32>, Web3SignerError> {
-    let question = "SELECT id FROM validators WHERE public_key = ANY($1) ORDER BY id";
-    column(&transaction.query(question, &[&names(keys)]).await.map_err(asked("the validators"))?, 0)
+    let sql = "SELECT id FROM validators WHERE public_key = ANY($1) ORDER BY id";
+    column(&transaction.query(sql, &[&key_bytes(keys)]).await.map_err(reading("the validators"))?, 0)
 }
 
 /// Locks validators as Web3Signer does: in the order of their ids, blocks before attestations.
 async fn lock(transaction: &Transaction<'_>, keys: &[PublicKey]) -> Result<Vec<i32>, Web3SignerError> {
     let ids = ids(transaction, keys).await?;
     let locks = "SELECT pg_advisory_xact_lock(0, id), pg_advisory_xact_lock(1, id) FROM unnest($1::int4[]) AS id";
-    transaction.execute(locks, &[&ids]).await.map_err(changed("waiting for Web3Signer's locks"))?;
+    transaction.execute(locks, &[&ids]).await.map_err(failed("waiting for Web3Signer's locks"))?;
     Ok(ids)
 }
 
 /// A database in which nothing was ever signed learns its chain here.
 async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), Web3SignerError> {
     let learn = "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
-    transaction.execute(learn, &[&root.0.as_slice()]).await.map_err(changed("noting the chain"))?;
+    transaction.execute(learn, &[&root.0.as_slice()]).await.map_err(failed("noting the chain"))?;
     match read::metadata(transaction).await? {
         (Some(found), _) if found == *root => Ok(()),
-        _ => Err(Web3SignerError::OtherChain),
+        _ => Err(Web3SignerError::permanent(
+            "the database belongs to another chain than the cluster: nothing was changed",
+        )),
     }
 }
 
@@ -364,39 +347,40 @@ async fn raise(transaction: &Transaction<'_>, histories: &[HistoryImport]) -> Re
     let targets: Vec<Option<String>> = votes().map(|vote| Some(vote?.max_target_epoch.to_string())).collect();
     let vote_roots: Vec<Option<Vec<u8>>> = votes().map(|vote| Some(vote?.at_max_target?.1.0.to_vec())).collect();
     let raised =
-        transaction.execute(RAISE, &[&names(&keys), &slots, &block_roots, &sources, &targets, &vote_roots]).await;
-    raised.map_err(changed("raising the low watermarks")).map(drop)
+        transaction.execute(RAISE, &[&key_bytes(&keys), &slots, &block_roots, &sources, &targets, &vote_roots]).await;
+    raised.map_err(failed("raising the low watermarks")).map(drop)
 }
 
-fn changed(what: &'static str) -> impl FnOnce(tokio_postgres::Error) -> Web3SignerError {
-    move |source| Web3SignerError::Change { what, source }
-}
-
-fn names(keys: &[PublicKey]) -> Vec<&[u8]> {
+fn key_bytes(keys: &[PublicKey]) -> Vec<&[u8]> {
     keys.iter().map(|key| key.0.as_slice()).collect()
 }
 
 fn column<T: tokio_postgres::types::FromSqlOwned>(rows: &[Row], index: usize) -> Result<Vec<T>, Web3SignerError> {
-    rows.iter().map(|row| row.try_get(index)).collect::<Result<_, _>>().map_err(asked("the moves"))
+    rows.iter().map(|row| row.try_get(index)).collect::<Result<_, _>>().map_err(reading("the moves"))
 }
 
 /// The first column.
 fn public_key(row: &Row) -> Result<PublicKey, Web3SignerError> {
-    let key: &[u8] = row.try_get(0).map_err(asked("a public key"))?;
+    let key: &[u8] = row.try_get(0).map_err(reading("a public key"))?;
     let bytes = <[u8; 48]>::try_from(key);
-    bytes
-        .map(PublicKey)
-        .map_err(|_| Web3SignerError::Unreadable(format!("a public key has {} bytes, not 48", key.len())))
+    bytes.map(PublicKey).map_err(|_| {
+        Web3SignerError::permanent(format!("a public key has {} bytes, not 48: nothing was changed", key.len()))
+    })
 }
 
-fn noted(row: &Row) -> Result<Move, Web3SignerError> {
-    let off_for: Option<f64> = row.try_get(1).map_err(asked("the moves"))?;
+/// Reads rows of a public key and [`OFF_FOR`].
+fn downtimes(rows: &[Row]) -> Result<BTreeMap<PublicKey, Duration>, Web3SignerError> {
+    rows.iter().map(|row| Ok((public_key(row)?, seconds(row, 1)?))).collect()
+}
+
+fn read_move(row: &Row) -> Result<Move, Web3SignerError> {
+    let off_for: Option<f64> = row.try_get(1).map_err(reading("the moves"))?;
     let off_for = off_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
-    let cluster = row.try_get(3).map_err(asked("the moves"))?;
+    let cluster = row.try_get(3).map_err(reading("the moves"))?;
     Ok(Move { cluster, off_for, import_arrives_for: seconds(row, 2)? })
 }
 
 fn seconds(row: &Row, index: usize) -> Result<Duration, Web3SignerError> {
-    let seconds: f64 = row.try_get(index).map_err(asked("the moves"))?;
+    let seconds: f64 = row.try_get(index).map_err(reading("the moves"))?;
     Ok(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }

@@ -1,12 +1,14 @@
-//! The questions, all in one transaction, and what the answers mean.
+//! Reads validators, histories and metadata in one transaction.
 
 use std::time::Duration;
 
 use consigner_rules::command::{HighWatermark, ImportedAttestation, ImportedBlock};
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use futures::TryStreamExt as _;
+use tokio_postgres::types::FromSqlOwned;
 use tokio_postgres::{Client, IsolationLevel, Row, Transaction};
 
+use super::error::reading;
 use super::{SCHEMA_VERSION, SignerRecords, SignerValidator, Web3SignerError};
 
 /// One row per validator, of those with these ids or of all. Numbers come as text: they are NUMERIC(20), which has no
@@ -34,46 +36,51 @@ ORDER BY v.public_key";
 const METADATA: &str =
     "SELECT genesis_validators_root, high_watermark_epoch::text, high_watermark_slot::text FROM metadata WHERE id = 1";
 
+pub(super) const NO_ROOT: &str =
+    "the database has records but no genesis validators root: nobody can say for which chain they are";
+
+const NOT_WEB3SIGNER: &str =
+    "this is no slashing-protection database of Web3Signer: it has no table \"database_version\" with a row";
+
 pub(super) async fn all(client: &mut Client, deadline: Duration) -> Result<SignerRecords, Web3SignerError> {
     let begun = client.build_transaction().isolation_level(IsolationLevel::RepeatableRead).read_only(true);
-    let transaction = begun.start().await.map_err(asked("a transaction"))?;
-    // The server must not go on with a question that nobody waits for any more.
+    let transaction = begun.start().await.map_err(reading("a transaction"))?;
+    // The server must not keep running a query that nobody waits for.
     let limit = format!("SET LOCAL statement_timeout = {}", deadline.as_millis());
-    transaction.batch_execute(&limit).await.map_err(asked("a time limit"))?;
+    transaction.batch_execute(&limit).await.map_err(reading("a time limit"))?;
     check_server(&transaction).await?;
     let (genesis_validators_root, high_watermark) = metadata(&transaction).await?;
     let unowned = "SELECT EXISTS (SELECT FROM signed_attestations WHERE validator_id IS NULL)";
-    let unowned_attestations = one(&transaction, "attestations", unowned).await?.try_get(0);
+    let unowned_attestations = value(&transaction, "attestations", unowned).await?;
     // All columns but these two are hidden from a role without rights.
     let sessions =
         "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
-    let other_sessions = one(&transaction, "the sessions", sessions).await?.try_get(0);
+    let other_sessions = value(&transaction, "the sessions", sessions).await?;
     let (validators, unreadable) = validators(&transaction, None).await?;
-    let found = SignerRecords {
+    let has_records = validators.iter().any(|validator| validator.history.is_some()) || !unreadable.is_empty();
+    if genesis_validators_root.is_none() && has_records {
+        return Err(Web3SignerError::permanent(NO_ROOT));
+    }
+    Ok(SignerRecords {
         genesis_validators_root,
         high_watermark,
         validators,
         unreadable,
-        unowned_attestations: unowned_attestations.map_err(asked("attestations"))?,
-        other_sessions: other_sessions.map_err(asked("the sessions"))?,
-    };
-    let recorded = found.validators.iter().any(|validator| validator.history.is_some()) || !found.unreadable.is_empty();
-    if found.genesis_validators_root.is_none() && recorded {
-        return Err(Web3SignerError::NoRoot);
-    }
-    Ok(found)
+        unowned_attestations,
+        other_sessions,
+    })
 }
 
-/// Validators with these ids, or all; and in words the rows that are not understood.
+/// The validators with these ids, or all; and a description of each row that is not understood.
 pub(super) async fn validators(
     transaction: &Transaction<'_>,
     ids: Option<&[i32]>,
 ) -> Result<(Vec<SignerValidator>, Vec<String>), Web3SignerError> {
     let mut validators = Vec::new();
     let mut unreadable = Vec::new();
-    let rows = transaction.query_raw(VALIDATORS, [ids]).await.map_err(asked("the validators"))?;
+    let rows = transaction.query_raw(VALIDATORS, [ids]).await.map_err(reading("the validators"))?;
     let mut rows = std::pin::pin!(rows);
-    while let Some(row) = rows.try_next().await.map_err(asked("the validators"))? {
+    while let Some(row) = rows.try_next().await.map_err(reading("the validators"))? {
         match validator(&row) {
             Ok(validator) => validators.push(validator),
             Err(why) => unreadable.push(why),
@@ -83,45 +90,52 @@ pub(super) async fn validators(
 }
 
 pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), Web3SignerError> {
-    let standby = one(transaction, "the server's role", "SELECT pg_is_in_recovery()").await?.try_get(0);
-    if standby.map_err(asked("the server's role"))? {
-        return Err(Web3SignerError::Standby);
+    if value(transaction, "the server's role", "SELECT pg_is_in_recovery()").await? {
+        let message = "this server is a standby: it may lack what was signed last; read the primary";
+        return Err(Web3SignerError::transient(message));
     }
-    let known = one(transaction, "the tables", "SELECT to_regclass('database_version') IS NOT NULL").await?.try_get(0);
-    if !known.map_err(asked("the tables"))? {
-        return Err(Web3SignerError::NotWeb3Signer);
+    if value(transaction, "the tables", "SELECT to_regclass('database_version') IS NULL").await? {
+        return Err(Web3SignerError::permanent(NOT_WEB3SIGNER));
     }
     let version = transaction.query_opt("SELECT version FROM database_version WHERE id = 1", &[]).await;
-    let version = version.map_err(asked("the schema version"))?.ok_or(Web3SignerError::NotWeb3Signer)?;
-    match version.try_get(0).map_err(asked("the schema version"))? {
+    let version =
+        version.map_err(reading("the schema version"))?.ok_or_else(|| Web3SignerError::permanent(NOT_WEB3SIGNER))?;
+    match version.try_get(0).map_err(reading("the schema version"))? {
         SCHEMA_VERSION => Ok(()),
-        found => Err(Web3SignerError::Schema { found }),
+        found => Err(Web3SignerError::permanent(format!(
+            "the database has schema version {found}; only version {SCHEMA_VERSION} is read: run the migrations of a \
+             current release of Web3Signer first, or export its interchange file"
+        ))),
     }
 }
 
 pub(super) async fn metadata(
     transaction: &Transaction<'_>,
 ) -> Result<(Option<Root>, Option<HighWatermark>), Web3SignerError> {
-    let row = transaction.query_opt(METADATA, &[]).await.map_err(asked("the metadata"))?;
+    let row = transaction.query_opt(METADATA, &[]).await.map_err(reading("the metadata"))?;
     let Some(row) = row else { return Ok((None, None)) };
-    let root: Vec<u8> = row.try_get(0).map_err(asked("the metadata"))?;
-    let root = <[u8; 32]>::try_from(root).map_err(|root| Web3SignerError::Root(root.len()))?;
-    let epoch = number(&row, 1).map_err(Web3SignerError::HighWatermark)?;
-    let slot = number(&row, 2).map_err(Web3SignerError::HighWatermark)?;
+    let root: Vec<u8> = row.try_get(0).map_err(reading("the metadata"))?;
+    let root = <[u8; 32]>::try_from(root).map_err(|root| {
+        Web3SignerError::permanent(format!("metadata.genesis_validators_root has {} bytes, not 32", root.len()))
+    })?;
+    let unusable = |why| Web3SignerError::permanent(format!("the high watermark is not usable: {why}"));
+    let epoch = number(&row, 1).map_err(unusable)?;
+    let slot = number(&row, 2).map_err(unusable)?;
     let limit = (epoch.is_some() || slot.is_some())
         .then(|| HighWatermark { epoch: epoch.unwrap_or(u64::MAX), slot: slot.unwrap_or(u64::MAX) });
     Ok((Some(Root(root)), limit))
 }
 
-async fn one(transaction: &Transaction<'_>, what: &'static str, question: &str) -> Result<Row, Web3SignerError> {
-    transaction.query_one(question, &[]).await.map_err(asked(what))
+/// The single value that `sql` returns.
+pub(super) async fn value<T: FromSqlOwned>(
+    transaction: &Transaction<'_>,
+    what: &'static str,
+    sql: &str,
+) -> Result<T, Web3SignerError> {
+    transaction.query_one(sql, &[]).await.and_then(|row| row.try_get(0)).map_err(reading(what))
 }
 
-pub(super) fn asked(what: &'static str) -> impl FnOnce(tokio_postgres::Error) -> Web3SignerError {
-    move |source| Web3SignerError::Query { what, source }
-}
-
-/// Understands one row of [`VALIDATORS`], or says what is wrong with it.
+/// Parses one row of [`VALIDATORS`].
 fn validator(row: &Row) -> Result<SignerValidator, String> {
     let id: i32 = column(row, 0)?;
     let key: Vec<u8> = column(row, 1)?;
