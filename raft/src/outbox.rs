@@ -1,7 +1,4 @@
-//! What was recorded, entry by entry, out of this node's outbox.
-//!
-//! In: a log index. Out: the changes of the entries after it, in log order, and from where on none is missing on this
-//! node. Deliberately absent: what they are for (an export, the archive), and how the outbox is kept ([`crate::archive`]).
+//! Reads what each entry changed out of this node's outbox.
 
 use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
@@ -22,7 +19,7 @@ pub struct Recorded {
     pub changes: Vec<Change>,
 }
 
-/// Why the outbox gives no rows.
+/// Why the outbox could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordedError {
     /// The node is stopping.
@@ -43,33 +40,16 @@ pub enum RecordedError {
 }
 
 impl Cluster {
-    /// What at most `max` entries after log index `after` changed, in log order, fewer where they are large; entries
-    /// without a change are left out, and so are those whose rows are missing here. None only if there are no more.
-    /// Blocking: it reads from the disk.
-    ///
-    /// # Errors
-    /// [`RecordedError`].
+    /// Up to `max` entries after log index `after`, in log order; empty only if there are no more. Skips entries that
+    /// changed nothing, and holes: see [`Cluster::recorded_range`]. Blocking.
     pub fn recorded_after(&self, after: u64, max: usize) -> Result<Vec<Recorded>, RecordedError> {
         let rows = self.outbox()?.read_after(after, max)?;
-        rows.into_iter().map(|(index, row)| decoded(index, &row)).collect()
-    }
-
-    /// As [`Cluster::recorded_after`], but only as far as no row is missing here, judged after reading: whoever copies rows
-    /// elsewhere cannot pass over a hole. Blocking.
-    ///
-    /// # Errors
-    /// [`RecordedError`]: [`OutboxError::Hole`] in it if the rows of the entry right after `after` are missing here.
-    pub fn recorded_whole(&self, after: u64, max: usize) -> Result<Vec<Recorded>, RecordedError> {
-        let rows = self.outbox()?.read_whole(after, max)?;
         rows.into_iter().map(|(index, row)| decoded(index, &row)).collect()
     }
 
     /// The log index after which no recorded change is missing on this node: 0 since its birth, else up to where rows were
     /// purged or a snapshot took the place of the entries, unless the members gave them back. Not known: `u64::MAX`.
     /// Blocking.
-    ///
-    /// # Errors
-    /// [`RecordedError`].
     pub fn recorded_since(&self) -> Result<u64, RecordedError> {
         Ok(self.outbox()?.since()?)
     }

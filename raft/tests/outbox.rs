@@ -4,13 +4,13 @@
 mod support;
 
 use consigner_raft::{
-    AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions, Recorded, RecordedError,
-    Retention, SpillLimits,
+    AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions, Recorded, Retention,
+    SpillLimits,
 };
 use consigner_rules::Command;
 use consigner_rules::archive::{ArchiveMark, archive_rows};
 use consigner_rules::command::ClusterIdentity;
-use consigner_storage::{DiskSpace, OutboxError};
+use consigner_storage::DiskSpace;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
@@ -103,9 +103,8 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     until("those that are archived leave", || (1..=2).all(purged)).await;
     for id in 1..=2 {
         assert_eq!(rows(lab.cluster(id), 0), rest, "and no others, node {id}");
-        let hole = lab.cluster(id).recorded_whole(0, ROWS).unwrap_err();
-        assert!(matches!(hole, RecordedError::Outbox(OutboxError::Hole { after: 0, upto }) if upto == mark.index));
-        assert_eq!(lab.cluster(id).recorded_whole(mark.index, ROWS).unwrap(), rest);
+        assert_eq!(lab.cluster(id).recorded_range(0).unwrap(), Some((mark.index, u64::MAX)));
+        assert_eq!(rows(lab.cluster(id), mark.index), rest);
         assert_eq!(lab.cluster(id).recorded_since().unwrap(), mark.index);
         assert_eq!(lab.cluster(id).archive_mark(), Some(mark));
         until("the count of it", || lab.cluster(id).status().outbox_rows == rest.len() as u64).await;

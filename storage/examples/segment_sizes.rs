@@ -55,7 +55,7 @@ fn main() {
     }
     let (attestations, in_store) = ((validators * epochs) as f64, store.outbox_bytes() as f64);
     let started = Instant::now();
-    while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, index).expect("spilled").rows > 0 {}
+    while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, index).expect("spilled") > 0 {}
     let spilling = started.elapsed().as_secs_f64();
     let started = Instant::now();
     let report = verify_segments(&home.path().join("archive"), &lineage, &mut |_, _| {}).expect("verified");

@@ -32,8 +32,8 @@ fn spill(data_dir: &Path, applied: u64) {
     let store = Arc::new(store);
     let outbox = Outbox::open(store.clone(), &data_dir.join("archive"), CLUSTER).unwrap();
     // The older rows first, then the others.
-    assert!(outbox.spill(SpillLimits { rows: outbox.rows() / 2, bytes: u64::MAX }, applied).unwrap().rows > 0);
-    while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, applied).unwrap().rows > 0 {}
+    assert!(outbox.spill(SpillLimits { rows: outbox.rows() / 2, bytes: u64::MAX }, applied).unwrap() > 0);
+    while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, applied).unwrap() > 0 {}
     assert!(outbox.segments() > 1);
     drop(outbox);
     Arc::try_unwrap(store).ok().unwrap().close().unwrap();

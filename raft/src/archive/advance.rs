@@ -1,7 +1,4 @@
-//! The replicated mark of the archive: where it stands, and how it moves on.
-//!
-//! In: the mark that an exporter reached, after its rows were committed elsewhere. Out: the mark, agreed, by which every
-//! node purges. Deliberately absent: writing rows to the archive, and any mark beyond what this node has applied.
+//! The replicated mark: the log index up to which the archive has everything, and nodes may purge.
 
 use crate::cluster::Cluster;
 use crate::proposals::propose::ProposeError;
@@ -55,9 +52,6 @@ impl Cluster {
     /// Moves the mark on from `after`, the index of the mark that the caller knew (0 without one). All entries up to
     /// and with the new mark must be archived, durably, before the call: every node may purge them afterwards. Comes
     /// through where a full disk keeps everything else out, since it is what empties the outbox.
-    ///
-    /// # Errors
-    /// [`AdvanceError`].
     pub async fn advance_archive(&self, after: u64, mark: ArchiveMark) -> Result<(), AdvanceError> {
         let applied = self.applied_index();
         if mark.index > applied {

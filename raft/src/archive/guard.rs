@@ -10,7 +10,7 @@ use crate::disk::guard::MARGIN;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Answers that are read at once, each on a thread of its own that a hung disk keeps; who comes then comes again.
+/// Concurrent answers; each holds a thread for as long as the disk hangs. Further callers retry.
 const ANSWERS_MAX: usize = 2;
 
 /// Shares of the share, percent: when somebody should look, when somebody must, and when there is none left.

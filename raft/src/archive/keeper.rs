@@ -1,10 +1,6 @@
-//! Keeps the outbox: once a second what the archive has had for a while is purged, what waits long is spilled, what
-//! is missing is asked for, and what all of it takes is looked at.
+//! The outbox's housekeeping, once a second: purge, spill, apply retention, measure, repair.
 //!
-//! In: the applied mark, the durable snapshot, the outbox. Out: a smaller outbox, its level, gauges, log lines.
-//! Deliberately absent: what a level means ([`super::guard`]), and writing to the archive.
-//!
-//! Everything that touches the disk runs on a thread that may block, one turn at a time: applying never waits for it.
+//! The disk is only touched on a thread that may block, so applying entries never waits for it.
 
 use super::repair::above;
 use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus, on_disk};
@@ -20,8 +16,8 @@ use tokio::time::MissedTickBehavior;
 /// How often the outbox is looked at: a mark moves every second or two, and rows come by some hundred a second.
 const KEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// Faults that a status names; who has more has a broken disk.
-const FAULTS_TOLD: usize = 16;
+/// A status lists at most this many faults; more mean a broken disk anyway.
+const FAULTS_MAX: usize = 16;
 
 /// Rows stay at least this long after their confirmation, however old they are: a standby lags most while a backlog is
 /// written.
@@ -45,15 +41,16 @@ impl Cluster {
             };
             if let Some(error) = failed {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
-                tracing::error!(error = one_line(&error), "the outbox cannot be kept");
+                tracing::error!(error = one_line(&error), "housekeeping of the outbox failed");
             }
             self.outbox.heals(self.repair_outbox().await);
         }
     }
 
-    /// One turn on the disk: what was seen, and what failed first.
+    /// Returns the outbox's status and the first error.
     async fn tidy(&self, settled: &mut Settled) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
-        let (mark, applied) = (self.archive_mark(), self.applied_index());
+        let mark = self.archive_mark();
+        let applied = self.applied_index();
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, mark, applied);
         let before = self.outbox.status();
@@ -65,7 +62,7 @@ impl Cluster {
             bytes: self.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
             settled: settled.index(confirmed.map_or(0, |mark| mark.index), Instant::now()),
         });
-        let orders = Orders {
+        let plan = TidyPlan {
             confirmed,
             keep,
             // A segment is written before its rows go: where hardly anything fits, it is left for later.
@@ -79,7 +76,7 @@ impl Cluster {
             now_ms: now_ms(),
             before,
         };
-        on_disk(self, move |outbox| Ok(orders.carry_out(outbox))).await
+        on_disk(self, move |outbox| Ok(plan.run(outbox))).await
     }
 
     fn saw_outbox(&self, seen: OutboxStatus) {
@@ -93,7 +90,7 @@ impl Cluster {
         let (before, level) = guard.saw(status);
         let status = guard.status();
         if before != level {
-            tell(before, &status);
+            log_level_change(before, &status);
         }
         publish(&status, now_ms());
     }
@@ -139,37 +136,37 @@ struct Keep {
     settled: u64,
 }
 
-/// What one turn is to do.
-struct Orders {
+/// The work of one turn.
+struct TidyPlan {
     confirmed: Option<ArchiveMark>,
     keep: Option<Keep>,
     spill: Option<SpillLimits>,
     spill_upto: u64,
     retention: Option<Retention>,
     now_ms: u64,
-    /// What was seen last stands for what cannot be seen now.
+    /// The previous status, for values that cannot be read now.
     before: OutboxStatus,
 }
 
-impl Orders {
-    /// Each part by itself: what cannot be spilled must not keep what may leave, nor hide how much there is.
-    fn carry_out(self, outbox: &Outbox) -> (OutboxStatus, Option<OutboxError>) {
-        let mut first = First(None);
+impl TidyPlan {
+    /// Runs every step even if one fails: a failed spill must not prevent purging or measuring.
+    fn run(self, outbox: &Outbox) -> (OutboxStatus, Option<OutboxError>) {
+        let mut errors = FirstError(None);
         if let Some(mark) = &self.confirmed {
-            first.of(self.release(outbox, mark));
+            errors.note(self.release(outbox, mark));
         }
         if let Some(limits) = self.spill {
             // One segment a turn, so that a turn stays short.
-            first.of(outbox.spill(limits, self.spill_upto));
+            errors.note(outbox.spill(limits, self.spill_upto));
         }
         if let Some(retention) = self.retention {
-            first.of(outbox.retain(retention, self.now_ms));
+            errors.note(outbox.retain(retention, self.now_ms));
         }
         let before = self.before;
         let mark = self.confirmed.map_or(0, |mark| mark.index);
-        let oldest = first.of(outbox.oldest_after(mark));
+        let oldest = errors.note(outbox.oldest_after(mark));
         let all = Size { rows: outbox.rows(), bytes: outbox.bytes(), segments: outbox.segments() };
-        let waiting = first.of(outbox.size_after(mark)).unwrap_or(all);
+        let waiting = errors.note(outbox.size_after(mark)).unwrap_or(all);
         let status = OutboxStatus {
             rows: waiting.rows,
             bytes: waiting.bytes,
@@ -178,12 +175,12 @@ impl Orders {
             kept_bytes: all.bytes.saturating_sub(waiting.bytes),
             oldest_index: oldest.map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
             oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
-            since: first.of(outbox.since()).unwrap_or(before.since),
-            holes: first.of(outbox.holes()).map_or(before.holes, |holes| above(mark, &holes)),
-            faults: outbox.faults().iter().take(FAULTS_TOLD).map(ToString::to_string).collect(),
+            since: errors.note(outbox.since()).unwrap_or(before.since),
+            holes: errors.note(outbox.holes()).map_or(before.holes, |holes| above(mark, &holes)),
+            faults: outbox.faults().iter().take(FAULTS_MAX).map(ToString::to_string).collect(),
             ..OutboxStatus::default()
         };
-        (status, first.0)
+        (status, errors.0)
     }
 
     /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
@@ -205,21 +202,15 @@ impl Orders {
 }
 
 /// The first error of several parts.
-struct First(Option<OutboxError>);
+struct FirstError(Option<OutboxError>);
 
-impl First {
-    fn of<T>(&mut self, part: Result<T, OutboxError>) -> Option<T> {
-        match part {
-            Ok(done) => Some(done),
-            Err(error) => {
-                self.0.get_or_insert(error);
-                None
-            }
-        }
+impl FirstError {
+    fn note<T>(&mut self, part: Result<T, OutboxError>) -> Option<T> {
+        part.map_err(|error| self.0.get_or_insert(error)).ok()
     }
 }
 
-fn tell(before: OutboxLevel, status: &OutboxStatus) {
+fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
     let OutboxStatus { rows, bytes, limit_bytes, level, oldest_index, .. } = *status;
     match level {
         OutboxLevel::Fine => tracing::info!(rows, bytes, limit_bytes, "the outbox has room again"),
@@ -260,7 +251,6 @@ fn gauge(name: &'static str, value: u64) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, Root, codec};
@@ -314,9 +304,9 @@ mod tests {
     fn turn(outbox: &Outbox, confirmed: u64, keep: Option<Keep>) -> OutboxStatus {
         let now_ms = 1_000 * HOUR_MS;
         let before = OutboxStatus::default();
-        let orders =
-            Orders { confirmed: mark(confirmed), keep, spill: None, spill_upto: 0, retention: None, now_ms, before };
-        let (seen, failed) = orders.carry_out(outbox);
+        let plan =
+            TidyPlan { confirmed: mark(confirmed), keep, spill: None, spill_upto: 0, retention: None, now_ms, before };
+        let (seen, failed) = plan.run(outbox);
         assert!(failed.is_none(), "{failed:?}");
         seen
     }
@@ -370,7 +360,7 @@ mod tests {
         let archive = dir.path().join("archive");
         let outbox = Outbox::open(Arc::new(store), &archive, ClusterId([7; 16])).unwrap();
         std::fs::remove_dir_all(&archive).unwrap();
-        let orders = Orders {
+        let plan = TidyPlan {
             confirmed: None,
             keep: None,
             spill: Some(SpillLimits { rows: 1, bytes: 1 }),
@@ -379,7 +369,7 @@ mod tests {
             now_ms: 9,
             before: OutboxStatus::default(),
         };
-        let (seen, failed) = orders.carry_out(&outbox);
+        let (seen, failed) = plan.run(&outbox);
         assert!(failed.is_some(), "there is no directory to spill into");
         assert_eq!((seen.rows, seen.oldest_index, seen.since), (3, Some(1), 0));
     }

@@ -1,8 +1,7 @@
-//! Rows of this node for a member that misses some.
+//! Answers a member's request for outbox rows.
 //!
-//! In: a range of log indexes. Out: the rows that lie here, and how far the answer can be relied upon: only after `since`
-//! and up to `upto`. It is judged for each question: who misses rows itself may still have others, between its holes, that
-//! nobody else has. Deliberately absent: whether the asker needs them.
+//! An answer is complete only in `(since, upto]`. That range is worked out per request, because a node with holes may
+//! still have rows between them that nobody else has.
 
 use super::{KeepError, on_disk};
 use crate::cluster::Cluster;
@@ -22,9 +21,6 @@ const READ_ROWS: usize = 128;
 
 impl Cluster {
     /// Answers a member. Reads off the async threads.
-    ///
-    /// # Errors
-    /// [`KeepError`].
     pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, KeepError> {
         let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| KeepError::Busy)?;
         // Before the rows: what is applied now has its row in the store.
@@ -47,7 +43,8 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
         return Ok(nothing(since));
     }
     let mut answer = Rows { upto: asked.upto.min(applied).min(end), ..nothing(since) };
-    let (mut after, mut bytes) = (asked.after, 0);
+    let mut after = asked.after;
+    let mut bytes = 0;
     'read: loop {
         let some = outbox.read_after(after, READ_ROWS)?;
         if some.is_empty() {
@@ -82,7 +79,6 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, codec};

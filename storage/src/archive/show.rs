@@ -1,6 +1,5 @@
 //! Translates a row filter to SQL.
 
-
 use consigner_rules::archive::ArchiveRow;
 use tokio_postgres::types::{ToSql, Type};
 

@@ -1,4 +1,4 @@
-//! Why the outbox could not do what was asked. None of it is a reason to stop signing.
+//! Errors of the outbox. None of them stops signing.
 
 use thiserror::Error;
 
@@ -14,12 +14,4 @@ pub enum OutboxError {
     /// A segment, or the directory, failed. Rows that were to be spilled are still in the store.
     #[error(transparent)]
     Segment(#[from] SegmentError),
-    /// Rows of these entries are missing here.
-    #[error("the rows of the entries after log index {after}, up to and with {upto}, are missing on this node")]
-    Hole {
-        /// After this index ..
-        after: u64,
-        /// .. up to and with this one.
-        upto: u64,
-    },
 }

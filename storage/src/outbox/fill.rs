@@ -1,10 +1,9 @@
-//! Rows of other nodes, where this one has a hole.
+//! Fills holes with rows from another node, one durable segment per hole.
 //!
-//! In: all rows of some entries, as another node has them. Out: a segment for each part of a hole that they fill,
-//! durable; [`Outbox::since`] falls once nothing is missing above. Where both nodes have a row they must be the same:
-//! a node that contradicts is not believed, and nothing of what it gave is used.
+//! Where both nodes have a row it must be the same; otherwise none of the other node's rows are used.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{Outbox, OutboxError, check_order, since};
 use crate::segments::{Catalog, Page, Row, SegmentError};
@@ -31,7 +30,7 @@ impl Outbox {
             self.fill_gap(after, upto, &rows)?;
         }
         // Rows of the gap that lay in the store, though nobody could say whether all of them.
-        self.take_doubled()
+        self.remove_duplicates()
     }
 
     fn fill_gap(&self, after: u64, upto: u64, rows: &BTreeMap<u64, Vec<u8>>) -> Result<(), OutboxError> {
@@ -43,11 +42,11 @@ impl Outbox {
             }
         }
         let segment = self.finish_segment(writer, upto)?;
-        self.adopt(segment);
+        self.adopt(Arc::new(segment));
         Ok(())
     }
 
-    /// What is here must be there, and what is complete here must be all.
+    /// Each of our rows must be among theirs, and they must have no more where we are complete.
     fn compare(
         &self,
         catalog: &Catalog,

@@ -1,18 +1,14 @@
-//! The outbox: what applied entries changed, until it may go; rows in the state store, older ones in segments.
+//! The outbox: one row per applied entry that changed something; new rows in the state store, older ones in segments.
 //!
 //! ```text
 //! apply -> rows in sled -> (spill) -> segments -> (purge: the archive has them | retention) -> gone
 //!                              ^-- (fill) rows of other nodes, where a snapshot stood for entries
 //! ```
-//! In: rows that the state machine wrote, rows of other nodes, the mark of the archive. Out: rows in log order, each
-//! index once, and which entries lack theirs. A row leaves the store only when a segment that holds it is durable and was
-//! read back; it leaves the node only by [`Outbox::purge`] or [`Outbox::retain`]. Damage is a hole with a name, never an
-//! end: nothing here is on the path of a signature.
-//! Deliberately absent: who reads, when to spill, and who is asked for missing rows (`raft`).
+//! A row leaves the store only after a segment that holds it is durable and was read back. It leaves the node only by
+//! [`Outbox::purge`] or [`Outbox::retain`]. Damage becomes a reported hole and never stops signing.
 
 mod error;
 mod fill;
-mod read;
 mod remove;
 mod spill;
 #[cfg(test)]
@@ -31,8 +27,8 @@ use crate::segments::{Catalog, Page, Ranges, Row, SegmentError, SegmentFault, de
 use crate::state::{FoundRow, StateError, StateStore};
 
 pub use error::OutboxError;
-pub use remove::{Removed, Retention};
-pub use spill::{SpillLimits, Spilled};
+pub use remove::Retention;
+pub use spill::SpillLimits;
 
 /// Rows of the store that are counted at once.
 const COUNTED: usize = 4096;
@@ -48,7 +44,7 @@ pub struct Size {
     pub segments: u64,
 }
 
-/// Rows of the store and segments behind one face. All calls block on the disk.
+/// The rows in the store and in segments, as one sequence. All calls block on the disk.
 pub struct Outbox {
     store: Arc<StateStore>,
     disk: Arc<dyn Disk>,
@@ -59,9 +55,9 @@ pub struct Outbox {
     /// What lies in the directory. Locked for writing only while rows go from one place to the other, so that a reader
     /// finds each in one of them.
     catalog: RwLock<Catalog>,
-    /// Rows of the store that are not what was written.
+    /// Rows in the store whose checksum is wrong.
     damaged: Mutex<BTreeSet<u64>>,
-    /// Rows of the store that are not what the segment of their index holds.
+    /// Rows in the store that differ from their copy in a segment.
     conflicts: Mutex<BTreeSet<u64>>,
 }
 
@@ -74,9 +70,6 @@ impl fmt::Debug for Outbox {
 impl Outbox {
     /// Opens the segments in `dir` (`archive` in the data directory; made if missing) beside the rows of `store`. What is
     /// damaged or of another cluster is named in [`Outbox::faults`] and otherwise left as it is.
-    ///
-    /// # Errors
-    /// The directory cannot be made, listed or synced.
     pub fn open(store: Arc<StateStore>, dir: &Path, lineage: ClusterId) -> Result<Self, OutboxError> {
         Self::open_on(Arc::new(RealDisk), store, dir, lineage)
     }
@@ -97,24 +90,29 @@ impl Outbox {
         // A killed process may have left a name in the page cache alone; rows leave the store on its account.
         disk.sync_dir(dir).map_err(io("syncing"))?;
         let catalog = RwLock::new(Catalog::read(&*disk, dir, &lineage)?);
-        let (damaged, conflicts) = (Mutex::default(), Mutex::default());
+        let damaged = Mutex::default();
+        let conflicts = Mutex::default();
         Ok(Self { store, disk, dir: dir.to_path_buf(), lineage, moving: Mutex::default(), catalog, damaged, conflicts })
+    }
+
+    /// Up to `max` rows after log index `after`, in log order; empty only if there are no more.
+    ///
+    /// Holes are skipped. Call [`Outbox::covered_after`] *after* reading to learn how far the rows are complete: reading
+    /// may find damage.
+    pub fn read_after(&self, after: u64, max: usize) -> Result<Vec<Row>, OutboxError> {
+        let mut page = Page::new(after, u64::MAX, max.max(1));
+        self.gather(&self.catalog(), &mut page)?;
+        Ok(page.finish()?)
     }
 
     /// The log index after which no row is missing here; `u64::MAX` while that is not known. Spilling does not raise it;
     /// snapshots, purges, retention and damage do.
-    ///
-    /// # Errors
-    /// The store failed.
     pub fn since(&self) -> Result<u64, OutboxError> {
         Ok(since(&self.coverage(&self.catalog())?))
     }
 
     /// The entries whose rows are missing here, `(after, upto]`, oldest first: between what was removed on purpose and
     /// [`Outbox::since`].
-    ///
-    /// # Errors
-    /// The store failed.
     pub fn holes(&self) -> Result<Vec<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
         let coverage = self.coverage(&catalog)?;
@@ -125,11 +123,7 @@ impl Outbox {
         }
     }
 
-    /// The first entries behind `after` of which no row is missing here, as a range (after, up to and with); `None` if
-    /// there are none, or nothing is known yet.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// The first range `(since, upto]` after `after` in which no row is missing; `None` if nothing is known yet.
     pub fn covered_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let coverage = self.coverage(&self.catalog())?;
         Ok(coverage.within(after, u64::MAX).as_slice().first().copied())
@@ -144,11 +138,11 @@ impl Outbox {
     /// Files, and parts of files, that are not what was written, and rows that contradict a segment.
     #[must_use]
     pub fn faults(&self) -> Vec<SegmentFault> {
-        let (catalog, store) = (self.catalog(), "state".to_owned());
+        let catalog = self.catalog();
         let floor = catalog.floor();
         let mut faults = catalog.all_faults();
         let row = |index: &u64, why: &str| SegmentFault {
-            name: store.clone(),
+            name: "state".to_owned(),
             after: index - 1,
             upto: *index,
             why: why.to_owned(),
@@ -173,14 +167,12 @@ impl Outbox {
         self.segment_bytes().saturating_add(self.store.outbox_bytes())
     }
 
-    /// How much lies behind log index `after`. A segment that reaches over it counts whole.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// The size of the rows after log index `after`. A segment that spans it counts in full.
     pub fn size_after(&self, after: u64) -> Result<Size, OutboxError> {
         let mut size = Size::default();
         if self.store.outbox_scan(0, after, 1)?.is_empty() {
-            (size.rows, size.bytes) = (self.store.outbox_len(), self.store.outbox_bytes());
+            size.rows = self.store.outbox_len();
+            size.bytes = self.store.outbox_bytes();
         } else {
             let mut from = after;
             while let rows @ [.., (last, _)] = self.store.outbox_scan(from, u64::MAX, COUNTED)?.as_slice() {
@@ -209,18 +201,7 @@ impl Outbox {
         self.catalog().segments.len() as u64
     }
 
-    /// The oldest row behind what was purged: log index, and when it was proposed (milliseconds since the Unix epoch).
-    ///
-    /// # Errors
-    /// It cannot be read.
-    pub fn oldest(&self) -> Result<Option<(u64, u64)>, OutboxError> {
-        self.oldest_after(0)
-    }
-
-    /// As [`Outbox::oldest`], of the entries after log index `after`.
-    ///
-    /// # Errors
-    /// It cannot be read.
+    /// Log index and proposal time (Unix milliseconds) of the oldest row after `after` that was not purged.
     pub fn oldest_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
         let floor = catalog.floor().max(after);
@@ -267,8 +248,8 @@ impl Outbox {
         page.read(&*self.disk, &catalog.segments)?;
         let mut after = page.after();
         loop {
-            // One more than fits ends the page. A scan that stopped early, or met damaged rows, is gone on with: else
-            // rows of segments behind what it did not reach would pass for the next ones.
+            // One row more than fits closes the page. A scan that stops early is continued, or later rows from segments
+            // would be taken for the next ones.
             let rows = self.scan(after, page.bound(), page.max().saturating_add(1))?;
             let Some((last, _)) = rows.last() else { return Ok(()) };
             after = *last;
@@ -293,12 +274,12 @@ impl Outbox {
     }
 }
 
-/// Where the range without an end begins.
+/// Where the open-ended range begins.
 fn since(coverage: &Ranges) -> u64 {
     coverage.as_slice().last().filter(|(_, upto)| *upto == u64::MAX).map_or(u64::MAX, |(after, _)| *after)
 }
 
-/// Strictly rising, and of these entries.
+/// Checks that the indexes rise strictly within `(after, upto]`.
 fn check_order(rows: &[Row], after: u64, upto: u64) -> Result<(), SegmentError> {
     let mut before = after;
     for &(index, _) in rows {

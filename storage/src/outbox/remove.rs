@@ -1,8 +1,7 @@
-//! What leaves the node for good: what the archive has, and what the operator does not want to keep.
+//! Removes rows for good: those that the archive has confirmed, and those beyond retention.
 //!
-//! In: the mark of the archive, or how long rows stay. Out: rows and whole segments less, oldest first. What ended where
-//! is durable before a segment goes, so that what was removed on purpose is never taken for missing, and so that the
-//! chain goes on behind it. Damaged files are never removed. Deliberately absent: whether the archive really has them.
+//! Where the removed part ends is made durable before a segment goes, so that it is never taken for a hole and the chain
+//! can continue. Damaged files are never removed.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -22,24 +21,10 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
-/// What was removed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Removed {
-    /// Segments.
-    pub segments: u64,
-    /// Entries with a row in them.
-    pub rows: u64,
-    /// Bytes of them.
-    pub bytes: u64,
-}
-
 impl Outbox {
     /// Removes what the archive has confirmed: rows up to `mark`, and segments that end there or before. A segment with
-    /// the mark in its middle stays whole. To be called with the mark at every start too: the chain goes on from it.
-    ///
-    /// # Errors
-    /// Something failed; what could not be removed is removed the next time.
-    pub fn purge(&self, mark: &ArchiveMark) -> Result<Removed, OutboxError> {
+    /// the mark in its middle stays whole. Returns how many segments went.
+    pub fn purge(&self, mark: &ArchiveMark) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
         let old: Vec<_> = {
             let mut catalog = self.catalog_mut();
@@ -49,7 +34,7 @@ impl Outbox {
             }
             catalog.segments.iter().filter(|segment| segment.info.upto <= mark.index).cloned().collect()
         };
-        // A trouble of the one must not keep the other: on a full disk each makes room.
+        // Both run even if one fails: on a full disk each makes room.
         let purged = self.store.outbox_purge(mark.index);
         let removed = self.remove_segments(&old, *mark, true);
         purged?;
@@ -61,18 +46,12 @@ impl Outbox {
     /// Removes the oldest segments that are older or take more than they shall; what is not in a segment yet, or is the
     /// newest, stays. Age counts from the newest row or from `now_ms` (milliseconds since the Unix epoch), whichever is
     /// earlier: a clock that jumps ahead must not empty the archive.
-    ///
-    /// # Errors
-    /// As [`Outbox::purge`].
-    pub fn retain(&self, retention: Retention, now_ms: u64) -> Result<Removed, OutboxError> {
+    pub fn retain(&self, retention: Retention, now_ms: u64) -> Result<usize, OutboxError> {
         self.retain_upto(u64::MAX, retention, now_ms)
     }
 
     /// As [`Outbox::retain`], but only segments that end at or before log index `upto` may go.
-    ///
-    /// # Errors
-    /// As [`Outbox::purge`].
-    pub fn retain_upto(&self, upto: u64, retention: Retention, now_ms: u64) -> Result<Removed, OutboxError> {
+    pub fn retain_upto(&self, upto: u64, retention: Retention, now_ms: u64) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
         // No purge follows at the next start, so what an earlier one removed would look like a hole.
         self.save_base()?;
@@ -83,9 +62,9 @@ impl Outbox {
         segments.truncate(segments.iter().take_while(|segment| segment.info.upto <= upto).count());
         let old = self.too_much(&segments, retention.bytes).max(self.too_old(&segments, retention.age, now_ms)?);
         segments.truncate(old);
-        let Some(last) = segments.last() else { return Ok(Removed::default()) };
+        let Some(last) = segments.last() else { return Ok(0) };
         let mut end = last.info.end;
-        // Of one whose end is damaged the chain knows a part.
+        // If the segment's end is damaged, its chain stops short.
         end.skip(last.info.upto);
         self.remove_segments(&segments, end, false)
     }
@@ -151,9 +130,9 @@ impl Outbox {
         old: &[Arc<Segment>],
         mark: ArchiveMark,
         is_in_state: bool,
-    ) -> Result<Removed, OutboxError> {
+    ) -> Result<usize, OutboxError> {
         if old.is_empty() {
-            return Ok(Removed::default());
+            return Ok(0);
         }
         let is_news = self.catalog().base.is_none_or(|base| base.index <= mark.index);
         let mut is_durable = true;
@@ -185,33 +164,26 @@ impl Outbox {
         removed
     }
 
-    /// Removes files of segments that the catalog does not have any more; it gets those back whose removal failed.
-    fn unlink(&self, old: &[Arc<Segment>]) -> Result<Removed, OutboxError> {
-        let (mut removed, mut failed) = (Removed::default(), None);
+    /// Deletes the files of segments that left the catalog. A segment whose file stays is put back.
+    fn unlink(&self, old: &[Arc<Segment>]) -> Result<usize, OutboxError> {
+        let mut failed = None;
         for segment in old {
-            match self.disk.remove(segment.path()) {
-                Err(error) if error.kind() != ErrorKind::NotFound => {
-                    let mut catalog = self.catalog_mut();
-                    catalog.segments.push(segment.clone());
-                    catalog.sort();
-                    failed.get_or_insert(io("removing", segment)(error));
-                }
-                _ => {
-                    removed.segments += 1;
-                    removed.rows += segment.info.entries;
-                    removed.bytes += segment.info.bytes;
-                }
+            if let Err(source) = self.disk.remove(segment.path())
+                && source.kind() != ErrorKind::NotFound
+            {
+                self.adopt(Arc::clone(segment));
+                failed.get_or_insert(SegmentError::Io {
+                    action: "removing",
+                    path: segment.path().to_path_buf(),
+                    source,
+                });
             }
         }
         // A name that comes back after a crash does no harm: it is removed again.
-        failed.map_or(Ok(removed), |error| Err(error.into()))
+        failed.map_or(Ok(old.len()), |error| Err(error.into()))
     }
 }
 
 fn is_full(error: &SegmentError) -> bool {
     matches!(error, SegmentError::Io { source, .. } if source.kind() == ErrorKind::StorageFull)
-}
-
-fn io(action: &'static str, segment: &Segment) -> impl FnOnce(std::io::Error) -> SegmentError {
-    move |source| SegmentError::Io { action, path: segment.path().to_path_buf(), source }
 }

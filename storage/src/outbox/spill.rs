@@ -1,9 +1,7 @@
-//! Old rows out of the store, into a segment.
+//! Moves old rows out of the store into a segment.
 //!
-//! In: how much the store may keep, and how far entries are applied. Out: one segment more. The order is the rule: the
-//! segment is durable under its name and was read back; then, and only then, its rows leave the store. A crash in between
-//! leaves them in both places: they are compared and leave the store at the next spill. A full disk leaves them where
-//! they are.
+//! The rows leave the store only after the segment is durable under its name and was read back. A crash in between leaves
+//! them in both places; the next spill compares them and finishes the move.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,33 +18,18 @@ pub struct SpillLimits {
     pub bytes: u64,
 }
 
-/// What a spill did.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Spilled {
-    /// Rows in the new segment; 0 if there was nothing to do.
-    pub rows: u64,
-    /// Their bytes before compression.
-    pub plain_bytes: u64,
-    /// Bytes of the segment.
-    pub bytes: u64,
-    /// The store still holds more than its limits: call again.
-    pub is_more: bool,
-}
-
 impl Outbox {
     /// Moves the oldest rows of the store into one segment if it holds more than `limits`; never a row of an entry
-    /// beyond `upto`, the last that is applied.
-    ///
-    /// # Errors
-    /// Nothing is lost: what is not in a durable segment is still in the store.
-    pub fn spill(&self, limits: SpillLimits, upto: u64) -> Result<Spilled, OutboxError> {
+    /// beyond `upto`. Returns how many rows it moved.
+    pub fn spill(&self, limits: SpillLimits, upto: u64) -> Result<u64, OutboxError> {
         let _moving = self.start_moving();
-        self.take_doubled()?;
-        let (rows, bytes) = (self.store.outbox_len(), self.store.outbox_bytes());
+        self.remove_duplicates()?;
+        let rows = self.store.outbox_len();
+        let bytes = self.store.outbox_bytes();
         if rows <= limits.rows && bytes <= limits.bytes {
-            return Ok(Spilled::default());
+            return Ok(0);
         }
-        let goal = Goal {
+        let goal = SpillLimits {
             rows: rows.saturating_sub(limits.rows / 2).min(SEGMENT_ROWS),
             bytes: bytes.saturating_sub(limits.bytes / 2).min(SEGMENT_BYTES),
         };
@@ -55,23 +38,34 @@ impl Outbox {
         let open_from = since(&only_here);
         for &(after, end) in only_here.within(0, upto).as_slice() {
             // An island is covered to its end, also where its last entries have no rows.
-            let end = (end, after < open_from);
-            if let Some(segment) = self.write_run(after, end, goal)? {
-                return self.take_spilled(segment, limits);
+            let is_island = after < open_from;
+            if let Some(segment) = self.write_run(after, end, is_island, goal)? {
+                let info = segment.info.clone();
+                self.adopt(Arc::new(segment));
+                self.store.outbox_take_spilled(info.after, info.upto, &BTreeSet::new())?;
+                return Ok(info.entries);
             }
         }
-        Ok(Spilled::default())
+        Ok(0)
     }
 
-    /// Writes rows of one run into a segment; `None` if it has none.
-    fn write_run(&self, after: u64, end: (u64, bool), goal: Goal) -> Result<Option<Segment>, OutboxError> {
-        let (end, is_island) = end;
+    /// Writes at least `goal` out of `(after, end]` into a segment; `None` if the range has no rows.
+    fn write_run(
+        &self,
+        after: u64,
+        end: u64,
+        is_island: bool,
+        goal: SpillLimits,
+    ) -> Result<Option<Segment>, OutboxError> {
         let mut rows = self.scan(after, end, SCANNED)?;
         if rows.first().is_none_or(|(_, row)| row.is_none()) {
             return Ok(None);
         }
         let mut writer = self.begin_segment(after)?;
-        let (mut upto, mut taken, mut is_drained) = (after, Taken::default(), false);
+        let mut upto = after;
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut is_drained = false;
         'run: while !is_drained {
             for (index, row) in rows {
                 // What is damaged ends the segment: its entry is a hole, and the rest goes into another one.
@@ -81,8 +75,9 @@ impl Outbox {
                     return Err(error.into());
                 }
                 upto = index;
-                taken = Taken { rows: taken.rows + 1, bytes: taken.bytes + row.len() as u64 };
-                if goal.is_reached(taken) {
+                count += 1;
+                bytes += row.len() as u64;
+                if (count >= goal.rows && bytes >= goal.bytes) || count >= SEGMENT_ROWS || bytes >= SEGMENT_BYTES {
                     break 'run;
                 }
             }
@@ -93,19 +88,10 @@ impl Outbox {
         Ok(Some(self.finish_segment(writer, upto)?))
     }
 
-    fn take_spilled(&self, segment: Segment, limits: SpillLimits) -> Result<Spilled, OutboxError> {
-        let info = segment.info.clone();
-        self.adopt(segment);
-        self.store.outbox_take_spilled(info.after, info.upto, &BTreeSet::new())?;
-        let (rows, bytes) = (self.store.outbox_len(), self.store.outbox_bytes());
-        let is_more = rows > limits.rows || bytes > limits.bytes;
-        Ok(Spilled { rows: info.entries, plain_bytes: info.plain_bytes, bytes: info.bytes, is_more })
-    }
-
-    /// Shows a segment to readers: those that look from now on find its rows there.
-    pub(super) fn adopt(&self, segment: Segment) {
+    /// Makes a segment visible to readers.
+    pub(super) fn adopt(&self, segment: Arc<Segment>) {
         let mut catalog = self.catalog_mut();
-        catalog.segments.push(Arc::new(segment));
+        catalog.segments.push(segment);
         catalog.sort();
     }
 
@@ -122,7 +108,7 @@ impl Outbox {
         let name = writer.finish(upto)?;
         let checked = self.read_back(&name);
         if checked.is_err() {
-            // The rows are still where they were; what was never good is no evidence of anything.
+            // The rows are still in the store, so the bad file is of no value.
             let _removed = self.disk.remove(&self.dir.join(&name));
         }
         checked
@@ -148,11 +134,11 @@ impl Outbox {
 
     /// Rows that lie in a segment and in the store: after a crash between the two steps of a spill, and after the store
     /// was rebuilt by applying old entries again. They leave the store once they are seen to be the same.
-    pub(super) fn take_doubled(&self) -> Result<(), OutboxError> {
+    pub(super) fn remove_duplicates(&self) -> Result<(), OutboxError> {
         let covered = self.catalog().coverage();
         for &(after, upto) in covered.as_slice() {
             let mut after = after;
-            while let Some(next) = self.take_doubled_after(after, upto, &covered)? {
+            while let Some(next) = self.remove_duplicates_after(after, upto, &covered)? {
                 after = next;
             }
         }
@@ -160,7 +146,7 @@ impl Outbox {
     }
 
     /// One page of it; `None` when there is no more.
-    fn take_doubled_after(&self, after: u64, upto: u64, covered: &Ranges) -> Result<Option<u64>, OutboxError> {
+    fn remove_duplicates_after(&self, after: u64, upto: u64, covered: &Ranges) -> Result<Option<u64>, OutboxError> {
         let rows = self.scan(after, upto, SCANNED)?;
         let Some(last) = rows.last().map(|(index, _)| *index) else { return Ok(None) };
         let mut page = Page::new(after, last, usize::MAX);
@@ -175,7 +161,7 @@ impl Outbox {
             held => held?,
         };
         if self.catalog().coverage() != *covered {
-            // A block turned out damaged: what the store has of it is precious. Next time.
+            // A block turned out to be damaged, so the store may have the only copy.
             return Ok(None);
         }
         let mut kept = BTreeSet::new();
@@ -201,27 +187,6 @@ impl Outbox {
         if lock(&self.conflicts).insert(index) {
             tracing::error!(index, "the outbox has two different rows of one log index; both are kept");
         }
-    }
-}
-
-/// When a segment is large enough.
-#[derive(Clone, Copy)]
-struct Goal {
-    rows: u64,
-    bytes: u64,
-}
-
-/// What a segment took out of the store.
-#[derive(Clone, Copy, Default)]
-struct Taken {
-    rows: u64,
-    bytes: u64,
-}
-
-impl Goal {
-    /// Both, or the most that a segment may have of either.
-    fn is_reached(&self, Taken { rows, bytes }: Taken) -> bool {
-        (rows >= self.rows && bytes >= self.bytes) || rows >= SEGMENT_ROWS || bytes >= SEGMENT_BYTES
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::error::SegmentError;
 use super::format::Row;
-use super::ranges::Ranges;
 use super::segment::Segment;
 use crate::disk::Disk;
 
@@ -87,12 +86,6 @@ impl Page {
             }
         }
         Ok(())
-    }
-
-    /// Ends the page before the first index that `coverage` lacks.
-    pub(crate) fn cut(&mut self, coverage: &Ranges) {
-        self.bound = self.bound.min(coverage.reach(self.after).unwrap_or(self.after));
-        self.truncate_to_bound();
     }
 
     /// The rows, in log order. Fails if the sources disagree about the very first.

@@ -1,36 +1,24 @@
-//! From which log index on the outbox has everything that was recorded: noted beside the rows, because an entry without
-//! a change has no row, so a gap cannot be seen.
+//! The log ranges for which this store has every outbox row.
 //!
-//! In: where this node began to apply, snapshots that jumped over entries, what was purged or went into a segment. Out:
-//! ranges of log indexes: behind the note everything is there, and before a snapshot's jump there may be older islands.
-//! Any doubt makes them smaller: what is said to be complete must be. They speak of this store alone; what segments
-//! hold is said by the segments.
+//! They are stored beside the rows, because an entry that changed nothing has no row, so a hole cannot be seen. The
+//! newest range is open-ended; a snapshot leaves the older ones behind as islands. In doubt a range shrinks.
 
 use super::{StateError, StateStore, keys, sled_error};
 use crate::segments::Ranges;
 
 impl StateStore {
     /// The log index after which no row is missing in this store; `None` until [`StateStore::outbox_begins`].
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_since(&self) -> Result<Option<u64>, StateError> {
         since(&self.db)
     }
 
     /// The entries whose rows are all in this store. The newest range has no end (`u64::MAX`), once it is known.
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_coverage(&self) -> Result<Ranges, StateError> {
         coverage(&self.db)
     }
 
     /// Notes that rows are written for every entry after `applied`, unless it is known better already: of a store that
     /// was carried over whole.
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
         let _noting = self.lock_noting();
         if self.outbox_since()?.is_none() {
@@ -43,9 +31,6 @@ impl StateStore {
 
     /// Notes, durably, that the entries after `applied`, the last that was applied here, up to `upto` come without their
     /// rows: a snapshot stands for them.
-    ///
-    /// # Errors
-    /// sled or the file system failed.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
         let noting = self.lock_noting();
         let mut coverage = self.outbox_coverage()?;
@@ -126,7 +111,6 @@ const ISLANDS_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
     use super::super::{Opened, StateWrite};
     use super::*;
 

@@ -1,7 +1,4 @@
-//! The outbox: rows not yet archived, by log index.
-//!
-//! In: rows with the entries that made them. Out: rows in log order, until the archive has them.
-//! Deliberately absent: who reads them, and the cursor (replicated state).
+//! The outbox's rows in the state store, by log index.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -12,9 +9,6 @@ use crate::segments::Ranges;
 
 impl StateStore {
     /// Up to `max` rows from log index `from` on, in log order.
-    ///
-    /// # Errors
-    /// sled failed, or a row is not what was written.
     pub fn outbox_read(&self, from: u64, max: usize) -> Result<Vec<(u64, Vec<u8>)>, StateError> {
         let mut rows = Vec::new();
         let _alone = self.lock_noting();
@@ -29,9 +23,6 @@ impl StateStore {
 
     /// Up to `max` rows of the entries after `after`, up to and with `upto`, in log order; `None` in the place of a row
     /// that is not what was written.
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
         let mut rows = Vec::new();
         if after >= upto {
@@ -61,9 +52,6 @@ impl StateStore {
     }
 
     /// The newest row, if it is what was written.
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_last(&self) -> Result<Option<(u64, Vec<u8>)>, StateError> {
         let _alone = self.lock_noting();
         let last = self.db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
@@ -73,18 +61,12 @@ impl StateStore {
     }
 
     /// Removes rows up to and with log index `upto`: the archive has them.
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_purge(&self, upto: u64) -> Result<(), StateError> {
         self.remove_rows(0, upto, &BTreeSet::new())
     }
 
     /// Removes the rows of the entries after `after`, up to and with `upto`, but for those of `kept`: a segment has them,
     /// durably. What this store says of itself is made smaller with the first of them.
-    ///
-    /// # Errors
-    /// sled failed.
     pub fn outbox_take_spilled(&self, after: u64, upto: u64, kept: &BTreeSet<u64>) -> Result<(), StateError> {
         self.remove_rows(after, upto, kept)
     }

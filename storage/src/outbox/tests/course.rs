@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 fn rows_come_in_log_order_each_once_wherever_they_lie() {
     let bench = Bench::with((1..=90).filter(|index| index % 3 != 0));
     let all: Vec<u64> = (1..=90).filter(|index| index % 3 != 0).collect();
-    assert_eq!(bench.spill(40).rows, 27);
-    assert_eq!(bench.spill(70).rows, 20);
+    assert_eq!(bench.spill(40), 27);
+    assert_eq!(bench.spill(70), 20);
     assert_eq!((bench.outbox.segments(), bench.store.outbox_len(), bench.outbox.rows()), (2, 13, 60));
     assert_eq!(bench.indexes(), all);
     for size in [1, 7, 26, 27, 28, 47, 60, 100] {
@@ -23,7 +23,7 @@ fn rows_come_in_log_order_each_once_wherever_they_lie() {
         assert_eq!(paged, all, "in pages of {size}");
     }
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (0, vec![]));
-    assert_eq!(bench.outbox.oldest().unwrap(), Some((1, 1000)));
+    assert_eq!(bench.outbox.oldest_after(0).unwrap(), Some((1, 1000)));
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!(report.mark, chain(begin(), (1..=70).filter(|index| index % 3 != 0)), "the chain of the archive");
@@ -34,12 +34,12 @@ fn rows_come_in_log_order_each_once_wherever_they_lie() {
 fn nothing_is_spilled_below_the_limits_and_half_of_them_stays() {
     let bench = Bench::with(1..=100);
     let limits = SpillLimits { rows: 100, bytes: u64::MAX };
-    assert_eq!(bench.outbox.spill(limits, 100).unwrap(), Spilled::default());
+    assert_eq!(bench.outbox.spill(limits, 100).unwrap(), 0);
     bench.apply([101]);
     let spilled = bench.outbox.spill(limits, 101).unwrap();
-    assert_eq!((spilled.rows, bench.store.outbox_len(), spilled.is_more), (51, 50, false));
+    assert_eq!((spilled, bench.store.outbox_len()), (51, 50));
     let bytes = SpillLimits { rows: u64::MAX, bytes: bench.store.outbox_bytes() / 2 };
-    assert!(bench.outbox.spill(bytes, 101).unwrap().rows > 25);
+    assert!(bench.outbox.spill(bytes, 101).unwrap() > 25);
     assert!(bench.store.outbox_bytes() <= bytes.bytes / 2);
     assert_eq!(bench.indexes(), (1..=101).collect::<Vec<_>>());
 }
@@ -47,9 +47,9 @@ fn nothing_is_spilled_below_the_limits_and_half_of_them_stays() {
 #[test]
 fn entries_beyond_what_is_applied_stay_in_the_store() {
     let bench = Bench::with(1..=10);
-    assert_eq!(bench.spill(4).rows, 4);
+    assert_eq!(bench.spill(4), 4);
     assert_eq!(bench.store.outbox_coverage().unwrap().as_slice(), [(4, u64::MAX)]);
-    assert_eq!(bench.spill(4), Spilled::default());
+    assert_eq!(bench.spill(4), 0);
 }
 
 #[test]
@@ -92,11 +92,10 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     bench.store.outbox_misses(20, 60).unwrap();
     bench.apply(61..=70);
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (60, vec![(20, 60)]));
-    let hole = bench.outbox.read_whole(20, 9);
-    assert!(matches!(hole, Err(OutboxError::Hole { after: 20, upto: 60 })), "{hole:?}");
+    assert_eq!(bench.outbox.covered_after(20).unwrap(), Some((60, u64::MAX)));
     assert_eq!(bench.outbox.read_whole(15, 100).unwrap().len(), 5, "up to the hole");
     // The island before the hole and what follows it are spilled as two segments; the chain names the gap.
-    while bench.spill(70).rows > 0 {}
+    while bench.spill(70) > 0 {}
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (60, vec![(20, 60)]));
     let mut gap = chain(begin(), 1..=20);
     gap.skip(60);

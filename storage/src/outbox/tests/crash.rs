@@ -74,7 +74,7 @@ fn rows_that_come_again_leave_the_store_once_they_are_seen_to_be_the_same() {
     assert_eq!(bench.store.outbox_len(), 20);
     assert_eq!(bench.indexes(), (1..=30).collect::<Vec<_>>(), "each once");
     let limits = SpillLimits { rows: 1000, bytes: u64::MAX };
-    assert_eq!(bench.outbox.spill(limits, 30).unwrap(), Spilled::default());
+    assert_eq!(bench.outbox.spill(limits, 30).unwrap(), 0);
     assert_eq!((bench.store.outbox_len(), bench.outbox.rows()), (10, 30));
     assert_eq!((bench.since(), bench.indexes().len()), (0, 30));
     assert!(bench.outbox.faults().is_empty());

@@ -8,7 +8,7 @@ fn long_bench() -> Bench {
     for index in 1..=5 {
         bench.store.commit(StateWrite { outbox: Some((index, long_row(index))), ..StateWrite::default() }).unwrap();
     }
-    assert_eq!(bench.spill(5).rows, 5);
+    assert_eq!(bench.spill(5), 5);
     bench.apply(6..=9);
     bench
 }
@@ -35,8 +35,7 @@ fn a_damaged_block_costs_its_own_rows_and_is_filled_again() {
     assert_eq!(bench.since(), 0, "nobody has read it yet");
     assert_eq!(bench.outbox.read_whole(0, 100).unwrap().len(), 2, "only up to the damage, although it is just found");
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (4, vec![(2, 4)]));
-    let hole = bench.outbox.read_whole(2, 100);
-    assert!(matches!(hole, Err(OutboxError::Hole { after: 2, upto: 4 })), "{hole:?}");
+    assert_eq!(bench.outbox.covered_after(2).unwrap(), Some((4, u64::MAX)));
     assert_eq!(found(&bench), [1, 2, 5, 6, 7, 8, 9]);
     let faults = bench.outbox.faults();
     assert!(faults.len() == 1 && (faults[0].after, faults[0].upto) == (2, 4), "{faults:?}");

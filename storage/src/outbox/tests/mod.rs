@@ -59,7 +59,7 @@ impl Bench {
         self.outbox = open(&self.sim, &self.store).unwrap();
     }
 
-    fn spill(&self, upto: u64) -> Spilled {
+    fn spill(&self, upto: u64) -> u64 {
         self.outbox.spill(EVERYTHING, upto).unwrap()
     }
 
@@ -118,4 +118,14 @@ fn chain(mut mark: ArchiveMark, indexes: impl IntoIterator<Item = u64>) -> Archi
 
 fn begin() -> ArchiveMark {
     ArchiveMark::begin(&LINEAGE)
+}
+
+impl Outbox {
+    /// Reads as the exporter does: the rows first, then how far they are complete.
+    fn read_whole(&self, after: u64, max: usize) -> Result<Vec<Row>, OutboxError> {
+        let mut rows = self.read_after(after, max)?;
+        let complete = self.covered_after(after)?.filter(|(since, _)| *since == after);
+        rows.retain(|(index, _)| complete.is_some_and(|(_, upto)| *index <= upto));
+        Ok(rows)
+    }
 }

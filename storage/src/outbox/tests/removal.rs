@@ -11,16 +11,16 @@ fn a_purge_takes_rows_and_whole_segments_and_the_chain_goes_on() {
     bench.spill(30);
     // In the middle of the second segment.
     let removed = bench.outbox.purge(&chain(begin(), 1..=15)).unwrap();
-    assert_eq!((removed.segments, removed.rows), (1, 10));
+    assert_eq!((removed, bench.outbox.rows()), (1, 30));
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (10, vec![]));
-    assert_eq!(bench.outbox.oldest().unwrap(), Some((16, 16_000)), "the oldest that is not archived");
+    assert_eq!(bench.outbox.oldest_after(0).unwrap(), Some((16, 16_000)), "the oldest that is not archived");
     assert_eq!(bench.indexes(), (11..=40).collect::<Vec<_>>());
     bench.reopen();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (10, vec![]));
     // Beyond the segments, into the store.
     bench.outbox.purge(&chain(begin(), 1..=35)).unwrap();
     assert_eq!((bench.outbox.segments(), bench.store.outbox_len(), bench.since()), (0, 5, 35));
-    assert_eq!(bench.outbox.oldest().unwrap(), Some((36, 36_000)));
+    assert_eq!(bench.outbox.oldest_after(0).unwrap(), Some((36, 36_000)));
     bench.reopen();
     bench.outbox.purge(&chain(begin(), 1..=35)).unwrap();
     bench.spill(40);
@@ -49,8 +49,8 @@ fn a_mark_that_is_known_already_changes_nothing() {
     let mark = chain(begin(), 1..=12);
     bench.outbox.purge(&mark).unwrap();
     let operations = bench.sim.operations();
-    assert_eq!(bench.outbox.purge(&mark).unwrap(), Removed::default());
-    assert_eq!(bench.outbox.purge(&chain(begin(), 1..=5)).unwrap(), Removed::default());
+    assert_eq!(bench.outbox.purge(&mark).unwrap(), 0);
+    assert_eq!(bench.outbox.purge(&chain(begin(), 1..=5)).unwrap(), 0);
     assert_eq!((bench.sim.operations(), bench.since()), (operations, 12));
 }
 
@@ -73,21 +73,17 @@ fn retention_by_age_keeps_what_is_young_and_the_chain() {
     let age = |seconds| Retention { age: Some(Duration::from_secs(seconds)), bytes: None };
     // The newest row was proposed at 100 s; a clock that is years ahead does not count.
     let far_ahead = u64::MAX / 2;
-    assert_eq!(bench.outbox.retain(age(80), far_ahead).unwrap(), Removed::default(), "20 s is just young enough");
-    assert_eq!(bench.outbox.retain(age(50), far_ahead).unwrap().segments, 2);
+    assert_eq!(bench.outbox.retain(age(80), far_ahead).unwrap(), 0, "20 s is just young enough");
+    assert_eq!(bench.outbox.retain(age(50), far_ahead).unwrap(), 2);
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (40, vec![]));
-    assert_eq!(
-        bench.outbox.retain(age(50), 5_000).unwrap(),
-        Removed::default(),
-        "a clock that is behind removes nothing"
-    );
+    assert_eq!(bench.outbox.retain(age(50), 5_000).unwrap(), 0, "a clock that is behind removes nothing");
     bench.reopen();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (40, vec![]), "removed on purpose is not missing");
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!((report.floor, report.mark), (40, chain(begin(), 1..=80)));
     bench.spill(100);
-    assert_eq!(bench.outbox.retain(age(0), far_ahead).unwrap().segments, 2);
+    assert_eq!(bench.outbox.retain(age(0), far_ahead).unwrap(), 2);
     assert_eq!((bench.outbox.segments(), bench.since()), (1, 80), "the newest stays");
 }
 
@@ -99,12 +95,12 @@ fn retention_by_bytes_takes_the_oldest() {
     }
     let bytes = |bytes| Retention { age: None, bytes: Some(bytes) };
     let all = bench.outbox.bytes();
-    assert_eq!(bench.outbox.retain(bytes(all), 0).unwrap(), Removed::default());
-    assert_eq!(bench.outbox.retain(bytes(all - 1), 0).unwrap().segments, 1);
+    assert_eq!(bench.outbox.retain(bytes(all), 0).unwrap(), 0);
+    assert_eq!(bench.outbox.retain(bytes(all - 1), 0).unwrap(), 1);
     assert_eq!((bench.since(), bench.outbox.bytes() < all), (30, true));
-    assert_eq!(bench.outbox.retain(bytes(0), 0).unwrap().segments, 1);
+    assert_eq!(bench.outbox.retain(bytes(0), 0).unwrap(), 1);
     assert_eq!((bench.since(), bench.indexes()), (60, (61..=90).collect()), "the newest stays");
-    assert_eq!(bench.outbox.retain(Retention::default(), u64::MAX).unwrap(), Removed::default());
+    assert_eq!(bench.outbox.retain(Retention::default(), u64::MAX).unwrap(), 0);
 }
 
 #[test]
@@ -134,7 +130,7 @@ fn a_full_disk_does_not_keep_what_the_archive_has() {
     let retention = Retention { age: None, bytes: Some(0) };
     assert!(bench.outbox.retain(retention, 0).is_err(), "nobody else knows where that ended");
     let removed = bench.outbox.purge(&chain(begin(), 1..=25)).unwrap();
-    assert_eq!((removed.segments, bench.store.outbox_len()), (2, 5));
+    assert_eq!((removed, bench.store.outbox_len()), (2, 5));
     bench.reopen();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (25, vec![]), "the base came behind");
     assert_eq!((bench.files().len(), bench.indexes()), (0, (26..=30).collect()));
@@ -149,6 +145,6 @@ fn a_segment_that_cannot_be_removed_stays() {
     let mark = chain(begin(), 1..=20);
     assert!(bench.outbox.purge(&mark).is_err());
     assert_eq!((bench.outbox.segments(), bench.files().len()), (1, 1));
-    assert_eq!(bench.outbox.purge(&mark).unwrap().segments, 1);
+    assert_eq!(bench.outbox.purge(&mark).unwrap(), 1);
     assert_eq!((bench.files().len(), bench.indexes()), (0, (21..=30).collect()));
 }
