@@ -13,7 +13,7 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
     let verdicts = [
         (CONFIG_VALID, valid(node)),
         (GENERATION, keys::generation(config)),
-        (ROTATION, keys::rotation(&config.keys.sealer)),
+        (ROTATION, keys::rotation(node)),
         (SEALER, keys::sealer(&config.keys.sealer)),
         (AT_REST, keys::at_rest(node)),
         (CREDENTIALS, credentials::logins(node)),

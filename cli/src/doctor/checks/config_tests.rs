@@ -1,25 +1,37 @@
 //! What the checks of a configuration say about each setting.
 
+use crate::doctor::host::Host;
+use crate::doctor::local::node_on;
 use crate::doctor::offline::examine;
+use crate::doctor::report::Finding;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use crate::doctor::setup::NodeSetup;
+use consigner_keys::source::Reader;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
+use rcgen::{CertificateParams, DnType, KeyPair};
 use std::fs::{File, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::time::{Duration, SystemTime};
 
-/// The status of a check for a configuration of `KEY=VALUE` words.
-fn status(id: &str, words: &str, policy: Option<u64>) -> Status {
+/// A configuration of `KEY=VALUE` words.
+fn setup(words: &str) -> NodeSetup {
     let mut settings = Settings::default();
     for (key, value) in words.split_whitespace().map(|word| word.split_once('=').unwrap()) {
         settings.set(keys::find(key).unwrap(), value, Origin::COMMAND_LINE);
     }
     let config = Config::with_problems(&settings).0;
-    let node = NodeSetup { name: "node1".into(), settings, config, user: User::this_process(), start: Ok(Vec::new()) };
-    let finding = examine(&node, policy).into_iter().find(|finding| finding.id == id).unwrap();
+    NodeSetup { name: "node1".into(), settings, config, user: User::this_process(), start: Ok(Vec::new()) }
+}
+
+fn finding(id: &str, node: &NodeSetup, policy: Option<u64>) -> Finding {
+    let finding = examine(node, policy).into_iter().find(|finding| finding.id == id).unwrap();
     assert!(!finding.reason.contains("hunter2"), "{finding:?}");
-    finding.status
+    finding
+}
+
+fn status(id: &str, words: &str, policy: Option<u64>) -> Status {
+    finding(id, &setup(words), policy).status
 }
 
 const CASES: &[(&str, &str, Status)] = &[
@@ -75,6 +87,8 @@ const CASES: &[(&str, &str, Status)] = &[
     ("keys.rotation", "keys.sealer.local.key-file=k", Skip),
     ("keys.rotation", "keys.sealer.local.key-file=k keys.sealer.local.previous-key-files=old", Warn),
     ("keys.rotation", "keys.sealer.use=aws-kms", Skip),
+    ("keys.rotation", "keys.sealer.use=aws-kms keys.sealer.local.previous-key-files=old", Warn),
+    ("keys.at-rest", "node.data-dir=c keys.sealer.use=aws-kms keys.sealer.local.previous-key-files=c/old", Fail),
     ("keys.credentials", "keys.source.vault-kv.address=https://v", Pass),
     ("keys.credentials", "keys.source.vault-kv.address=https://v keys.source.vault-kv.auth=approle", Pass),
     ("keys.credentials", "keys.source.vault-kv.address=https://v keys.source.vault-kv.token-file=t", Warn),
@@ -154,5 +168,110 @@ fn modes_and_ages_of_files_count() {
             expected,
             "{mode:o}"
         );
+    }
+}
+
+#[test]
+fn a_secret_counts_even_if_the_node_does_not_read_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for key in ["keymanager.token-file", "keymanager.tls.key", "keys.source.vault-kv.secret-id-file"] {
+        for (mode, expected) in [(0o600, Pass), (0o644, Fail)] {
+            std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
+            let words = format!("{key}={}", file.path().display());
+            assert_eq!(status("files.secrets", &words, None), expected, "{key} {mode:o}");
+        }
+    }
+}
+
+#[test]
+fn owners_and_groups_of_files_count() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    // Root may own any file of a node, so root gives this one away. Others cannot, and need not.
+    let _given = std::os::unix::fs::chown(&file, Some(54_321), None);
+    let metadata = file.as_file().metadata().unwrap();
+    let (owner, group) = (metadata.uid(), metadata.gid());
+    let mut node = setup(&format!("keymanager.enabled=true keymanager.token-file={}", file.path().display()));
+    for (id, mode, uid, gid, expected) in [
+        // A Kubernetes volume with fsGroup: the node reads by the group, and only so.
+        ("files.secrets", 0o440, owner + 1, group, Pass),
+        ("files.secrets", 0o444, owner + 1, group, Fail),
+        ("files.secrets", 0o440, owner + 1, group + 1, Fail),
+        ("files.secrets", 0o640, owner, group, Fail),
+        ("files.owners", 0o600, owner, group, Pass),
+        ("files.owners", 0o600, owner + 1, group, if owner == 0 { Pass } else { Fail }),
+    ] {
+        std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
+        node.user.reader = Reader { uid, groups: vec![gid] };
+        assert_eq!(finding(id, &node, None).status, expected, "{id} {mode:o} {uid}:{gid}");
+    }
+}
+
+#[test]
+fn others_may_read_the_configuration_but_not_change_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut node = setup("");
+    node.settings.file = file.path().to_owned();
+    for (mode, expected) in [(0o644, Pass), (0o664, Fail), (0o646, Fail)] {
+        std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
+        assert_eq!(finding("files.config", &node, None).status, expected, "{mode:o}");
+    }
+}
+
+#[test]
+fn a_data_directory_in_memory_fails() {
+    if std::fs::read_to_string("/proc/mounts").is_ok_and(|mounts| mounts.contains(" /dev/shm tmpfs ")) {
+        let findings = node_on(&Host::this(), &setup("node.data-dir=/dev/shm/not-made-yet"), None);
+        assert_eq!(findings.iter().find(|finding| finding.id == "host.volume").unwrap().status, Fail);
+    }
+}
+
+#[test]
+fn literal_credentials_are_counted_by_kind() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("keys.yaml");
+    let node = setup(&format!("keys.source.key-config-path={}", dir.path().display()));
+    let raw = format!("type: file-raw\nprivateKey: \"0x{}\"\n", "1a".repeat(32));
+    let vault = "type: hashicorp\nserverHost: v\nkeyPath: /k\n";
+    let aws = "type: aws-secret\nregion: r\nsecretName: s\n";
+    let azure = "type: azure-secret\nvaultName: v\nsecretName: s\n";
+    for (text, expected, said) in [
+        (format!("{raw}---\n{raw}"), Fail, "2 key configuration document(s) with a private key"),
+        (format!("{vault}token: hunter2\n"), Fail, "a Vault token"),
+        (format!("{aws}accessKeyId: a\nsecretAccessKey: hunter2\n"), Fail, "an AWS secret key"),
+        (format!("{azure}clientSecret: hunter2\n"), Fail, "an Azure client secret"),
+        (format!("{vault}authMethod: KUBERNETES\nkubernetesRole: r\n"), Pass, "no key configuration file"),
+        (format!("{aws}authenticationMode: ENVIRONMENT\n"), Pass, "no key configuration file"),
+    ] {
+        std::fs::write(&file, &text).unwrap();
+        std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+        let found = finding("keys.credentials", &node, None);
+        assert!(found.status == expected && found.reason.contains(said), "{text}: {found:?}");
+    }
+}
+
+#[test]
+fn shared_authorities_and_wrong_names_count() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["a", "b"] {
+        let mut params = CertificateParams::new([format!("{name}.example")]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        std::fs::write(dir.path().join(name), certificate.pem()).unwrap();
+    }
+    let base = "node.name=b peer.advertise=b.example:1 api.advertise-url=https://a.example \
+                api.tls.cert=@a api.tls.key=@k api.tls.client-ca=@a peer.tls.cert=@b peer.tls.key=@k peer.tls.ca=@b";
+    for (id, words, expected) in [
+        ("tls.separate-cas", "", Pass),
+        ("tls.separate-cas", "peer.tls.ca=@a", Warn),
+        ("tls.separate-cas", "peer.tls.cert=@a", Warn),
+        ("access.admin-ca", "api.tls.admin-ca=@b", Pass),
+        ("access.admin-ca", "api.tls.admin-ca=@a", Warn),
+        ("tls.names", "", Pass),
+        ("tls.names", "api.advertise-url=https://b.example", Fail),
+        ("tls.names", "peer.advertise=a.example:1", Fail),
+        ("tls.names", "node.name=a", Fail),
+    ] {
+        let all = format!("{base} {words}").replace('@', &format!("{}/", dir.path().display()));
+        assert_eq!(status(id, &all, None), expected, "{id}: {words}");
     }
 }

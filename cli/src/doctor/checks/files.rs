@@ -66,9 +66,9 @@ pub fn configuration(node: &NodeSetup) -> Verdict {
 /// Private keys, key files, tokens and passwords.
 pub fn secrets(node: &NodeSetup) -> Verdict {
     let reader = node_user(node);
-    let files = node.config.secret_files();
+    let files = node.secrets();
     let verdicts =
-        files.iter().map(|file| secret(node, &file.key, file.path, (!file.is_master_key).then_some(&reader)));
+        files.iter().map(|file| secret(node, &file.key, &file.path, (!file.is_master_key).then_some(&reader)));
     Verdict::worst(verdicts, format!("{} file(s), all private", files.len()))
 }
 
@@ -100,7 +100,8 @@ pub fn data_dir(node: &NodeSetup) -> Verdict {
 /// Whether all files belong to the node's user or to root: any other owner could replace them.
 pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     let uid = node_user(node).uid;
-    let mut paths: Vec<&Path> = node.config.secret_files().iter().map(|file| file.path).collect();
+    let secrets = node.secrets();
+    let mut paths: Vec<&Path> = secrets.iter().map(|file| file.path.as_path()).collect();
     paths.extend(sources.files.iter().map(PathBuf::as_path).chain(node.data_dir()).chain([&*node.settings.file]));
     let foreign = paths.into_iter().filter_map(|path| {
         let owner = Some(path.metadata().ok()?.uid()).filter(|owner| ![0, uid].contains(owner))?;

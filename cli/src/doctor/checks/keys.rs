@@ -34,7 +34,7 @@ pub fn sealer(sealer: &SealerConfig) -> Verdict {
 /// Whether a copy of the data directory would hold the key that opens it.
 pub fn at_rest(node: &NodeSetup) -> Verdict {
     let Some(data_dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
-    let secrets = node.config.secret_files();
+    let secrets = node.secrets();
     if let Some(file) = secrets.iter().find(|file| file.is_master_key && file.path.starts_with(data_dir)) {
         return Verdict::fail(
             format!("{} lies in the data directory: every copy of it holds the key as well", file.path.display()),
@@ -69,9 +69,11 @@ pub fn generation(config: &Config) -> Verdict {
 }
 
 /// Earlier master keys that are still configured, and the age of the key file.
-pub fn rotation(sealer: &SealerConfig) -> Verdict {
+pub fn rotation(node: &NodeSetup) -> Verdict {
+    let sealer = &node.config.keys.sealer;
     let local = sealer.local.as_ref();
-    let previous = local.map_or(0, |local| local.previous_key_files.len() + local.previous_passphrase_files.len());
+    let previous = node.settings.texts("keys.sealer.local.previous-key-files").len()
+        + node.settings.texts("keys.sealer.local.previous-passphrase-files").len();
     if previous > 0 {
         return Verdict::warn(
             format!("{previous} earlier key files or passphrases still open keys"),
