@@ -3,7 +3,7 @@
 use super::failure::{CallError, Failure, printable};
 use super::guard::{Call, retry_after};
 use consigner_base::error::one_line;
-use reqwest::header::{HeaderValue, RETRY_AFTER};
+use reqwest::header::RETRY_AFTER;
 use reqwest::{ClientBuilder, RequestBuilder, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -31,13 +31,6 @@ impl RequestError {
 
     pub(super) fn for_call(self, call: Call<'_>, hint: String) -> CallError {
         CallError { retry_after: self.retry_after, ..call.failed(self.failure, hint, Some(self.cause)) }
-    }
-}
-
-impl From<reqwest::Error> for RequestError {
-    fn from(error: reqwest::Error) -> Self {
-        let failure = if error.is_timeout() { Failure::TimedOut(CONNECT_DEADLINE) } else { Failure::Unreachable };
-        Self::new(failure, &one_line(&error.without_url()))
     }
 }
 
@@ -71,14 +64,19 @@ pub(super) fn client_builder() -> ClientBuilder {
     reqwest::Client::builder().tls_backend_rustls().connect_timeout(CONNECT_DEADLINE)
 }
 
-/// The JSON of a successful response, or the server's refusal.
+/// The JSON of a successful response, or the server's refusal. A connect timeout is reported as `on_timeout`.
 pub(super) async fn send<T: DeserializeOwned>(
     request: RequestBuilder,
     bytes_max: usize,
+    on_timeout: Failure,
 ) -> Result<Result<T, Refusal>, RequestError> {
-    let mut response = request.send().await?;
+    let broken = |error: reqwest::Error| {
+        let failure = if error.is_timeout() { on_timeout } else { Failure::Unreachable };
+        RequestError::new(failure, &one_line(&error.without_url()))
+    };
+    let mut response = request.send().await.map_err(broken)?;
     let mut body = Zeroizing::new(Vec::with_capacity(INITIAL_BODY_BYTES));
-    while let Some(chunk) = response.chunk().await? {
+    while let Some(chunk) = response.chunk().await.map_err(broken)? {
         let length = body.len() + chunk.len();
         if length > bytes_max {
             let cause = format!("the answer is larger than {} MiB", bytes_max >> 20);
@@ -105,6 +103,7 @@ pub(super) async fn send<T: DeserializeOwned>(
 }
 
 /// `base` with more path segments and a query.
+#[cfg(feature = "cloud")]
 pub(crate) fn join(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url {
     let mut url = base.clone();
     if let Ok(mut path) = url.path_segments_mut() {
@@ -119,11 +118,4 @@ pub(crate) fn join(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url
 pub(super) fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback())
-}
-
-/// A header value that logs leave out. `None` if it is not one line of text.
-pub(super) fn secret_header(parts: &[&str]) -> Option<HeaderValue> {
-    let mut value = HeaderValue::from_str(&Zeroizing::new(parts.concat())).ok()?;
-    value.set_sensitive(true);
-    Some(value)
 }

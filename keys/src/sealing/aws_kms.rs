@@ -13,6 +13,7 @@ use crate::remote::aws::{self, Connection, KeyArn};
 use crate::remote::guard::{Call, Workload};
 use crate::remote::{AwsConfig, CallError, Failure};
 use aws_sdk_kms::Client;
+use aws_sdk_kms::operation::generate_data_key::GenerateDataKeyOutput;
 use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::DataKeySpec;
 use consigner_base::error::Error;
@@ -88,11 +89,16 @@ impl AwsKmsSealer {
             let request = client.generate_data_key().key_id(&self.key_id).key_spec(DataKeySpec::Aes256);
             request.set_encryption_context(Some(context(cluster, &id))).send()
         };
-        let answer = self.home.call(Call { name: GENERATE, key: &self.key_id }, request).await?;
-        let secret = answer.plaintext.and_then(secret_of);
-        let (Some(secret), Some(blob), Some(arn)) = (secret, answer.ciphertext_blob, answer.key_id) else {
-            return Err(self.malformed(GENERATE, "the response lacks the 32-byte key, its ciphertext or the key id"));
+        let check = |answer: GenerateDataKeyOutput| match (
+            answer.plaintext.and_then(secret_of),
+            answer.ciphertext_blob,
+            answer.key_id,
+        ) {
+            (Some(secret), Some(blob), Some(arn)) => Ok((secret, blob, arn)),
+            _ => Err(self.malformed(GENERATE, "the response lacks the 32-byte key, its ciphertext or the key id")),
         };
+        let call = Call { name: GENERATE, key: &self.key_id };
+        let (secret, blob, arn) = self.home.call_checked(call, request, check).await?;
         let record = RemoteRecord { cluster_id: *cluster, master_key: &arn, ciphertext: blob.as_ref() };
         let data_key = record.encode(id, AWS_KMS_SEALER);
         let data_key = data_key.ok_or_else(|| self.malformed(GENERATE, "the key id is too long"))?;
@@ -139,8 +145,12 @@ impl AwsKmsSealer {
                 result => result.map(|answer| Some(answer.plaintext.and_then(secret_of))),
             }
         };
-        let answer = kms.call(Call { name: DECRYPT, key: arn }, request).await?;
-        answer.map(|secret| secret.ok_or_else(|| self.malformed(DECRYPT, "the plaintext is not 32 bytes"))).transpose()
+        let check = |answer: Option<Option<_>>| {
+            answer
+                .map(|secret| secret.ok_or_else(|| self.malformed(DECRYPT, "the plaintext is not 32 bytes")))
+                .transpose()
+        };
+        kms.call_checked(Call { name: DECRYPT, key: arn }, request, check).await
     }
 
     fn current(&self) -> MutexGuard<'_, Option<String>> {

@@ -12,18 +12,19 @@ use super::{PlainDataKey, cipher};
 use crate::random::random;
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::http::Refusal;
-use crate::remote::vault::{self, Request, Session};
-use crate::remote::{CallError, Failure, SecretText, VaultConfig};
+use crate::remote::vault::{self, Permission, Session};
+use crate::remote::{CallError, Failure, VaultConfig};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
-use serde::Deserialize;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use vaultrs::api::transit::requests::{DecryptDataRequest, EncryptDataRequest};
+use vaultrs::api::transit::responses::{DecryptDataResponse, EncryptDataResponse};
 use zeroize::Zeroizing;
 
 /// Name of this sealer in [`DataKey::sealer`].
@@ -81,22 +82,25 @@ impl VaultTransitSealer {
 
     /// Also learns the key's newest version.
     async fn encrypt(&self, binding: &[u8; BINDING_BYTES], secret: &[u8; 32]) -> Result<String, CallError> {
-        #[derive(Deserialize)]
-        struct Encrypted {
-            ciphertext: String,
-        }
         let mut plaintext = Zeroizing::new([0_u8; PLAINTEXT_BYTES]);
         cipher::concatenate(plaintext.as_mut_slice(), &[binding, secret]);
         let plaintext = Zeroizing::new(STANDARD.encode(plaintext.as_slice()));
         let binding = STANDARD.encode(binding);
-        let body = [("plaintext", plaintext.as_str()), ("associated_data", &binding), ("context", &binding)];
+        let request = || EncryptDataRequest {
+            mount: self.path.mount.clone(),
+            name: self.path.key.clone(),
+            plaintext: plaintext.to_string(),
+            associated_data: Some(binding.clone()),
+            context: Some(binding.clone()),
+            ..EncryptDataRequest::default()
+        };
         let call = Call { name: ENCRYPT, key: &self.path.to_string() };
         let endpoint = self.path.endpoint("encrypt");
-        let answer = match self.session.call(call, Request::Update(&endpoint, &body), |_| false).await {
+        let answer = match self.session.call(call, Permission::Update(&endpoint), request, |_| false).await {
             Err(denied) if denied.failure == Failure::Denied => return Err(self.explain(denied).await),
             other => other?,
         };
-        let Encrypted { ciphertext } = answer.ok_or_else(|| self.malformed())?;
+        let EncryptDataResponse { ciphertext } = answer.ok_or_else(|| self.malformed())?;
         self.version.fetch_max(version_of(&ciphertext).ok_or_else(|| self.malformed())?, Ordering::Relaxed);
         Ok(ciphertext)
     }
@@ -135,17 +139,21 @@ impl VaultTransitSealer {
         ciphertext: &str,
         binding: &[u8; BINDING_BYTES],
     ) -> Result<Option<Zeroizing<String>>, CallError> {
-        #[derive(Deserialize)]
-        struct Decrypted {
-            plaintext: SecretText,
-        }
         let binding = STANDARD.encode(binding);
-        let body = [("ciphertext", ciphertext), ("associated_data", &binding), ("context", &binding)];
+        let request = || DecryptDataRequest {
+            mount: path.mount.clone(),
+            name: path.key.clone(),
+            ciphertext: ciphertext.to_owned(),
+            associated_data: Some(binding.clone()),
+            context: Some(binding.clone()),
+            nonce: None,
+        };
         let call = Call { name: DECRYPT, key: &path.to_string() };
         // A lagging server also reports an invalid ciphertext, but is worth another attempt.
         let is_foreign = |refusal: &Refusal| vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal);
-        let answer = self.session.call(call, Request::Update(&path.endpoint("decrypt"), &body), is_foreign).await?;
-        Ok(answer.map(|Decrypted { plaintext }| plaintext.0))
+        let answer =
+            self.session.call(call, Permission::Update(&path.endpoint("decrypt")), request, is_foreign).await?;
+        Ok(answer.map(|DecryptDataResponse { plaintext }| Zeroizing::new(plaintext)))
     }
 
     fn malformed(&self) -> CallError {

@@ -7,7 +7,7 @@ use super::error::SourceError;
 use super::remote::{VaultSecretAuth, VaultSecretSpec};
 use super::secrets::{self, SECRETS_MAX, invalid};
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
-use crate::remote::vault::{self, Pins, Request, Session};
+use crate::remote::vault::{self, Permission, Pins, Session};
 use crate::remote::{CallError, Failure, SecretText, VaultAuth, VaultConfig};
 use consigner_base::error::Error;
 use futures::stream::{self, StreamExt as _};
@@ -16,6 +16,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use vaultrs::api::kv1::requests::GetSecretRequest;
+use vaultrs::api::kv2::requests::{ListSecretsRequest, ReadSecretRequest};
+use vaultrs::api::kv2::responses::ListSecretsResponse;
 
 /// Label of the metrics.
 const SERVICE: &str = "vault-kv";
@@ -99,14 +102,11 @@ impl Engine<'_> {
 
     /// The names in a folder. Vault answers 404 for an empty one.
     async fn list(&self, folder: &str) -> Result<Vec<String>, SourceError> {
-        #[derive(Deserialize)]
-        struct List {
-            keys: Vec<String>,
-        }
         let call = Call { name: LIST, key: &format!("{}/{folder}", self.mount) };
         let path = format!("{}/metadata/{folder}", self.mount);
-        match self.session.call(call, Request::List(&path), vault::is_empty).await {
-            Ok(list) => Ok(list.map(|List { keys }| keys).unwrap_or_default()),
+        let request = || ListSecretsRequest { mount: self.mount.to_owned(), path: folder.to_owned() };
+        match self.session.call(call, Permission::List(&path), request, vault::is_empty).await {
+            Ok(list) => Ok(list.map(|ListSecretsResponse { keys }| keys).unwrap_or_default()),
             Err(error) => Err(self.explain(error).await),
         }
     }
@@ -125,8 +125,10 @@ impl Engine<'_> {
     /// a right inside the mount may.
     async fn check_version(&self) -> Result<(), SourceError> {
         let mount = self.mount;
-        let path = format!("sys/internal/ui/mounts/{mount}");
-        let engine = self.session.call(Call { name: MOUNT, key: mount }, Request::Read(&path), |_| false).await;
+        // vaultrs has no request for this path, but a KV version 1 read is a plain GET of any path.
+        let request = || GetSecretRequest { mount: "sys/internal/ui/mounts".to_owned(), path: mount.to_owned() };
+        let engine =
+            self.session.call(Call { name: MOUNT, key: mount }, Permission::Read(mount), request, |_| false).await;
         let engine: Value = engine.ok().flatten().unwrap_or_default();
         let problem = match (engine["type"].as_str(), engine["options"]["version"].as_str()) {
             (None, _) | (Some("kv" | "generic"), Some("2")) => return Ok(()),
@@ -148,8 +150,9 @@ impl Engine<'_> {
             data: BTreeMap<String, Value>,
         }
         let call = Call { name: READ, key: &format!("{}/{path}", self.mount) };
-        let path = format!("{}/data/{path}", self.mount);
-        let secret = self.session.call(call, Request::Read(&path), vault::is_deleted).await?;
+        let request = || ReadSecretRequest { mount: self.mount.to_owned(), path: path.to_owned(), version: None };
+        let policy_path = format!("{}/data/{path}", self.mount);
+        let secret = self.session.call(call, Permission::Read(&policy_path), request, vault::is_deleted).await?;
         let text = |(name, value)| (name, if let Value::String(text) = value { Some(text.into()) } else { None });
         Ok(secret.map(|Secret { data }| Fields(data.into_iter().map(text).collect())))
     }

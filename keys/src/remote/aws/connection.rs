@@ -14,7 +14,7 @@ use aws_sdk_kms::config::http::HttpResponse;
 use aws_sdk_kms::config::{Credentials, ProvideCredentials as _, SharedCredentialsProvider};
 use aws_sdk_kms::error::{ProvideErrorMetadata, SdkError};
 use consigner_base::error::{Context as _, Error};
-use futures::future::{BoxFuture, FutureExt as _, Shared, TryFutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, Shared};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -97,6 +97,20 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
+        self.call_checked(call, attempt, Ok).await
+    }
+
+    /// As [`Self::call`], but a response that `check` rejects counts as a failed call in the metrics.
+    pub(crate) async fn call_checked<T, U, E, F>(
+        &self,
+        call: Call<'_>,
+        attempt: impl Fn(C) -> F,
+        check: impl Fn(T) -> Result<U, CallError>,
+    ) -> Result<U, CallError>
+    where
+        F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
+        E: ProvideErrorMetadata + std::error::Error + 'static,
+    {
         let mut is_fresh = false;
         loop {
             let began = Instant::now();
@@ -106,10 +120,11 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
                 Ok(built) => built.client.map_err(|why| errors::no_credentials(call, why))?,
                 Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
             };
-            let result = self
-                .guard
-                .call(call, || attempt(client.clone()).map_err(|error| errors::failed(call, &self.endpoint, &error)))
-                .await;
+            let checked = || async {
+                let response = attempt(client.clone()).await;
+                check(response.map_err(|error| errors::failed(call, &self.endpoint, &error))?)
+            };
+            let result = self.guard.call(call, checked).await;
             let age = build.began.elapsed();
             let is_suspect = result.as_ref().is_err_and(|error| {
                 (error.failure == Failure::Unauthenticated && age >= LIFE_MIN)

@@ -5,6 +5,7 @@ use crate::remote::http::{self, Refusal, RequestError};
 use crate::remote::{SecretText, files};
 use consigner_base::bail;
 use consigner_base::error::{Error, one_line};
+use reqwest::header::HeaderValue;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
 use serde::de::DeserializeOwned;
@@ -73,6 +74,13 @@ pub(super) fn client(server: &Url, ca: Option<&Path>) -> Result<Client, Error> {
     })
 }
 
+/// A header value that logs leave out. `None` if it is not one line of text.
+pub(super) fn secret_header(parts: &[&str]) -> Option<HeaderValue> {
+    let mut value = HeaderValue::from_str(&Zeroizing::new(parts.concat())).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}
+
 /// A value as it stands in a form.
 pub(super) fn form_encoded(text: &str) -> Zeroizing<String> {
     let mut encoded = Zeroizing::new(String::with_capacity(text.len() * 3));
@@ -92,7 +100,7 @@ pub(super) async fn send<T: DeserializeOwned>(
     request: RequestBuilder,
     secret: Option<&SecretText>,
 ) -> Result<T, RequestError> {
-    http::send(request, ANSWER_BYTES_MAX).await?.map_err(|refusal| classify(&refusal, secret))
+    http::send(request, ANSWER_BYTES_MAX, Failure::Unreachable).await?.map_err(|refusal| classify(&refusal, secret))
 }
 
 /// Understands the error formats of Azure, Google and OAuth.

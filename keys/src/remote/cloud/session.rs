@@ -204,7 +204,7 @@ impl Session {
         let response = response?;
         let renew_at = began + response.useful_life(now_secs());
         let text = response.access_token;
-        let header = http::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
+        let header = request::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
         let header =
             header.ok_or_else(|| RequestError::new(Failure::Malformed, "the token is not one line of text"))?;
         Ok(Arc::new(Token { text, header, renew_at, is_unverified: is_unverified.into() }))
@@ -214,7 +214,7 @@ impl Session {
         let Login { url, credential, .. } = &self.service.login;
         match credential {
             Credential::Header { name, value, is_secret } => {
-                let header = http::secret_header(&[&value.0]);
+                let header = request::secret_header(&[&value.0]);
                 let header =
                     header.ok_or_else(|| RequestError::new(Failure::Refused, &format!("{name} is not one line")))?;
                 request::send(self.login_client.get(url.clone()).header(*name, header), is_secret.then_some(value))
@@ -236,7 +236,7 @@ impl Session {
 /// `hint` is the remedy where only the caller knows one.
 fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> CallError {
     let server = server.origin().ascii_serialization();
-    let hint = if matches!(error.failure, Failure::Unreachable | Failure::TimedOut(_)) && hint.is_empty() {
+    let hint = if error.failure == Failure::Unreachable && hint.is_empty() {
         format!("is {server} right, reachable from this node, and its CA the system's or in SSL_CERT_FILE?")
     } else if error.failure == Failure::Malformed {
         format!("is {server} the right service, and is no proxy in the way?")

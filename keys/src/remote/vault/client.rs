@@ -1,46 +1,50 @@
 //! The HTTP client for Vault: which servers it trusts, and how it sends a request.
+//!
+//! vaultrs builds the requests, and they are sent here. Its own client needs the system's CAs and trusts them beside the
+//! configured ones, follows redirects anywhere, hides `Retry-After`, and insists on fields that servers leave out.
 
 use super::errors;
 use super::pinned::Pins;
 use crate::remote::failure::{CallError, Failure};
 use crate::remote::files::{self, pem_error};
 use crate::remote::guard::Call;
-use crate::remote::http::{self, Refusal};
+use crate::remote::http::{self, Refusal, RequestError};
 use crate::remote::{VaultAuth, VaultConfig};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::error::Error;
 use consigner_base::{bail, pem};
 use reqwest::redirect::Policy;
-use reqwest::{Identity, Method, Url};
+use reqwest::{Identity, RequestBuilder, Url};
+use rustify::Endpoint;
 use rustls::pki_types::PrivateKeyDer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::path::Path;
-use zeroize::Zeroizing;
+use std::time::Duration;
+use vaultrs::api::EndpointMiddleware;
+use zeroize::{Zeroize as _, Zeroizing};
 
 /// A standby redirects to the active server, which may have been renamed.
 const REDIRECTS_MAX: usize = 2;
 /// A list of 100,000 long names fits.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
-/// A request with its path below `/v1/`, named after the capability that it needs.
+/// The capability and path that a policy must grant for a request; named in hints.
 #[derive(Clone, Copy)]
-pub(crate) enum Request<'a> {
+pub(crate) enum Permission<'a> {
     Read(&'a str),
     List(&'a str),
-    /// With the fields of its JSON body.
-    Update(&'a str, &'a [(&'a str, &'a str)]),
+    Update(&'a str),
 }
 
-impl<'a> Request<'a> {
+impl<'a> Permission<'a> {
     const fn path_and_capability(self) -> (&'a str, &'static str) {
         match self {
             Self::Read(path) => (path, "read"),
             Self::List(path) => (path, "list"),
-            Self::Update(path, _) => (path, "update"),
+            Self::Update(path) => (path, "update"),
         }
     }
 }
@@ -54,75 +58,75 @@ pub(super) struct Data<T> {
 /// Sends requests to one server, with a token once it has one.
 pub(super) struct Client {
     http: reqwest::Client,
-    url: Url,
-    namespace: Option<String>,
-    token: Zeroizing<String>,
+    address: String,
+    headers: EndpointMiddleware,
+    /// The deadline of an attempt, for errors.
+    deadline: Duration,
 }
 
 impl Client {
     /// Reads the CA file, and the client certificate if that is the way to log in.
-    pub(super) fn new(config: &VaultConfig, pins: Option<&Pins>) -> Result<Self, Error> {
+    pub(super) fn new(config: &VaultConfig, pins: Option<&Pins>, deadline: Duration) -> Result<Self, Error> {
         let identity =
             if let VaultAuth::Certificate { cert, key, .. } = &config.auth { Some(identity(cert, key)?) } else { None };
-        Ok(Self {
-            http: http_client(config, pins, identity)?,
-            url: config.address.parse()?,
-            namespace: config.namespace.clone(),
-            token: Zeroizing::default(),
-        })
+        let namespace = config.namespace.clone();
+        let headers = EndpointMiddleware { token: String::new(), version: "v1".to_owned(), wrap: None, namespace };
+        Ok(Self { http: http_client(config, pins, identity)?, address: config.address.clone(), headers, deadline })
     }
 
-    pub(super) fn with_token(self, token: Zeroizing<String>) -> Self {
-        Self { token, ..self }
+    /// The token must be printable: vaultrs panics on one that does not fit into a header.
+    pub(super) fn with_token(mut self, token: &str) -> Self {
+        token.clone_into(&mut self.headers.token);
+        self
     }
 
-    pub(super) async fn send<T: DeserializeOwned>(&self, call: Call<'_>, request: Request<'_>) -> Result<T, CallError> {
-        self.exchange(call, request).await?.map_err(|refusal| self.refused(call, request, &refusal))
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+        permission: Permission<'_>,
+        endpoint: impl Endpoint,
+    ) -> Result<T, CallError> {
+        self.exchange(call, endpoint).await?.map_err(|refusal| self.refused(call, permission, &refusal))
     }
 
     /// As [`Self::send`], but leaves a refusal to the caller.
     pub(super) async fn exchange<T: DeserializeOwned>(
         &self,
         call: Call<'_>,
-        request: Request<'_>,
+        endpoint: impl Endpoint,
     ) -> Result<Result<T, Refusal>, CallError> {
-        let (path, _) = request.path_and_capability();
-        let segments: Vec<&str> = std::iter::once("v1").chain(path.split('/')).collect();
-        let url = http::join(&self.url, &segments, &[]);
-        let mut builder = match request {
-            Request::Read(_) => self.http.get(url),
-            Request::List(_) => self.http.request(Method::from_bytes(b"LIST").unwrap_or_default(), url),
-            Request::Update(_, fields) => {
-                let fields: BTreeMap<&str, &str> = fields.iter().copied().collect();
-                self.http.post(url).body(serde_json::to_vec(&fields).unwrap_or_default())
-            }
-        };
-        builder = builder.header("x-vault-request", "true");
-        if let Some(token) = http::secret_header(&[&self.token]).filter(|token| !token.is_empty()) {
-            builder = builder.header("x-vault-token", token);
-        }
-        if let Some(namespace) = &self.namespace {
-            builder = builder.header("x-vault-namespace", namespace);
-        }
-        http::send(builder, ANSWER_BYTES_MAX).await.map_err(|error| {
+        let request = self.request(endpoint);
+        let request = request
+            .map_err(|error| RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new()))?;
+        http::send(request, ANSWER_BYTES_MAX, Failure::TimedOut(self.deadline)).await.map_err(|error| {
             let hint = if error.failure == Failure::Malformed {
                 String::new()
             } else {
-                format!("is {} up, reachable from this node, and its certificate of the right CA?", self.address())
+                format!("is {} up, reachable from this node, and its certificate of the right CA?", self.address)
             };
             error.for_call(call, hint)
         })
     }
 
-    pub(super) fn refused(&self, call: Call<'_>, request: Request<'_>, refusal: &Refusal) -> CallError {
-        let (path, capability) = request.path_and_capability();
-        let error = errors::classify(refusal);
-        let hint = errors::hint(error.failure, refusal, self.address(), path, capability);
-        error.for_call(call, hint)
+    fn request(&self, endpoint: impl Endpoint) -> Result<RequestBuilder, Error> {
+        let mut request = endpoint.with_middleware(&self.headers).request(&self.address)?;
+        if let Some(token) = request.headers_mut().get_mut("x-vault-token") {
+            token.set_sensitive(true);
+        }
+        Ok(RequestBuilder::from_parts(self.http.clone(), reqwest::Request::try_from(request)?))
     }
 
-    fn address(&self) -> &str {
-        self.url.as_str().trim_end_matches('/')
+    pub(super) fn refused(&self, call: Call<'_>, permission: Permission<'_>, refusal: &Refusal) -> CallError {
+        let (path, capability) = permission.path_and_capability();
+        let error = errors::classify(refusal);
+        let hint = errors::hint(error.failure, refusal, &self.address, path, capability);
+        error.for_call(call, hint)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.headers.token.zeroize();
     }
 }
 

@@ -2,6 +2,9 @@
 
 use super::client::Client;
 use crate::remote::SecretText;
+use rustify::Endpoint;
+use rustify::enums::{RequestMethod, RequestType, ResponseType};
+use rustify::errors::ClientError;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +61,7 @@ impl Lease {
     }
 }
 
-/// The response to a login or a renewal.
+/// The response to a login or a renewal. The type of vaultrs requires fields that servers leave out.
 #[derive(Deserialize)]
 pub(super) struct Grant {
     pub(super) auth: GrantedToken,
@@ -77,4 +80,29 @@ pub(super) struct GrantedToken {
 pub(super) struct Lookup {
     pub(super) ttl: u64,
     pub(super) renewable: Option<bool>,
+}
+
+/// The certificate login. vaultrs sends the role under another name, which the server ignores.
+pub(super) struct CertificateLogin<'a> {
+    pub(super) mount: &'a str,
+    pub(super) role: &'a str,
+}
+
+impl Endpoint for CertificateLogin<'_> {
+    type Response = ();
+    const REQUEST_BODY_TYPE: RequestType = RequestType::JSON;
+    const RESPONSE_BODY_TYPE: ResponseType = ResponseType::JSON;
+
+    fn path(&self) -> String {
+        format!("auth/{}/login", self.mount)
+    }
+
+    fn method(&self) -> RequestMethod {
+        RequestMethod::POST
+    }
+
+    fn body(&self) -> Result<Option<Vec<u8>>, ClientError> {
+        let body = serde_json::json!({ "name": self.role });
+        Ok((!self.role.is_empty()).then(|| body.to_string().into_bytes()))
+    }
 }

@@ -6,7 +6,7 @@ mod login;
 mod pinned;
 mod session;
 
-pub(crate) use client::Request;
+pub(crate) use client::Permission;
 pub(crate) use errors::{is_deleted, is_empty, is_lagging, mentions};
 pub(crate) use pinned::Pins;
 pub(crate) use session::Session;

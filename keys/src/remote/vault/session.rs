@@ -3,8 +3,8 @@
 //! A token is renewed after two thirds of its lease, and replaced when it expires or is refused. A background task does
 //! this while nobody calls. Opening a session waits for no request, so that a node starts while Vault is down.
 
-use super::client::{self, Client, Data, Request};
-use super::login::{Grant, Lease, Login, Lookup};
+use super::client::{self, Client, Data, Permission};
+use super::login::{CertificateLogin, Grant, GrantedToken, Lease, Login, Lookup};
 use super::pinned::Pins;
 use crate::remote::failure::{CallError, Failure};
 use crate::remote::guard::{Call, Guard, Workload};
@@ -12,11 +12,15 @@ use crate::remote::http::Refusal;
 use crate::remote::{VaultAuth, VaultConfig, files};
 use consigner_base::backoff::{Backoff, jitter};
 use consigner_base::error::Error;
+use rustify::Endpoint;
 use serde::de::DeserializeOwned;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
+use vaultrs::api::auth::approle::requests::LoginWithApproleRequest;
+use vaultrs::api::auth::kubernetes::requests::LoginWithKubernetesRequest;
+use vaultrs::api::token::requests::{LookupTokenSelfRequest, RenewTokenSelfRequest};
 use zeroize::Zeroizing;
 
 const LOGIN_RETRY: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(30));
@@ -29,6 +33,7 @@ pub(crate) struct Session {
     config: VaultConfig,
     pins: Option<Pins>,
     guard: Guard,
+    deadline: Duration,
     /// Locked during a login, so that concurrent calls share one.
     login: Mutex<Option<Login>>,
     /// Wakes the background task for a new lease, and ends it when dropped.
@@ -47,7 +52,7 @@ impl Session {
         client::check(&config, pins.as_ref())?;
         let guard = Guard::new(service, &config.address, deadline, workload);
         let (changed, changes) = watch::channel(());
-        let session = Arc::new(Self { config, pins, guard, login: Mutex::new(None), changed });
+        let session = Arc::new(Self { config, pins, guard, deadline, login: Mutex::new(None), changed });
         tokio::spawn(keep_alive(Arc::downgrade(&session), changes));
         Ok(session)
     }
@@ -56,18 +61,21 @@ impl Session {
         &self.config
     }
 
-    /// The `data` of the response; `None` for a refusal that `is_absent` accepts as an answer.
-    pub(crate) async fn call<T: DeserializeOwned>(
+    /// The `data` of the response; `None` for a refusal that `is_absent` accepts as an answer. `request` makes
+    /// the request of each attempt.
+    pub(crate) async fn call<T: DeserializeOwned, E: Endpoint>(
         &self,
         call: Call<'_>,
-        request: Request<'_>,
+        permission: Permission<'_>,
+        request: impl Fn() -> E,
         is_absent: fn(&Refusal) -> bool,
     ) -> Result<Option<T>, CallError> {
+        let request = &request;
         let attempt = |client: Arc<Client>| async move {
-            match client.exchange::<Data<T>>(call, request).await? {
-                Ok(response) => Ok(Some(response.data)),
+            match client.exchange(call, request()).await? {
+                Ok(Data { data }) => Ok(Some(data)),
                 Err(refusal) if is_absent(&refusal) => Ok(None),
-                Err(refusal) => Err(client.refused(call, request, &refusal)),
+                Err(refusal) => Err(client.refused(call, permission, &refusal)),
             }
         };
         let login = self.login().await?;
@@ -120,9 +128,9 @@ impl Session {
     /// Returns whether the lease was extended.
     async fn renew(&self, login: &mut Login, before: Lease) -> bool {
         let call = Call { name: "vault:auth/token/renew-self", key: "the token" };
-        let request = Request::Update("auth/token/renew-self", &[]);
-        match self.guard.call(call, || login.client.send(call, request)).await {
-            Ok(Grant { auth }) => {
+        let attempt = || grant(&login.client, call, "auth/token/renew-self", RenewTokenSelfRequest::default());
+        match self.guard.call(call, attempt).await {
+            Ok(auth) => {
                 // Near its maximum TTL a token gets ever shorter leases; a new login is better then.
                 let renewable = Duration::from_secs(auth.lease_duration) >= before.duration / 2;
                 login.lease = Lease::new(auth.lease_duration, renewable);
@@ -149,16 +157,23 @@ impl Session {
                 let name = "vault:auth/approle/login";
                 let role_id = read(name, "AppRole role id", role_id_file)?;
                 let secret_id = read(name, "AppRole secret id", secret_id_file)?;
-                self.request_token(name, mount, &[("role_id", &role_id), ("secret_id", &secret_id)]).await
+                let request = || LoginWithApproleRequest {
+                    mount: mount.clone(),
+                    role_id: role_id.to_string(),
+                    secret_id: secret_id.to_string(),
+                };
+                self.request_token(name, mount, request).await
             }
             VaultAuth::Kubernetes { mount, role, jwt_file } => {
                 let name = "vault:auth/kubernetes/login";
                 let jwt = read(name, "service account token", jwt_file)?;
-                self.request_token(name, mount, &[("role", role), ("jwt", &jwt)]).await
+                let request =
+                    || LoginWithKubernetesRequest { mount: mount.clone(), role: role.clone(), jwt: jwt.to_string() };
+                self.request_token(name, mount, request).await
             }
             VaultAuth::Certificate { mount, role, .. } => {
-                let role = role.as_deref().filter(|role| !role.is_empty()).map(|role| ("name", role));
-                self.request_token("vault:auth/cert/login", mount, role.as_slice()).await
+                let role = role.as_deref().unwrap_or_default();
+                self.request_token("vault:auth/cert/login", mount, || CertificateLogin { mount, role }).await
             }
         }
     }
@@ -170,8 +185,9 @@ impl Session {
             let hint = "no token: set VAULT_TOKEN or a token file, one line of printable text";
             return Err(call.failed(Failure::Unauthenticated, hint, None));
         }
-        let client = Arc::new(self.client(LOOKUP)?.with_token(token));
-        match self.guard.call(call, || client.send(call, Request::Read("auth/token/lookup-self"))).await {
+        let client = Arc::new(self.client(LOOKUP)?.with_token(&token));
+        let attempt = || client.send(call, Permission::Read("auth/token/lookup-self"), LookupTokenSelfRequest {});
+        match self.guard.call(call, attempt).await {
             Ok(Data { data: Lookup { ttl, renewable } }) => {
                 Ok(Login { client, confirmed: Some(Instant::now()), lease: Lease::new(ttl, renewable == Some(true)) })
             }
@@ -181,27 +197,26 @@ impl Session {
         }
     }
 
-    async fn request_token(&self, name: &'static str, mount: &str, body: &[(&str, &str)]) -> Result<Login, CallError> {
-        let call = Call { name, key: &format!("auth/{mount}") };
-        let path = format!("auth/{mount}/login");
+    async fn request_token<E: Endpoint>(
+        &self,
+        name: &'static str,
+        mount: &str,
+        request: impl Fn() -> E,
+    ) -> Result<Login, CallError> {
+        let path = format!("auth/{mount}");
+        let call = Call { name, key: &path };
         let client = self.client(name)?;
-        let attempt = || async {
-            let Grant { auth } = client.send(call, Request::Update(&path, body)).await.map_err(as_unauthenticated)?;
-            if !is_printable(&auth.client_token.0) {
-                return Err(call.failed(Failure::Malformed, "", Some("the token is not printable text".to_owned())));
-            }
-            Ok(auth)
-        };
+        let attempt = || async { grant(&client, call, &path, request()).await.map_err(as_unauthenticated) };
         let auth = self.guard.call(call, attempt).await?;
         Ok(Login {
             lease: Lease::new(auth.lease_duration, auth.renewable),
             confirmed: Some(Instant::now()),
-            client: Arc::new(client.with_token(auth.client_token.0)),
+            client: Arc::new(client.with_token(auth.client_token.expose())),
         })
     }
 
     fn client(&self, name: &'static str) -> Result<Client, CallError> {
-        Client::new(&self.config, self.pins.as_ref()).map_err(|error| self.no_credentials(name, &error))
+        Client::new(&self.config, self.pins.as_ref(), self.deadline).map_err(|error| self.no_credentials(name, &error))
     }
 
     /// A missing file may appear later, so this is a failed call and not a configuration error.
@@ -227,6 +242,15 @@ async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
         drop(session);
         let _ = tokio::time::timeout_at(wake_at, changes.changed()).await;
     }
+}
+
+/// Sends a login or a renewal.
+async fn grant(client: &Client, call: Call<'_>, path: &str, request: impl Endpoint) -> Result<GrantedToken, CallError> {
+    let Grant { auth } = client.send(call, Permission::Update(path), request).await?;
+    if !is_printable(auth.client_token.expose()) {
+        return Err(call.failed(Failure::Malformed, "", Some("the token is not printable text".to_owned())));
+    }
+    Ok(auth)
 }
 
 /// Whether a token fits into a header.
