@@ -58,6 +58,14 @@ fn mismatched_outcome() -> Unavailable {
     Unavailable::because("the leader's answer does not match the command")
 }
 
+/// The command's answer or its rejection. An outcome that belongs to another kind of command is an error.
+fn read_outcome<T>(outcome: Outcome, read: fn(Outcome) -> Option<T>) -> Result<Result<T, Rejection>, Unavailable> {
+    if let Outcome::Rejected(rejection) = outcome {
+        return Ok(Err(rejection));
+    }
+    read(outcome).map(Ok).ok_or_else(mismatched_outcome)
+}
+
 fn waiting(nodes: &[u64]) -> String {
     if nodes.is_empty() {
         return "every member does, and the leader is about to raise the rules".to_owned();
@@ -95,12 +103,7 @@ impl Cluster {
         let mut answers = Vec::with_capacity(readers.len());
         for (Logged { index, answer }, read) in self.propose_logged(commands, deadline).await?.into_iter().zip(readers)
         {
-            let answer = if let Outcome::Rejected(rejection) = answer {
-                Err(rejection)
-            } else {
-                Ok(read(answer).ok_or_else(mismatched_outcome)?)
-            };
-            answers.push(Logged { index, answer });
+            answers.push(Logged { index, answer: read_outcome(answer, read)? });
         }
         Ok(answers)
     }
@@ -217,5 +220,23 @@ impl Cluster {
             self.liveness.elections.quorum_acked(handed);
         }
         proposed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_rules::command::proposal;
+
+    #[test]
+    fn only_the_outcome_of_the_command_is_an_answer() {
+        let read = proposal::remove_data_key([1; 16]).answer;
+        assert_eq!(read_outcome(Outcome::DataKeyRemoved { was_held: true }, read).unwrap(), Ok(true));
+        let rejected = Outcome::Rejected(Rejection::UnknownDataKey);
+        assert_eq!(read_outcome(rejected, read).unwrap(), Err(Rejection::UnknownDataKey));
+        assert!(read_outcome(Outcome::DataKeyHeld, read).is_err());
+
+        let delete = proposal::delete_key(consigner_rules::PublicKey([1; 48]), 0).answer;
+        assert!(read_outcome(Outcome::DataKeyHeld, delete).is_err());
     }
 }
