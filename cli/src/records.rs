@@ -1,26 +1,10 @@
 //! What `consigner audit` and `consigner archive` share: time flags, progress, and printing text that others wrote.
 
+use crate::output;
 use crate::progress::Progress;
-use crate::{Exit, output};
-use consigner_base::error::Error;
 use consigner_base::time;
 use serde::Serialize;
 use std::collections::VecDeque;
-
-/// How a command ends. `Err` is an early end whose reason has been printed.
-pub(crate) type CommandResult<T = Exit> = Result<T, Exit>;
-
-/// Reports a command line that makes no sense.
-pub(crate) fn usage(error: impl std::fmt::Display) -> Exit {
-    output::complain(&error.to_string());
-    Exit::Usage
-}
-
-/// Reports a failure with its causes.
-pub(crate) fn failed(error: impl Into<Error>) -> Exit {
-    output::complain(&error.into().to_string());
-    Exit::Failed
-}
 
 /// Prints a line that may hold text from a caller, or from a file that was tampered with.
 pub(crate) fn print_line(text: &str) {

@@ -1,7 +1,8 @@
 //! `consigner archive backfill`: has the leader refill a database that lost rows now, without waiting for its next try.
 
 use crate::access::AccessArgs;
-use crate::records::{CommandResult, failed, printed_json};
+use crate::exit::CommandResult;
+use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::Backfilled;
@@ -30,8 +31,8 @@ Name all nodes: the leader does it. Exit codes: 0 done, 1 failed (also: a member
 gap was written.";
 
 pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
-    let client = args.access.admin().map_err(|error| error.report())?;
-    let done = archive::backfill(&client, args.accept_gap).await.map_err(failed)?;
+    let client = args.access.admin()?;
+    let done = archive::backfill(&client, args.accept_gap).await?;
     if !printed_json(args.access.json, &json!({"complete": done.gaps.is_empty(), "done": done})) {
         print(&done);
     }

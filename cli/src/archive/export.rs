@@ -6,8 +6,9 @@
 use super::local::{Tail, read_rows};
 use super::maxima::Maxima;
 use super::source::{LocalArchive, Source, SourceArgs};
+use crate::exit::{CommandResult, usage};
 use crate::history::{KeysArgs, Sink};
-use crate::records::{CommandResult, failed, printed_json, usage};
+use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::records::Which;
@@ -85,12 +86,12 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     };
     let mut export = match source {
         #[cfg(feature = "postgres")]
-        Source::Database(config) => export_database(args, &config, only).await.map_err(failed)?,
-        Source::Local(archive) => export_local(args, &archive, only).map_err(failed)?,
+        Source::Database(config) => export_database(args, &config, only).await?,
+        Source::Local(archive) => export_local(args, &archive, only)?,
     };
-    export.write().map_err(failed)?;
+    export.write()?;
     let Export { sink, known, written: records, missing, notes, .. } = export;
-    sink.finish().context(UNWRITABLE).map_err(failed)?;
+    sink.finish().context(UNWRITABLE)?;
     notes.iter().chain(&missing).for_each(|text| output::complain(text));
     let complete = missing.is_empty();
     if let Some(file) = &args.to {

@@ -1,7 +1,8 @@
 //! `consigner archive migrate`: creates tables, grants rights, and adopts restored clusters.
 
 use super::source::DbArgs;
-use crate::records::{CommandResult, printed_json, usage};
+use crate::exit::{CommandResult, usage};
+use crate::records::printed_json;
 use clap::Args;
 use consigner_rules::primitives::ClusterId;
 use serde_json::json;
@@ -47,29 +48,27 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
 
 #[cfg(feature = "postgres")]
 pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
-    use crate::records::failed;
     use crate::{Exit, output};
     use consigner_storage::archive::{ArchiveError, ErrorKind, Roles, migrate};
 
     let config = args.db.database()?.ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
-    let mut archive = config.database(super::database::APPLICATION).connect().await.map_err(failed)?;
+    let mut archive = config.database(super::database::APPLICATION).connect().await?;
     if let Some(cluster) = &args.adopt {
         // Two clusters that sign with the same keys get them slashed, so name the one that wrote last.
         match archive.other_writer(cluster, None).await {
             Ok(Some(other)) => output::complain(&consigner_node::archive::one_must_stop(&other)),
             Ok(None) | Err(ArchiveError { kind: ErrorKind::Schema, .. }) => {}
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(error.into()),
         }
     }
     let roles = Roles { writer: args.writer.clone(), reader: args.reader.clone() };
     let plan = if args.dry_run {
-        migrate::plan(&mut archive, &roles).await
+        migrate::plan(&mut archive, &roles).await?
     } else {
-        migrate::apply(&mut archive, &roles).await
+        migrate::apply(&mut archive, &roles).await?
     };
-    let plan = plan.map_err(failed)?;
     if let Some(cluster) = &args.adopt {
-        migrate::adopt(&mut archive, cluster).await.map_err(failed)?;
+        migrate::adopt(&mut archive, cluster).await?;
     }
     let steps = plan.steps.iter().map(|step| json!({"version": step.version, "name": step.name, "sql": step.sql}));
     let answer = json!({

@@ -19,7 +19,7 @@ mod source;
 mod status;
 mod verify;
 
-use super::Exit;
+use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
 
 /// `consigner archive`.
@@ -64,14 +64,13 @@ enum ArchiveCommand {
 }
 
 /// Runs the command.
-pub async fn main(args: ArchiveArgs) -> Exit {
-    let ended = match args.command {
+pub async fn main(args: ArchiveArgs) -> CommandResult {
+    match args.command {
         ArchiveCommand::Status(args) => status::main(&args).await,
         ArchiveCommand::Verify(args) => verify::main(&args).await,
         ArchiveCommand::Show(args) => show::main(&args).await,
         ArchiveCommand::Export(args) => export::main(&args).await,
         ArchiveCommand::Backfill(args) => backfill::main(&args).await,
         ArchiveCommand::Migrate(args) => migrate::main(&args).await,
-    };
-    ended.unwrap_or_else(|exit| exit)
+    }
 }

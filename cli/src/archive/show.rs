@@ -4,7 +4,8 @@ use super::filter::FilterArgs;
 use super::local::{Tail, read_rows};
 use super::row::{HEAD, ShownRow};
 use super::source::{Source, SourceArgs};
-use crate::records::{CommandResult, failed, keep_newest, print_json};
+use crate::exit::CommandResult;
+use crate::records::{keep_newest, print_json};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_rules::Change;
@@ -39,10 +40,10 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let summary = match args.source.find()? {
         #[cfg(feature = "postgres")]
         Source::Database(config) => {
-            let mut database = super::database::Database::open(&config, args.source.lineage).await.map_err(failed)?;
+            let mut database = super::database::Database::open(&config, args.source.lineage).await?;
             for lineage in &database.lineages {
                 let found = database.archive.show(lineage, &args.filter.on(Some(&lineage.network))).await;
-                found.map_err(failed)?.iter().for_each(|row| keep(ShownRow::of(&lineage.cluster_id.to_string(), row)));
+                found?.iter().for_each(|row| keep(ShownRow::of(&lineage.cluster_id.to_string(), row)));
             }
             super::local::ReadSummary::default()
         }
@@ -58,7 +59,7 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
                 }
                 Ok(())
             });
-            read.map_err(failed)?
+            read?
         }
     };
     if args.json {

@@ -1,7 +1,7 @@
 //! Finds an archive: a database by its flags or by a node's configuration, or the data directory of a node.
 
+use crate::exit::{CommandResult, usage};
 use crate::output;
-use crate::records::{CommandResult, usage};
 use crate::run::load;
 use clap::{Args, ValueEnum};
 use consigner_base::error::one_line;
@@ -130,7 +130,9 @@ impl DbArgs {
     }
 
     fn configured(&self) -> CommandResult<Option<Config>> {
-        self.config.as_deref().map(|file| Ok(load(file, &[])?.config)).transpose()
+        let Some(file) = &self.config else { return Ok(None) };
+        let loaded = load(file, &[]).map_err(|_| usage(format!("{} cannot be used", file.display())))?;
+        Ok(Some(loaded.config))
     }
 }
 
@@ -193,7 +195,7 @@ mod tests {
     #[test]
     fn a_database_proves_who_it_is_unless_the_operator_insists() {
         let named = |more: &str| parsed(&format!("x --url postgres://a@b/c{more}")).db.database();
-        assert_eq!(named(""), Err(Exit::Usage));
+        assert_eq!(named("").unwrap_err().report(), Exit::Usage);
         let strict = named(" --db-ca ca.pem --db-password-file p").unwrap().unwrap();
         assert!(strict.binds_channel);
         assert_eq!(strict.server, PostgresServer::Verified { ca: "ca.pem".into(), identity: None });
@@ -208,8 +210,8 @@ mod tests {
     fn a_directory_that_does_not_say_whose_it_is_needs_to_be_told() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display();
-        assert_eq!(parsed(&format!("x --data-dir {path}")).find().err(), Some(Exit::Usage));
-        assert_eq!(parsed("x").find().err(), Some(Exit::Usage));
+        assert_eq!(parsed(&format!("x --data-dir {path}")).find().err().unwrap().report(), Exit::Usage);
+        assert_eq!(parsed("x").find().err().unwrap().report(), Exit::Usage);
         let id = "00112233445566778899aabbccddeeff";
         let Ok(Source::Local(found)) = parsed(&format!("x --data-dir {path} --lineage {id}")).find() else {
             unreachable!("a copy of segments")

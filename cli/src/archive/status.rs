@@ -1,8 +1,9 @@
 //! `consigner archive status`.
 
 use crate::access::AccessArgs;
+use crate::exit::CommandResult;
 use crate::progress::human;
-use crate::records::{CommandResult, print_line, printed_json};
+use crate::records::{print_line, printed_json};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive::{self, Look};
@@ -36,7 +37,7 @@ struct NodeStatus {
 }
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
-    let client = args.access.admin().map_err(|error| error.report())?;
+    let client = args.access.admin()?;
     let looks = archive::looks(&client).await;
     let exit = judge(&looks);
     let of_json = |look: &Look| match &look.view {

@@ -6,7 +6,8 @@ use super::maxima::Maxima;
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::Exit;
 use crate::access::AccessArgs;
-use crate::records::{CommandResult, failed, print_line, printed_json, verify_progress};
+use crate::exit::CommandResult;
+use crate::records::{print_line, printed_json, verify_progress};
 use clap::Args;
 use consigner_base::error::Result;
 use consigner_storage::verify_segments;
@@ -67,13 +68,13 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let source = args.source.find()?;
     let mut live = None;
     if !args.offline && args.access.flags_name_cluster() {
-        let client = args.access.admin().map_err(|error| error.report())?;
-        live = Some(Live::before(client).await.map_err(failed)?);
+        let client = args.access.admin()?;
+        live = Some(Live::before(client).await?);
     }
     let verified = match source {
         #[cfg(feature = "postgres")]
-        Source::Database(config) => verify_database(&config, args, live.as_ref()).await.map_err(failed)?,
-        Source::Local(archive) => vec![verify_local(&archive, live.as_ref()).await.map_err(failed)?],
+        Source::Database(config) => verify_database(&config, args, live.as_ref()).await?,
+        Source::Local(archive) => vec![verify_local(&archive, live.as_ref()).await?],
     };
     let holds = |one: &Verified| {
         one.faults.is_empty() && one.replaced_by.is_none() && one.live.as_ref().is_none_or(Compared::agrees)

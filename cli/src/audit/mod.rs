@@ -7,7 +7,7 @@ mod source;
 mod tests;
 mod verify;
 
-use super::Exit;
+use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
 
 /// `consigner audit`.
@@ -37,10 +37,9 @@ enum AuditCommand {
 }
 
 /// Runs the command.
-pub async fn main(args: AuditArgs) -> Exit {
-    let ended = match args.command {
+pub async fn main(args: AuditArgs) -> CommandResult {
+    match args.command {
         AuditCommand::Verify(args) => verify::main(&args).await,
         AuditCommand::Show(args) => show::main(&args),
-    };
-    ended.unwrap_or_else(|exit| exit)
+    }
 }

@@ -1,7 +1,8 @@
 //! `consigner audit show`.
 
 use super::source::SourceArgs;
-use crate::records::{CommandResult, escaped, escaped_json, failed, keep_newest, time_or_age, usage};
+use crate::exit::{CommandResult, failed, usage};
+use crate::records::{escaped, escaped_json, keep_newest, time_or_age};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_storage::audit::{AuditError, read_lines};

@@ -1,6 +1,6 @@
 //! Finds audit logs from a data directory, a configuration, or a development cluster.
 
-use crate::records::{CommandResult, usage};
+use crate::exit::{CommandResult, usage};
 use crate::run::load;
 use clap::Args;
 use consigner_base::error::one_line;
@@ -39,7 +39,7 @@ impl SourceArgs {
             return Ok(vec![Source { dir: if inside.is_dir() { inside } else { dir.clone() }, ..Source::default() }]);
         }
         if let Some(file) = &self.config {
-            let config = load(file, &[])?.config;
+            let config = load(file, &[]).map_err(|_| usage(format!("{} cannot be used", file.display())))?.config;
             let Some(audit) = config.audit else {
                 return Err(usage(format!("{}: audit.enabled is false; this node keeps no audit log", file.display())));
             };

@@ -29,5 +29,5 @@ fn a_data_directory_or_the_lines_themselves_may_be_named() {
     assert_eq!(args.find(None).unwrap()[0].dir, dir.path());
     std::fs::create_dir(dir.path().join("audit")).unwrap();
     assert_eq!(args.find(None).unwrap()[0].dir, dir.path().join("audit"));
-    assert_eq!(SourceArgs { data_dir: None, config: None }.find(None).unwrap_err(), Exit::Usage);
+    assert_eq!(SourceArgs { data_dir: None, config: None }.find(None).unwrap_err().report(), Exit::Usage);
 }

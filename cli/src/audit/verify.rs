@@ -3,7 +3,8 @@
 use super::anchors::{self, Anchors};
 use super::source::{Source, SourceArgs};
 use crate::access::AccessArgs;
-use crate::records::{CommandResult, escaped, print_line, printed_json, verify_progress};
+use crate::exit::{CommandResult, failed};
+use crate::records::{escaped, print_line, printed_json, verify_progress};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
@@ -83,14 +84,10 @@ async fn ask_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
     if is_implied && (args.offline || !args.access.flags_name_cluster()) {
         return Ok(None);
     }
-    let client = args.access.admin().map_err(|error| error.report())?;
-    anchors::anchors(&client).await.map(Some).map_err(|error| {
-        output::complain(&format!("the cluster cannot be asked for its anchors: {}", one_line(&error)));
-        if is_implied {
-            output::complain("--offline verifies the logs without it");
-        }
-        Exit::Failed
-    })
+    let client = args.access.admin()?;
+    let hint = if is_implied { "; --offline verifies the logs without it" } else { "" };
+    let unasked = |error| failed(format!("the cluster cannot be asked for its anchors: {}{hint}", one_line(&error)));
+    anchors::anchors(&client).await.map(Some).map_err(unasked)
 }
 
 fn to_json((source, result): &Verified) -> Value {
