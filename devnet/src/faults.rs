@@ -1,11 +1,10 @@
 //! Killing the leader of a development cluster and measuring how long nothing is signed.
 
 use crate::deployment::Deployment;
-use crate::dev::signal_pid;
 use crate::signing::{Duty, Signed, sign};
 use consigner_api::client::{CallError, ClusterClient, admin};
 use http::StatusCode;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -157,5 +156,12 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<Result<(u64, String)
             return Err(FaultError::Late { what: "one applied index on all nodes".to_owned() });
         }
         tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Sends a signal to a process; one that is gone already needs none.
+pub fn signal_pid(pid: u32, signal: Signal) {
+    if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
+        let _gone_already = kill_process(pid, signal);
     }
 }

@@ -4,8 +4,9 @@
 //! the child reads the end of the file and stops (`consigner run --stop-with-stdin`).
 
 use super::layout::Layout;
+use crate::faults::signal_pid;
 use consigner_node::config::keys::{KEYS, Key};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::fs::OpenOptions;
 use std::io;
 use std::path::PathBuf;
@@ -92,13 +93,6 @@ impl Drop for WaitWithStdin<'_> {
         if let Some(stdin) = self.stdin.take() {
             self.child.stdin = Some(stdin);
         }
-    }
-}
-
-/// Sends a signal to a process; one that is gone already needs none.
-pub fn signal_pid(pid: u32, signal: Signal) {
-    if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
-        let _gone_already = kill_process(pid, signal);
     }
 }
 

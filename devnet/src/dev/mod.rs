@@ -12,7 +12,7 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 
-pub use child::signal_pid;
+pub use crate::faults::signal_pid;
 pub use growth::prepare_node;
 pub use layout::{Layout, Plan, node_name};
 pub use supervisor::Supervisor;
@@ -167,7 +167,8 @@ async fn serve(
             return Ok(Ended::Badly);
         }
     }
-    let held = crate::tour::run(&layout.dir, plan, &options.follower_requests).await;
+    let network = NetworkConfig::new(plan.network.clone(), plan.genesis_validators_root);
+    let held = crate::tour::run(&layout.dir, &network, &options.follower_requests).await;
     Ok(if held { Ended::Well } else { Ended::Badly })
 }
 

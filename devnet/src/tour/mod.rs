@@ -6,10 +6,10 @@
 mod steps;
 
 use crate::deployment::Deployment;
-use crate::dev::Plan;
 use crate::history::highest;
 use crate::output;
 use crate::signing::Chain;
+use consigner_base::error::{Context as _, Error};
 use consigner_node::config::NetworkConfig;
 use consigner_node::serve::network;
 use consigner_rules::{Epoch, PublicKey};
@@ -17,8 +17,8 @@ use std::path::Path;
 use steps::Tour;
 
 /// Walks through everything; whether all of it held.
-pub async fn run(dir: &Path, plan: &Plan, follower_requests: &str) -> bool {
-    let tour = match prepare(dir, plan, follower_requests).await {
+pub async fn run(dir: &Path, network: &NetworkConfig, follower_requests: &str) -> bool {
+    let tour = match prepare(dir, network, follower_requests).await {
         Ok(tour) => tour,
         Err(reason) => {
             tell(&format!("FAILED to begin: {reason}"));
@@ -71,17 +71,15 @@ fn tell(text: &str) {
     output::line(&format!("tour: {text}"));
 }
 
-async fn prepare(dir: &Path, plan: &Plan, follower_requests: &str) -> Result<Tour, String> {
-    let said = |error: &(dyn std::error::Error + 'static)| consigner_base::error::one_line(error);
-    let config = NetworkConfig::new(plan.network.clone(), plan.genesis_validators_root);
-    let (network, root) = network::load(&config).map_err(|error| said(&error))?;
+async fn prepare(dir: &Path, network: &NetworkConfig, follower_requests: &str) -> Result<Tour, Error> {
+    let (network, root) = network::load(network)?;
     let chain = Chain::new(network, root);
-    let deployment = Deployment::read(dir).map_err(|error| said(&error))?;
-    let admin = deployment.admin().map_err(|error| said(&error))?;
-    let signer = deployment.signer(4).map_err(|error| said(&error))?;
-    let highest = highest(&admin).await.map_err(|error| said(&error))?;
-    let keys = crate::signing::public_keys(&signer).await.map_err(|error| said(&error))?;
-    let key: PublicKey = *keys.first().ok_or("the cluster holds no keys; start it with --validators 1 or more")?;
+    let deployment = Deployment::read(dir)?;
+    let admin = deployment.admin()?;
+    let signer = deployment.signer(4)?;
+    let highest = highest(&admin).await?;
+    let keys = crate::signing::public_keys(&signer).await?;
+    let key: PublicKey = *keys.first().context("the cluster holds no keys; start it with --validators 1 or more")?;
     let signed: Epoch = highest.target.max(chain.network().epoch_at_slot(highest.slot));
     let first_epoch = (signed + 2).max(chain.newest_fork_epoch() + 2);
     Ok(Tour {
