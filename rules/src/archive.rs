@@ -1,10 +1,8 @@
-//! What goes to the archive, in which order, and how far it has come: the rows, their hash chain, the mark.
+//! Archive rows and the hash chain over them.
 //!
-//! In: the changes of applied entries, in log order. Out: [`ArchiveRow`]s, each named for ever by (log index, place in
-//! the entry), and an [`ArchiveMark`] whose chain proves that nothing is missing, altered, doubled or out of order.
-//! Deliberately absent: any I/O; who writes the rows where; and the cluster, which keeps the mark as one record.
-//!
-//! The chain is format 1: what it hashes may never change, or an old archive could not be verified any more.
+//! An [`ArchiveRow`] is identified by its log index and its position in the entry. The chain in the cursor
+//! ([`ArchiveMark`]) proves that no row is missing, altered, duplicated or out of order. The hashed bytes are part of
+//! format 1 and must never change, or old archives could no longer be verified.
 
 use crate::codec;
 pub use crate::command::ArchiveMark;
@@ -13,21 +11,21 @@ use crate::primitives::{ClusterId, Root};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// What every chain begins with, followed by the 16 bytes of the lineage.
+/// Prefix of every chain, followed by the 16 bytes of the cluster id.
 const BEGIN: &[u8] = b"consigner archive 1";
 
-/// First byte of what is hashed for a row.
+/// First byte of a row's hash input.
 const ROW: u8 = 0;
 
-/// First byte of what is hashed for a gap.
+/// First byte of a gap's hash input.
 const GAP: u8 = 1;
 
-/// One change as it lies in the archive. The same on every node, whoever wrote it.
+/// One archived change. Identical whichever node writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveRow {
     /// Log index of the entry that made the change.
     pub index: u64,
-    /// Its place among the changes of that entry, from 0.
+    /// Position among the changes of that entry, from 0.
     pub ordinal: u32,
     /// When the entry was proposed, in milliseconds since the Unix epoch, by the proposer's clock.
     pub proposed_at_ms: u64,
@@ -41,13 +39,13 @@ pub fn archive_rows(index: u64, proposed_at_ms: u64, changes: Vec<Change>) -> im
 }
 
 impl ArchiveMark {
-    /// The mark of an archive that holds nothing yet.
+    /// The cursor of an empty archive.
     #[must_use]
     pub fn begin(lineage: &ClusterId) -> Self {
         Self { index: 0, rows: 0, chain: Root(Sha256::digest([BEGIN, lineage.as_bytes()].concat()).into()) }
     }
 
-    /// Passes one row. Rows come in log order, those of one entry in their order within it.
+    /// Advances over one row. Rows must come in order of log index, then ordinal.
     pub fn add(&mut self, row: &ArchiveRow) {
         let place = [row.index.to_be_bytes(), row.proposed_at_ms.to_be_bytes()];
         let parts: [&[u8]; 6] = [
@@ -63,13 +61,13 @@ impl ArchiveMark {
         self.pass(row.index);
     }
 
-    /// Passes entries that changed nothing, up to and with `index`. Never lowers the mark.
+    /// Advances over entries without changes, up to and including `index`. Never moves the cursor back.
     pub fn pass(&mut self, index: u64) {
         self.index = self.index.max(index);
     }
 
-    /// Passes entries whose rows nobody has any more, up to and with `upto`: the chain says so for ever. Does nothing
-    /// if the mark is there already.
+    /// Records a permanent gap in the chain for entries whose rows are lost, up to and including `upto`. Does nothing
+    /// if the cursor is already there.
     pub fn skip(&mut self, upto: u64) {
         if upto <= self.index {
             return;

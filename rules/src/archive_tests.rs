@@ -1,4 +1,4 @@
-//! The chain differs as soon as anything about the rows differs, and its bytes are those of format 1.
+//! Tests that any change to the rows changes the chain, and that its bytes match format 1.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -43,7 +43,7 @@ fn the_mark_never_falls() {
     assert_eq!(mark, before);
     mark.pass(8);
     assert_eq!(mark, ArchiveMark { index: 8, ..before });
-    // A row of an entry that was passed does not take the mark back; the chain tells that it came late.
+    // A late row does not move the cursor back, but it shows in the chain.
     mark.add(&row(6, 0, 1, 1));
     assert_eq!((mark.index, mark.rows), (8, 2));
 }
@@ -88,7 +88,7 @@ fn histories() -> impl Strategy<Value = Vec<ArchiveRow>> {
     })
 }
 
-/// What may happen to rows on the way or at rest.
+/// Corruption of rows in transit or at rest.
 #[derive(Debug, Clone)]
 enum Damage {
     Dropped(usize),
@@ -138,7 +138,7 @@ proptest! {
         prop_assert_eq!(mark_of(&rows).chain == mark_of(&damaged).chain, rows == damaged);
     }
 
-    /// The mark of a whole is the mark of its parts, wherever it is cut: an exporter may stop after any row.
+    /// An exporter may stop after any row, so a resumed chain must equal an uninterrupted one.
     #[test]
     fn a_chain_goes_on_where_it_stopped(rows in histories(), cut in 0_usize..64) {
         let (before, after) = rows.split_at(cut % rows.len());

@@ -1,7 +1,5 @@
-//! The byte form of commands and records in the Raft log, on the wire and in the state store.
-//!
-//! One version byte, then MessagePack. Deliberately absent: compression, checksums and framing (storage and the peer
-//! channel add theirs).
+//! Encoding of commands and records in the Raft log, on the wire and in the state store: one version byte, then
+//! MessagePack. Storage and the peer channel add their own checksums and framing.
 //!
 //! | format version | written by | read by |
 //! |---|---|---|
@@ -12,10 +10,10 @@ use serde::{Serialize, de::DeserializeOwned};
 /// The format version that this binary writes.
 pub const FORMAT_VERSION: u8 = 1;
 
-/// Upper bound of one encoded command and of one encoded batch, in bytes.
+/// Maximum size of an encoded command or batch, in bytes.
 ///
-/// openraft 0.9 gives an append one heartbeat interval to cross and resends for ever, so an entry must cross quickly
-/// on any link that deserves a cluster.
+/// openraft 0.9 times out an append after one heartbeat interval and retries forever, so an entry must transfer quickly
+/// on any reasonable link.
 pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
 
 /// Why bytes could not be decoded.
@@ -24,7 +22,7 @@ pub enum DecodeError {
     /// No bytes at all.
     #[error("empty record")]
     Empty,
-    /// Written by another version than this binary reads.
+    /// The format version is not the one this binary reads.
     #[error("record format {found} is not readable by this binary (it reads format {FORMAT_VERSION})")]
     Version {
         /// The version byte found.
@@ -42,7 +40,7 @@ pub enum DecodeError {
 }
 
 impl DecodeError {
-    /// serde tells of a variant that it does not know by text alone.
+    /// serde reports an unknown variant only in the error text.
     fn classify(error: rmp_serde::decode::Error) -> Self {
         if let rmp_serde::decode::Error::Syntax(text) = &error
             && text.starts_with("unknown variant")
@@ -66,8 +64,7 @@ impl DecodeError {
 /// Encodes a value: version byte, then MessagePack.
 ///
 /// # Panics
-/// Never for the types of this crate: they hold no sequence of unknown length, the only value that MessagePack cannot
-/// express, and writing to memory does not fail.
+/// On a sequence of unknown length, which MessagePack cannot express. No type of this crate has one.
 #[must_use]
 #[expect(clippy::expect_used, reason = "writing plain data to memory cannot fail")]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -76,7 +73,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// As [`encode`], with the names of all fields: a reader skips those that it does not know, so that the value may grow.
+/// Like [`encode`], but with field names. Readers skip unknown fields, so fields can be added later.
 ///
 /// # Panics
 /// As [`encode`].
@@ -88,10 +85,7 @@ pub fn encode_named<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Decodes what [`encode`] or [`encode_named`] wrote.
-///
-/// # Errors
-/// [`DecodeError`] on another version, a malformed body or trailing bytes; never a partial value.
+/// Decodes the output of [`encode`] or [`encode_named`]. Rejects other versions and trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if *version != FORMAT_VERSION {
@@ -140,7 +134,7 @@ mod tests {
         assert!(decode::<CommandBatch>(&deep).is_err());
     }
 
-    /// Format 1 lies on disks: these bytes must be read for as long as the matrix above says so.
+    /// Format 1 is stored on disk: these bytes must stay readable as long as the table above lists it.
     #[test]
     fn format_1_is_pinned() {
         let history = History {

@@ -1,8 +1,7 @@
 //! The rules of Consigner: what a request means, whether it may be signed, and how the replicated state changes.
 //!
-//! In: request bodies and committed commands, as values. Out: signing roots, outcomes, changes, permits, as values.
-//! Deliberately absent: I/O, clocks, randomness, logging, async, unordered maps. Two nodes that apply the same
-//! commands in the same order hold the same bytes, and every test of this crate is a table of values.
+//! The crate is deterministic: no I/O, clocks, randomness, logging, async or unordered maps. Two nodes that apply the
+//! same commands in the same order hold the same bytes.
 
 pub mod archive;
 pub mod codec;

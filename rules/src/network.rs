@@ -1,8 +1,6 @@
-//! Networks: fork schedule, preset, genesis.
+//! Fork schedule, preset and genesis of a [`Network`], built in or read from a consensus specification config file.
 //!
-//! In: a name, or the text of a configuration file in the format of the consensus specification. Out: a [`Network`].
-//! Deliberately absent: reading files, clocks, and guesses: a genesis validators root or genesis time that is not known
-//! is `None`.
+//! An unknown genesis validators root or genesis time is `None`, never guessed.
 
 mod builtin;
 mod config;
@@ -19,10 +17,10 @@ pub use fork::{Fork, ForkEntry, Version};
 pub use preset::Preset;
 pub use spec::{NetworkSpec, OtherNetwork};
 
-/// The epoch that never comes (consensus specification: `FAR_FUTURE_EPOCH`); a fork there is known, not scheduled.
+/// The epoch of a known but unscheduled fork (consensus specification: `FAR_FUTURE_EPOCH`).
 pub const FAR_FUTURE_EPOCH: Epoch = u64::MAX;
 
-/// A network: what a message needs besides its own content to become a signing root.
+/// The network parameters needed to compute signing roots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Network {
     name: String,
@@ -38,21 +36,18 @@ impl Network {
     /// The networks that [`Self::by_name`] knows.
     pub const NAMES: &'static [&'static str] = builtin::NAMES;
 
-    /// A network that this binary knows, by its name in any case.
+    /// Looks up a built-in network by name, ignoring case.
     #[must_use]
     pub fn by_name(name: &str) -> Option<Self> {
         builtin::by_name(name)
     }
 
     /// Reads a configuration file in the format of the consensus specification (`configs/mainnet.yaml`), or a beacon
-    /// node's answer to `/eth/v1/config/spec`. Unknown keys are ignored, forks that are not named are not scheduled,
-    /// `PRESET_BASE` chooses the preset (mainnet, minimal, gnosis), and preset values that stand in the file override it.
-    /// The name is `CONFIG_NAME`, else `name`.
+    /// node's response to `/eth/v1/config/spec`. Unknown keys are ignored and omitted forks are unscheduled.
+    /// `PRESET_BASE` selects the preset (mainnet, minimal, gnosis), and preset values in the file override it. The name
+    /// is `CONFIG_NAME`, else `name`.
     ///
     /// The genesis validators root is not part of the format: see [`Self::with_genesis_validators_root`].
-    ///
-    /// # Errors
-    /// [`NetworkError`] naming the key.
     pub fn from_yaml(text: &str, name: &str) -> Result<Self, NetworkError> {
         config::read(text, name)
     }
@@ -71,7 +66,7 @@ impl Network {
         self
     }
 
-    /// The name, for people.
+    /// The display name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -157,7 +152,7 @@ impl Network {
         self.forks[fork as usize].epoch
     }
 
-    /// Whether the fork has a date.
+    /// Whether the fork has an activation epoch.
     #[must_use]
     pub const fn is_scheduled(&self, fork: Fork) -> bool {
         self.fork_epoch(fork) != FAR_FUTURE_EPOCH
@@ -176,13 +171,13 @@ impl Network {
         self.fork_at_epoch(self.epoch_at_slot(slot))
     }
 
-    /// The fork of a version. Where forks share a version (a network file may), the first.
+    /// The fork with this version; the first one if a network file gives several forks the same version.
     #[must_use]
     pub fn fork_of_version(&self, version: Version) -> Option<Fork> {
         Fork::ALL.iter().copied().find(|fork| self.fork_version(*fork) == Some(version))
     }
 
-    /// The fork of a version, if it is known but has no date.
+    /// The fork with this version, if it is known but not scheduled.
     #[must_use]
     pub fn unscheduled_fork(&self, version: Version) -> Option<Fork> {
         self.fork_of_version(version).filter(|fork| !self.is_scheduled(*fork))

@@ -1,13 +1,13 @@
-//! The proof that a signature may be made: the keyring signs a permit and nothing else.
+//! Proof that a signature may be made. The keyring signs only a [`SignPermit`], which cannot be cloned.
 //!
-//! In: a committed verdict, or a request of a type that cannot be slashed. Out: a [`SignPermit`], which is moved, never
-//! cloned. Deliberately absent: any way to build a permit from a local request for a block, an attestation or an exit.
+//! A permit comes from a committed verdict or an unslashable request. There is no way to build one from a local request
+//! for a block, an attestation or an exit.
 
 pub use crate::message::{Unslashable, UnslashableType};
 use crate::primitives::{PublicKey, Root};
 use crate::slashing::{Ruling, Verdict};
 
-/// Leave to make one signature. Holds what was checked: key and root.
+/// Permission to make one signature, with the key and root that were checked.
 #[derive(Debug)]
 #[must_use = "a permit that is not signed wastes an agreement"]
 pub struct SignPermit {
@@ -19,8 +19,8 @@ pub struct SignPermit {
 impl SignPermit {
     /// Mints a permit from a committed verdict, if its ruling allows signing.
     ///
-    /// `clippy.toml` forbids this call everywhere but in `raft/src/cluster.rs`, which passes the verdict that `apply`
-    /// answered for the committed record, never the local request.
+    /// `clippy.toml` forbids this call outside `raft/src/cluster.rs`, which passes the verdict that `apply` returned
+    /// for the committed record, never the local request.
     #[must_use]
     pub fn from_verdict(verdict: &Verdict) -> Option<Self> {
         match verdict.ruling {
@@ -31,18 +31,18 @@ impl SignPermit {
         }
     }
 
-    /// Mints a permit for a message that no rule can slash.
+    /// Mints a permit for an unslashable message.
     pub fn unslashable(request: Unslashable) -> Self {
         Self { public_key: request.public_key, signing_root: request.signing_root, log_index: None }
     }
 
-    /// The same, with the log index of the entry whose verdict it was minted from. For records; it allows nothing.
+    /// Attaches the log index of the verdict's entry. Informational only.
     pub const fn recorded_at(mut self, log_index: u64) -> Self {
         self.log_index = Some(log_index);
         self
     }
 
-    /// The log index of the entry that it was minted from; `None` for a message that no rule can slash.
+    /// The log index of the verdict's entry; `None` for an unslashable message.
     #[must_use]
     pub const fn log_index(&self) -> Option<u64> {
         self.log_index

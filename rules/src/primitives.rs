@@ -1,7 +1,6 @@
 //! Fixed-length byte strings of the consensus specification, with their `0x` hexadecimal text form.
 //!
-//! In: bytes or text. Out: checked values. Deliberately absent: any check that a public key lies on the curve
-//! (unknown identifiers are simply not found) and any arithmetic.
+//! Public keys are not checked to be on the curve: an invalid one is simply never found.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -11,10 +10,10 @@ pub type Slot = u64;
 /// An epoch number (consensus specification: `Epoch`, 32 slots on mainnet).
 pub type Epoch = u64;
 
-/// Why a text is not a byte string of the expected length.
+/// Invalid hexadecimal text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HexError {
-    /// The text has another length than `expected` bytes.
+    /// The text does not encode `expected` bytes.
     #[error("expected {expected} bytes of hexadecimal, got {got} characters")]
     Length {
         /// Bytes that the type holds.
@@ -28,9 +27,6 @@ pub enum HexError {
 }
 
 /// Decodes hexadecimal of exactly `N` bytes; the prefix `0x` is optional and letters may have either case.
-///
-/// # Errors
-/// [`HexError`] when length or alphabet are wrong.
 pub fn decode_fixed<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
     if digits.len() != 2 * N {
@@ -137,24 +133,24 @@ byte_string!(
     20
 );
 byte_string!(
-    /// The random identity of one cluster; another cluster's id is refused on every door and disk.
+    /// The random id of a cluster. Listeners and storage reject any other cluster's id.
     ClusterId,
     16
 );
 byte_string!(
-    /// One life of a cluster: random, made after `cluster init` and after every restore. Two clusters that share a
-    /// [`ClusterId`] by mistake differ here.
+    /// A random id generated after `cluster init` and after every restore. Distinguishes two clusters that share a
+    /// [`ClusterId`] by mistake.
     InstanceId,
     16
 );
 byte_string!(
-    /// The identity of one request to sign, so that a verdict can only answer the request that asked.
+    /// Identifies a sign request, so that a verdict applies only to that request.
     RequestId,
     16
 );
 
 impl RequestId {
-    /// Eight random bytes, then the node that the client asked, big-endian: so the record can say which one it was.
+    /// Eight random bytes, then the id of the receiving node (big-endian), so that the record can name that node.
     #[must_use]
     pub fn new(node: u64, random: [u8; 8]) -> Self {
         let mut bytes = [0; Self::LENGTH];
@@ -163,7 +159,7 @@ impl RequestId {
         Self(bytes)
     }
 
-    /// The node that the client asked. Means nothing in ids that were made before rules version 3, which are all random.
+    /// The node that received the request. Meaningless before rules version 3, when ids were fully random.
     #[must_use]
     pub const fn node(&self) -> u64 {
         let [.., a, b, c, d, e, f, g, h] = self.0;
@@ -171,12 +167,12 @@ impl RequestId {
     }
 }
 
-/// What a cluster is, fixed at its initialisation.
+/// A cluster's identity, fixed at initialisation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterIdentity {
     /// Random identity of the cluster.
     pub cluster_id: ClusterId,
-    /// Name of the network, for people.
+    /// Display name of the network.
     pub network: String,
     /// The chain's genesis validators root; requests and imports for another chain are refused.
     pub genesis_validators_root: Root,

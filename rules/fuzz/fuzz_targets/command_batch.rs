@@ -1,5 +1,5 @@
-//! The payload of an entry from a damaged disk or a broken peer: decoded or refused; applied without a panic, and the
-//! digest that is kept is the digest of what is held.
+//! Fuzzes log entry payloads. A batch that decodes must apply without a panic, and the incremental digest must match
+//! the state.
 #![no_main]
 
 use consigner_rules::{CommandBatch, State, codec};

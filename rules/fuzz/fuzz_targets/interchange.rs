@@ -1,4 +1,4 @@
-//! An interchange file from another signer: what is taken survives writing and reading again.
+//! Fuzzes interchange files. An accepted file must survive a write and read round trip.
 #![no_main]
 
 use consigner_rules::interchange::Interchange;

@@ -1,5 +1,5 @@
-//! A policy document from anybody: read or refused with a place, never a panic; what is read survives being written, the
-//! codec and a state; and nobody whom it does not name is admitted by it.
+//! Fuzzes policy documents. Parsing never panics and errors carry a position. An accepted policy survives round trips
+//! through YAML, the codec and the state, and admits no caller that it does not name.
 #![no_main]
 
 use consigner_rules::policy::{Caller, Denial, Operation, diff};

@@ -1,4 +1,4 @@
-//! A request body from anybody: understood or refused, never a panic; understood twice alike.
+//! Fuzzes request bodies. Parsing never panics and is deterministic.
 #![no_main]
 
 use consigner_rules::{Network, PublicKey, SignRequest};

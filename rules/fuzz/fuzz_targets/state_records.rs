@@ -1,4 +1,4 @@
-//! Records of a snapshot or a state store: loaded whole, or refused whole.
+//! Fuzzes the records of a snapshot or state store. Loading is all or nothing.
 #![no_main]
 
 use consigner_rules::State;

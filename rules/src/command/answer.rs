@@ -1,4 +1,4 @@
-//! What applying commands answers: outcomes for who asked, changes for the archive and the metrics.
+//! Results of applying commands: outcomes for the proposer, changes for the archive and the metrics.
 
 use super::{AuditAnchor, ClusterIdentity, Floor, HighWatermark, HistoryImport, Verdict};
 use crate::policy::BadToken;
@@ -6,14 +6,14 @@ use crate::primitives::{ClusterId, PublicKey, Root};
 use crate::slashing::AgreedDuty;
 use serde::{Deserialize, Serialize};
 
-/// The answer to one command.
+/// The result of one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// The cluster has its identity now.
     Initialised,
-    /// The judgement on an intent.
+    /// The verdict on a sign intent.
     Judged(Verdict),
-    /// The data key is held (again, if it already was).
+    /// The data key was added or was already present.
     DataKeyHeld,
     /// The key is held and enabled.
     KeyImported {
@@ -29,78 +29,78 @@ pub enum Outcome {
         /// Whether any watermark rose (or a newest root became unrepeatable).
         raised: bool,
     },
-    /// The global high watermark stands as asked.
+    /// The global high watermark was set or cleared.
     HighWatermarkSet,
-    /// The policy version from here on.
+    /// The new policy version.
     PolicyRenewed(u64),
-    /// The key is not held (any more); its history is kept.
+    /// The key was deleted or was already absent; its history is kept.
     KeyDeleted {
         /// The validator.
         public_key: PublicKey,
-        /// What was there to delete.
+        /// What the deletion found.
         status: KeyDeletion,
     },
-    /// Keys were sealed anew.
+    /// Keys were resealed.
     Resealed {
-        /// Keys that lie under their new sealing now.
+        /// Number of keys resealed.
         replaced: u64,
-        /// Keys left as they were: not held, or not under the data key that the command expected.
+        /// Number of keys skipped because they are absent or not under the expected data key.
         skipped: u64,
     },
-    /// The data key is not held (any more).
+    /// The data key was removed or was already absent.
     DataKeyRemoved {
         /// Whether it was held before.
         was_held: bool,
     },
-    /// The token is held (again, if it already was).
+    /// The token was added or was already present.
     TokenHeld,
-    /// The token is not held (any more).
+    /// The token was revoked or was already absent.
     TokenRevoked {
         /// Whether it was held before.
         was_held: bool,
-        /// The policy version from here on.
+        /// The resulting policy version.
         version: u64,
     },
-    /// The anchor is held.
+    /// The anchor was stored.
     AuditAnchored,
     /// The command changed nothing.
     Rejected(Rejection),
-    /// The rules by which is judged from here on.
+    /// The new rules version.
     RulesRaised(u32),
-    /// The join token is held (again, if it already was).
+    /// The join token was added or was already present.
     JoinTokenHeld,
-    /// The join token is not held (any more).
+    /// The join token was revoked or was already absent.
     JoinTokenRevoked {
         /// Whether it was held before.
         was_held: bool,
     },
-    /// The node may become a member (still, if it was admitted already).
+    /// The node may become a member. Also returned if it was already admitted.
     NodeAdmitted,
-    /// The node's id is used up.
+    /// The node's id is retired and cannot be reused.
     NodeRetired,
-    /// No position is held that lies below the ones asked for.
+    /// The stored positions are now at least the given ones.
     PositionsNoted,
     /// The keys may sign.
     Resumed {
-        /// Validators whose history rose to the floor.
+        /// Number of validators whose history was raised to the floor.
         raised: u64,
     },
-    /// The archive's mark stands where it was asked to (still, if it already did).
+    /// The archive cursor moved to the requested position or was already there.
     ArchiveAdvanced,
 }
 
-/// What a deletion found; the statuses of the key manager API.
+/// Result of a key deletion; matches the statuses of the key manager API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyDeletion {
-    /// The key was held and is not any more.
+    /// The key was deleted.
     Deleted,
-    /// The key was not held, but there is history of it.
+    /// The key was absent, but it has history.
     NotActive,
     /// Neither key nor history.
     NotFound,
 }
 
-/// Why a command changed nothing. A verdict of the state machine, equal on all nodes.
+/// Why a command changed nothing. Decided by the state machine, so identical on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
     /// The cluster has an identity already.
@@ -112,7 +112,7 @@ pub enum Rejection {
     /// A sealed key names a data key that the cluster does not hold.
     #[error("the sealed key names a data key that the cluster does not hold")]
     UnknownDataKey,
-    /// A data key of that id but other content exists.
+    /// A different data key with the same id exists.
     #[error("another data key of the same id is held already")]
     DataKeyConflict,
     /// The history belongs to another validator than the key.
@@ -123,10 +123,10 @@ pub enum Rejection {
         /// Public key of the history.
         history: PublicKey,
     },
-    /// The high watermark would lie at or below something that was signed.
+    /// The high watermark would be at or below something already signed.
     #[error("the high watermark would not lie above the slots and epochs signed by {0}")]
     HighWatermarkBelowHistory(PublicKey),
-    /// The key was deleted after the command was decided on.
+    /// The key was deleted after the command was built.
     #[error(
         "the key was deleted meanwhile ({deletions} times in all); import or delete it again if that is still wanted"
     )]
@@ -140,10 +140,10 @@ pub enum Rejection {
         /// How many.
         keys: u64,
     },
-    /// The policy is not any more the one that the command was decided on.
+    /// The policy changed after the command was built.
     #[error("the policy changed meanwhile, to version {version}; look at it and decide anew")]
     PolicyChangedMeanwhile {
-        /// The version that holds.
+        /// The current version.
         version: u64,
     },
     /// The policy would not fit into a record.
@@ -155,19 +155,19 @@ pub enum Rejection {
     /// A token names a role that the policy does not have.
     #[error("the policy has no role \"{0}\"")]
     UnknownRole(String),
-    /// A token of that id but other content exists.
+    /// A different token with the same id exists.
     #[error("another token of the same id is held already")]
     TokenConflict,
-    /// There are as many tokens as a cluster holds.
+    /// The token limit is reached.
     #[error("the cluster holds {} tokens already; revoke some", crate::policy::TOKENS_MAX)]
     TooManyTokens,
-    /// The token is not one that a cluster keeps.
+    /// The token record is invalid.
     #[error("{0}")]
     BadToken(BadToken),
-    /// The audit log was anchored further on, or at the same line with another hash.
+    /// The audit log is already anchored at a later line, or at the same line with another hash.
     #[error("this audit log is anchored at line {sequence} already, which the new anchor does not continue")]
     AuditWentBack {
-        /// Where it is anchored.
+        /// The anchored line.
         sequence: u64,
     },
     /// The key that signs the audit log belongs to another node's log.
@@ -176,10 +176,10 @@ pub enum Rejection {
         /// The node.
         node: u64,
     },
-    /// There are as many anchors as a cluster holds.
+    /// The anchor limit is reached.
     #[error("the cluster holds {} audit anchors already", super::AUDIT_ANCHORS_MAX)]
     TooManyAudits,
-    /// The cluster judges by rules that do not know the command yet.
+    /// The command needs a newer rules version than the cluster's.
     #[error("the command needs rules version {needed}; the cluster raises its rules once every member knows them")]
     NeedsRules {
         /// The version that it needs.
@@ -188,7 +188,7 @@ pub enum Rejection {
     /// Rules are never lowered.
     #[error("the cluster judges by rules version {current} already")]
     RulesWentBack {
-        /// The version that holds.
+        /// The current version.
         current: u32,
     },
     /// No such join token, or it was used.
@@ -200,7 +200,7 @@ pub enum Rejection {
         /// The node that it was made for.
         node: u64,
     },
-    /// There are as many join tokens as a cluster holds.
+    /// The join token limit is reached.
     #[error("the cluster holds {} join tokens already; revoke some", super::JOIN_TOKENS_MAX)]
     TooManyJoinTokens,
     /// Node ids are used once.
@@ -209,29 +209,29 @@ pub enum Rejection {
         /// The id.
         node: u64,
     },
-    /// There are as many nodes, present and past, as a cluster remembers.
+    /// The limit on nodes, present and past, is reached.
     #[error("the cluster remembers {} nodes already", super::NODES_MAX)]
     TooManyNodes,
     /// The cluster was not restored, or was resumed already.
     #[error("the cluster does not wait for a floor: its keys sign")]
     NotAwaitingFloor,
-    /// The floor lies below something that was signed. Only a leader of an earlier version answers this.
+    /// The floor is below something already signed. Only a leader running an older version returns this.
     #[error("the floor lies below what is known to be signed by {0}")]
     FloorBelowHistory(PublicKey),
-    /// The archive's mark is not where the proposer knew it, or would not move on.
+    /// The archive cursor is not where the proposer expected, or would not advance.
     #[error("the archive stands at log index {index}, which the new mark does not continue")]
     ArchiveMoved {
-        /// Where it is, 0 before anything was archived.
+        /// The cursor's log index; 0 if nothing is archived.
         index: u64,
     },
 }
 
-/// Something that happened, for the archive, the audit, the keyrings and the metrics.
+/// An event for the archive, the audit log, the keyrings and the metrics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// The cluster got its identity.
     ClusterInitialised(ClusterIdentity),
-    /// A message was recorded and its signature may leave.
+    /// A message was recorded and its signature may be released.
     Signed {
         /// The validator.
         public_key: PublicKey,
@@ -242,7 +242,7 @@ pub enum Change {
         /// The client that asked.
         peer: String,
     },
-    /// A message was refused for ever.
+    /// A message was permanently refused.
     Refused {
         /// The validator.
         public_key: PublicKey,
@@ -252,7 +252,7 @@ pub enum Change {
         signing_root: Root,
         /// The client that asked.
         peer: String,
-        /// Why.
+        /// The reason.
         violation: crate::slashing::Violation,
     },
     /// A data key was added.
@@ -267,7 +267,7 @@ pub enum Change {
     PolicyRenewed(u64),
     /// A key was removed.
     KeyRemoved(PublicKey),
-    /// Keys were sealed anew under this data key.
+    /// Keys were resealed under this data key.
     KeysResealed {
         /// The data key.
         #[serde(with = "serde_bytes")]
@@ -282,7 +282,7 @@ pub enum Change {
         /// Its public part.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
-        /// What people call it.
+        /// The token's name.
         name: String,
     },
     /// A token was removed.
@@ -290,12 +290,12 @@ pub enum Change {
         /// Its public part.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
-        /// What people called it.
+        /// The token's name.
         name: String,
     },
-    /// A node's audit log has come this far.
+    /// A node's audit log was anchored.
     AuditAnchored(AuditAnchor),
-    /// The cluster judges by these rules from here on.
+    /// The rules version was raised to this.
     RulesRaised(u32),
     /// A node may join.
     JoinTokenAdded {
@@ -305,7 +305,7 @@ pub enum Change {
         /// The node.
         node: u64,
     },
-    /// A node may not join with this token any more.
+    /// A join token was revoked.
     JoinTokenRevoked {
         /// The token's public part.
         #[serde(with = "serde_bytes")]
@@ -319,16 +319,16 @@ pub enum Change {
         node: u64,
         /// Name in its certificate.
         name: String,
-        /// What tells its disk from others.
+        /// Distinguishes the node's disk from any other.
         #[serde(with = "serde_bytes")]
         incarnation: [u8; 16],
     },
-    /// A node left for good.
+    /// A node left permanently.
     NodeRetired {
         /// The node.
         node: u64,
     },
-    /// After a restore: all histories were raised to this floor, and the keys sign.
+    /// After a restore, all histories were raised to this floor and signing resumed.
     Resumed(Floor),
     /// [`Change::Signed`] since rules version 3.
     SignedVia {
@@ -340,7 +340,7 @@ pub enum Change {
         signing_root: Root,
         /// The client that asked.
         peer: String,
-        /// The node that it asked ([`crate::primitives::RequestId::node`]).
+        /// The node that received the request ([`crate::primitives::RequestId::node`]).
         node: u64,
     },
     /// [`Change::Refused`] since rules version 3.
@@ -353,9 +353,9 @@ pub enum Change {
         signing_root: Root,
         /// The client that asked.
         peer: String,
-        /// Why.
+        /// The reason.
         violation: crate::slashing::Violation,
-        /// The node that it asked ([`crate::primitives::RequestId::node`]).
+        /// The node that received the request ([`crate::primitives::RequestId::node`]).
         node: u64,
     },
 }

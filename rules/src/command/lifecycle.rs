@@ -1,40 +1,38 @@
-//! What the commands about the cluster's own life carry: join tokens, positions, the floor after a restore.
-//!
-//! In: nothing. Out: types, and which rules a command needs. Deliberately absent: the text of a join token (its hash is
-//! all that the cluster keeps) and the membership, which travels in entries of its own.
+//! Payloads of the cluster lifecycle commands (join tokens, node positions, the floor after a restore), and the rules
+//! version that each command needs.
 
 use super::Command;
 use crate::primitives::{Epoch, Root, Slot};
 use serde::{Deserialize, Serialize};
 
-/// Most audit logs that are anchored: every node has one, and a new one when it loses its disk.
+/// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its disk.
 pub const AUDIT_ANCHORS_MAX: usize = 1_024;
 
-/// Most join tokens held at once: an operator makes one per node, just before it joins.
+/// Maximum number of join tokens held at once. An operator creates one per node, just before it joins.
 pub const JOIN_TOKENS_MAX: usize = 64;
 
-/// Most nodes, present and past, that are remembered: ids are used once, and a cluster of seven that replaces a node
-/// every week gets there in twenty years.
+/// Maximum number of nodes, present and past. Ids are never reused; a cluster of seven that replaces a node every week
+/// reaches this in twenty years.
 pub const NODES_MAX: usize = 1_024;
 
-/// Leave for one node, yet unknown, to join.
+/// Permission for one new node to join. The cluster stores only the token's hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// Its public part.
     #[serde(with = "serde_bytes")]
     pub id: [u8; 8],
-    /// The id under which the node will join, and no other.
+    /// The only node id that may join with it.
     pub node: u64,
     /// SHA-256 of the whole token text.
     #[serde(with = "serde_bytes")]
     pub hash: [u8; 32],
-    /// When it was made, in milliseconds since the Unix epoch.
+    /// Creation time in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// When it ends, in milliseconds since the Unix epoch. Whoever admits a node looks at it; applying does not.
+    /// Expiry in milliseconds since the Unix epoch. Checked on admission, not when the command is applied.
     pub expires_ms: u64,
 }
 
-/// How far a node's disk is known to have come, in the log. Only committed positions: others may lawfully vanish.
+/// A log position that a node's disk is known to have reached. Always committed: other entries may be truncated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodePosition {
     /// Term of the entry.
@@ -45,7 +43,7 @@ pub struct NodePosition {
     pub index: u64,
 }
 
-/// What every validator is taken to have signed, after a restore that cannot know what it missed.
+/// The watermarks assumed for every validator after a restore, which may have lost recent history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Floor {
     /// Nothing at or below this slot is signed.
@@ -56,19 +54,19 @@ pub struct Floor {
     pub target: Epoch,
 }
 
-/// How far the archive of one lineage (the life of one cluster id) has come.
+/// The archive cursor: progress of the archive for one cluster id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveMark {
-    /// All entries up to and with this log index are archived, or lie in a gap that the archive names.
+    /// All entries up to and including this log index are archived or fall in a recorded gap.
     pub index: u64,
-    /// Rows since the lineage's begin; in an archive that was lost and begun anew, since then.
+    /// Number of rows for this cluster id. Restarts from zero if the archive is lost and started again.
     pub rows: u64,
     /// The chain over these rows and gaps.
     pub chain: Root,
 }
 
 impl Command {
-    /// The rules under which this command means anything; under older ones applying rejects it, on every node alike.
+    /// The minimum rules version for this command. Under an older one, every node rejects it.
     #[must_use]
     pub const fn rules_needed(&self) -> u32 {
         match self {

@@ -1,7 +1,7 @@
-//! What travels through the log, and what applying it answers: plain values, no behaviour.
+//! The commands in the Raft log and their results.
 //!
-//! In: nothing. Out: types. A [`CommandBatch`] is the payload of one Raft entry; [`Outcome`]s answer its commands in
-//! order; [`Change`]s tell the archive and the metrics what happened.
+//! A [`CommandBatch`] is the payload of one entry. Applying it yields one [`Outcome`] per command, and [`Change`]s for
+//! the archive and the metrics.
 
 mod answer;
 mod lifecycle;
@@ -24,21 +24,21 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The payload of one Raft entry: commands that arrived together, judged in order.
+/// The payload of one Raft entry: commands that arrived together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandBatch {
-    /// Milliseconds since the Unix epoch at the proposer; information for the archive, never part of a decision.
+    /// The proposer's clock in milliseconds since the Unix epoch. For the archive only; never affects a decision.
     pub proposed_at_ms: u64,
     /// The proposer's state digest at an index that it had applied; a node that disagrees must stop (invariant S8).
     pub checkpoint: Option<Checkpoint>,
-    /// The commands, in the order in which they are judged.
+    /// The commands, in the order in which they are applied.
     pub commands: Vec<Command>,
 }
 
 /// A state digest at a log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// Log index after whose application the digest holds.
+    /// The last log index covered by the digest.
     pub index: u64,
     /// [`crate::State::digest`] at that index.
     pub digest: Root,
@@ -47,11 +47,11 @@ pub struct Checkpoint {
 /// One change that a node proposes to the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Gives the cluster its identity; the first command of every cluster, refused ever after.
+    /// Gives the cluster its identity. The first command of every cluster; rejected afterwards.
     Initialise(ClusterIdentity),
     /// Asks whether a slashable message (or an exit) may be signed, and records it if so.
     Sign(SignIntent),
-    /// Adds a wrapped data key under which sealed keys may lie.
+    /// Adds a wrapped data key for sealing validator keys.
     AddDataKey(DataKey),
     /// Adds one validator key together with its history, history first.
     ImportKey {
@@ -59,9 +59,9 @@ pub enum Command {
         sealed: SealedKey,
         /// What the key signed elsewhere, if known.
         history: Option<HistoryImport>,
-        /// How often the key had been deleted when the import was decided on ([`crate::State::deletions`]). One that
-        /// was deleted since is not brought back: not by a proposal that was sent twice or arrived late, and not by a
-        /// source that does not know of the deletion (it says 0).
+        /// The key's deletion count when the command was built ([`crate::State::deletions`]). Keeps a duplicated or
+        /// delayed proposal from restoring a key that was deleted since. A source that is unaware of deletions passes
+        /// 0, so it cannot restore one either.
         deletions_seen: u64,
     },
     /// Merges history of one validator; never lowers a watermark.
@@ -70,30 +70,30 @@ pub enum Command {
     SetHighWatermark(Option<HighWatermark>),
     /// Makes every admission under an older policy stale.
     RenewPolicy,
-    /// Removes one validator's sealed key. Its history stays for ever.
+    /// Removes one validator's sealed key. Its history is kept forever.
     DeleteKey {
         /// The validator.
         public_key: PublicKey,
-        /// As in [`Command::ImportKey`]: a key that was deleted since and is held again is not deleted a second time.
+        /// As in [`Command::ImportKey`]: a key that was deleted and reimported since is not deleted again.
         deletions_seen: u64,
     },
-    /// Replaces sealed keys by the same keys sealed anew, e.g. under another data key.
+    /// Replaces sealed keys with resealed copies, e.g. under another data key.
     Reseal(Vec<ResealedKey>),
     /// Removes a data key under which no key is sealed any more.
     RemoveDataKey(#[serde(with = "serde_bytes")] [u8; 16]),
     /// Replaces the access policy and makes every admission under the older one stale.
     SetPolicy {
-        /// What holds from here on.
+        /// The new policy.
         policy: Box<Policy>,
-        /// The policy version that it was decided on; of two changes at a time the later one is rejected.
+        /// The policy version that this change is based on. Of two concurrent changes, the later is rejected.
         replaces: u64,
     },
     /// Adds a bearer token.
     AddToken {
         /// The token.
         token: TokenRecord,
-        /// The policy version under which it was made. A token that was revoked since is not brought back by a proposal
-        /// that was sent twice or arrived late: every revocation raises the version.
+        /// The policy version when the token was created. Every revocation raises the version, so a duplicated or
+        /// delayed proposal cannot restore a revoked token.
         policy_version: u64,
     },
     /// Removes a bearer token and makes every admission before it stale.
@@ -102,55 +102,55 @@ pub enum Command {
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
     },
-    /// Notes how far a node's audit log has come, so that a shortened or rewritten one is found.
+    /// Records the head of a node's audit log, so that truncation or rewriting is detected.
     AnchorAudit(AuditAnchor),
-    /// Judges by these rules from here on; proposed once every member can.
+    /// Raises the rules version. Proposed once every member supports it.
     RaiseRules {
         /// The version.
         version: u32,
     },
     /// Lets one node join, once.
     AddJoinToken(JoinToken),
-    /// Takes that leave back.
+    /// Revokes a join token.
     RevokeJoinToken {
         /// The token.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
     },
-    /// Admits a node that showed a join token. The token is used up, and so is the node's id, for ever.
+    /// Admits a node that presented a join token. Neither the token nor the node id can be used again.
     AdmitNode {
         /// The node.
         node: u64,
         /// Name in its certificate.
         name: String,
-        /// What tells this disk from any other that had, or will have, its id.
+        /// Distinguishes this disk from any other, past or future, with the same node id.
         #[serde(with = "serde_bytes")]
         incarnation: [u8; 16],
-        /// The token that it showed.
+        /// The token that it presented.
         #[serde(with = "serde_bytes")]
         token: [u8; 8],
     },
-    /// Notes that a node left: its id is used up, and how far it had come does not matter any more.
+    /// Records that a node left: its id cannot be reused, and its position is dropped.
     RetireNode {
         /// The node.
         node: u64,
     },
-    /// Notes how far nodes have come, so that one which comes back with less is found. Positions only rise.
+    /// Records the nodes' log positions, to detect a node that restarts with less. Positions only rise.
     NotePositions(BTreeMap<u64, NodePosition>),
     /// Ends the wait after a restore: raises all histories to a floor and lets the keys sign.
     Resume(Floor),
-    /// Notes that everything up to a mark lies in the archive, so that all nodes may purge it from their outboxes.
+    /// Advances the archive cursor, so that all nodes may purge their outboxes up to it.
     AdvanceArchive {
-        /// The log index of the mark that the proposer knew, 0 without one.
+        /// Log index of the cursor that the proposer saw; 0 if there was none.
         after: u64,
-        /// The mark from here on.
+        /// The new cursor.
         mark: ArchiveMark,
     },
-    /// Gives this life of the cluster its random name, once; a second one changes nothing.
+    /// Sets the cluster's random instance id. Only the first such command has an effect.
     SetInstance(InstanceId),
 }
 
-/// How far an audit log has come.
+/// The recorded head of an audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditAnchor {
     /// The node that writes the log.
@@ -165,14 +165,14 @@ pub struct AuditAnchor {
     pub hash: [u8; 32],
 }
 
-/// A request to sign something that must be agreed first, as it travels through the log.
+/// A sign request that needs consensus, as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignIntent {
-    /// Names this request, so that an answer can be matched to the question.
+    /// Matches the verdict to this request.
     pub request_id: RequestId,
     /// The validator.
     pub public_key: PublicKey,
-    /// What is to be signed, as far as the slashing rule needs to know.
+    /// The parts of the message that the slashing rule needs.
     pub duty: AgreedDuty,
     /// What the BLS signature will cover.
     pub signing_root: Root,
@@ -182,10 +182,10 @@ pub struct SignIntent {
     pub policy_version: u64,
 }
 
-/// A data key of the key store, wrapped by a sealer (local key file, KMS, Vault). The plain data key never rests.
+/// A data key wrapped by a sealer (local key file, KMS, Vault). The plain data key is never stored.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataKey {
-    /// Random name of the data key.
+    /// Random id of the data key.
     #[serde(with = "serde_bytes")]
     pub id: [u8; 16],
     /// The sealer that wrapped it, e.g. `local`.
@@ -215,14 +215,14 @@ pub struct SealedKey {
     pub ciphertext: Vec<u8>,
 }
 
-/// A key sealed anew. It replaces the one that is held only if that one still lies under `from`, so that a key that was
-/// deleted, imported again or moved meanwhile is left as it is.
+/// A resealed key. It replaces the stored key only if that is still sealed under `from`, so a key that was deleted,
+/// reimported or moved in the meantime is left alone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResealedKey {
-    /// The data key under which the key lay when it was sealed anew.
+    /// The data key that the key was sealed under before.
     #[serde(with = "serde_bytes")]
     pub from: [u8; 16],
-    /// What replaces it.
+    /// The replacement.
     pub sealed: SealedKey,
 }
 

@@ -1,4 +1,4 @@
-//! Typed proposals: each command paired with the one outcome that answers it.
+//! Typed proposals: each command paired with its expected outcome.
 
 use super::{
     Command, DataKey, Floor, HighWatermark, HistoryImport, JoinToken, KeyDeletion, Outcome, ResealedKey, SealedKey,
@@ -9,9 +9,9 @@ use crate::primitives::PublicKey;
 /// A command whose outcome, unless it is a rejection, yields a `T`.
 #[derive(Debug)]
 pub struct Proposal<T> {
-    /// What goes into the log.
+    /// The command to append to the log.
     pub command: Command,
-    /// `None` for an outcome that does not answer the command.
+    /// Extracts the result; `None` for an outcome of the wrong kind.
     pub answer: fn(Outcome) -> Option<T>,
 }
 
@@ -57,7 +57,7 @@ pub fn set_high_watermark(limit: Option<HighWatermark>) -> Proposal<()> {
     Proposal { command: Command::SetHighWatermark(limit), answer }
 }
 
-/// [`Command::SetPolicy`]; yields the version from which the policy holds.
+/// [`Command::SetPolicy`]; yields the new policy version.
 pub fn set_policy(policy: Box<Policy>, replaces: u64) -> Proposal<u64> {
     let answer = |outcome| if let Outcome::PolicyRenewed(version) = outcome { Some(version) } else { None };
     Proposal { command: Command::SetPolicy { policy, replaces }, answer }
@@ -69,7 +69,7 @@ pub fn add_token(token: TokenRecord, policy_version: u64) -> Proposal<()> {
     Proposal { command: Command::AddToken { token, policy_version }, answer }
 }
 
-/// [`Command::RevokeToken`]; yields whether it was held, and the policy version from now on.
+/// [`Command::RevokeToken`]; yields whether it was held, and the resulting policy version.
 pub fn revoke_token(id: [u8; 8]) -> Proposal<(bool, u64)> {
     let answer = |outcome| {
         let Outcome::TokenRevoked { was_held, version } = outcome else { return None };

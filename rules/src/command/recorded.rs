@@ -1,13 +1,13 @@
-//! What was judged, as the archive and the metrics read it, whichever rules wrote it down.
+//! Views of signed and refused messages that do not depend on the rules version.
 //!
-//! In: a [`Change`]. Out: [`SignedRecord`], [`RefusedRecord`]. Rows that were written before rules version 3 do not say
-//! through which node a request came; they are as good as the others, so consumers ask here and not the variants.
+//! Changes written before rules version 3 do not name the node that received the request. Consumers use
+//! [`SignedRecord`] and [`RefusedRecord`] instead of matching [`Change`] variants, so that they handle both forms.
 
 use super::Change;
 use crate::primitives::{PublicKey, Root};
 use crate::slashing::{AgreedDuty, Violation};
 
-/// A message that was recorded, and whose signature may have left.
+/// A recorded message, whose signature may have been released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SignedRecord<'a> {
     /// The validator.
@@ -18,11 +18,11 @@ pub struct SignedRecord<'a> {
     pub signing_root: Root,
     /// The client that asked.
     pub peer: &'a str,
-    /// The node that it asked; `None` in rows from before rules version 3.
+    /// The node that received the request; `None` before rules version 3.
     pub node: Option<u64>,
 }
 
-/// A message that was refused for ever.
+/// A permanently refused message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusedRecord<'a> {
     /// The validator.
@@ -33,14 +33,14 @@ pub struct RefusedRecord<'a> {
     pub signing_root: Root,
     /// The client that asked.
     pub peer: &'a str,
-    /// Why.
+    /// The reason.
     pub violation: Violation,
-    /// The node that it asked; `None` in rows from before rules version 3.
+    /// The node that received the request; `None` before rules version 3.
     pub node: Option<u64>,
 }
 
 impl Change {
-    /// The message, if this says that one was recorded.
+    /// The signed message, if this change records one.
     #[must_use]
     pub fn signed(&self) -> Option<SignedRecord<'_>> {
         let (public_key, duty, signing_root, peer, node) = match self {
@@ -72,7 +72,7 @@ impl Change {
         Some(SignedRecord { public_key: *public_key, duty: *duty, signing_root: *signing_root, peer, node })
     }
 
-    /// The message, if this says that one was refused.
+    /// The refused message, if this change records one.
     #[must_use]
     pub fn refused(&self) -> Option<RefusedRecord<'_>> {
         let (public_key, duty, signing_root, peer, violation, node) = match self {

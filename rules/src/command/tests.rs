@@ -50,7 +50,7 @@ fn five_hundred_resealed_keys_fit_into_one_command() {
     assert!(codec::encode(&command).len() <= COMMAND_BYTES_MAX / 2, "{}", codec::encode(&command).len());
 }
 
-/// Format 1 lies on disks: see `format_1_is_pinned`.
+/// Format 1 is stored on disk: see `format_1_is_pinned`.
 #[test]
 fn the_commands_about_keys_are_pinned() {
     let sealed =
@@ -74,7 +74,7 @@ fn the_commands_about_keys_are_pinned() {
     }
 }
 
-/// Format 1 lies on disks: see `format_1_is_pinned`.
+/// Format 1 is stored on disk: see `format_1_is_pinned`.
 #[test]
 fn the_commands_about_access_are_pinned() {
     let text = r#"{version: 1, hosts: [a], addresses: {sign: ["::1"]}, future-slots: 64,

@@ -1,8 +1,7 @@
-//! From recorded changes to the complete interchange: every record, and not only the newest.
+//! Builds a complete [`Interchange`], with every record, from changes in log order.
 //!
-//! In: changes in log order, of one lineage or of several one after the other; histories that stand for what nobody has
-//! in detail. Out: an [`Interchange`]. What was imported is listed as the cluster keeps it: by its maxima. Exits are not
-//! slashable, and the interchange has no place for them.
+//! The changes may span several successive cluster ids. Imported history appears only as its maxima, which is all that
+//! the cluster keeps. Exits are omitted: they are not slashable and the format has no field for them.
 
 use super::{Interchange, SignedAttestation, SignedBlock};
 use crate::command::{Change, Floor, HistoryImport, ImportedAttestation, ImportedBlock, SignedRecord};
@@ -10,11 +9,10 @@ use crate::primitives::{PublicKey, Root};
 use crate::slashing::AgreedDuty;
 use std::collections::BTreeSet;
 
-/// Adds what one change says about the signatures of one validator; answers how many records that are.
+/// Adds the records of one change and returns their number.
 ///
-/// A floor after a restore ([`Change::Resumed`]) speaks of all validators at once and is not added here: whoever has
-/// every change of a cluster builds a [`Complete`]; whoever has a part of them adds the minimal export of the live
-/// state, whose histories lie at the floor.
+/// Ignores a floor ([`Change::Resumed`]), which applies to all validators. A caller with all of a cluster's changes
+/// uses [`Complete`]. A caller with only some adds the minimal export of the live state, which includes the floor.
 pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
     if let Some(record) = change.signed() {
         return add_signed(file, &record);
@@ -35,7 +33,7 @@ fn add_signed(file: &mut Interchange, record: &SignedRecord<'_>) -> usize {
     1
 }
 
-/// Adds a history that is known by its maxima only; answers how many records that are.
+/// Adds a history known only by its maxima and returns the number of records.
 pub fn add_history(file: &mut Interchange, history: &HistoryImport) -> usize {
     let minimal = Interchange::minimal(*file.genesis_validators_root(), [history.clone()]);
     let mut added = 0;
@@ -48,27 +46,27 @@ pub fn add_history(file: &mut Interchange, history: &HistoryImport) -> usize {
     added
 }
 
-/// A complete interchange in the making, from every change since the beginning; no live state is asked.
+/// Builds a complete interchange from all of a cluster's changes, without the live state.
 ///
-/// The changes of a restored cluster do not begin with its histories, which came with the backup: whoever has not the
-/// changes of the old cluster too adds the baseline that stands for them ([`Complete::add_history`]), or they are missing.
+/// A restored cluster's changes lack the histories that came from the backup. Unless the old cluster's changes are
+/// added too, the caller must add the baseline with [`Complete::add_history`].
 #[derive(Debug, Clone)]
 pub struct Complete {
     file: Interchange,
-    /// Validators that may have no record of their own, and to which a floor speaks all the same.
+    /// Validators that a floor applies to even if they have no records.
     keys: BTreeSet<PublicKey>,
     /// The maxima of all floors.
     floor: Option<Floor>,
 }
 
 impl Complete {
-    /// Nothing is known yet.
+    /// An empty builder.
     #[must_use]
     pub const fn new(genesis_validators_root: Root) -> Self {
         Self { file: Interchange::new(genesis_validators_root), keys: BTreeSet::new(), floor: None }
     }
 
-    /// Adds a change; answers how many records of one validator that are.
+    /// Adds a change and returns the number of validator records in it.
     pub fn add(&mut self, change: &Change) -> usize {
         if let Change::KeyAdded(public_key) = change {
             self.keys.insert(*public_key);
@@ -84,13 +82,13 @@ impl Complete {
         add_change(&mut self.file, change)
     }
 
-    /// Adds what stands for changes that nobody has: the baseline of a gap.
+    /// Adds the baseline of a gap, which stands in for lost changes.
     pub fn add_history(&mut self, history: &HistoryImport) -> usize {
         add_history(&mut self.file, history)
     }
 
-    /// The file, of these validators or of all. A floor speaks for every validator that was ever named, before it or
-    /// after it, as it does in the cluster.
+    /// Returns the file for the validators in `only`, or for all. As in the cluster, a floor applies to every
+    /// validator, whether added before or after it.
     #[must_use]
     pub fn finish(mut self, only: Option<&BTreeSet<PublicKey>>) -> Interchange {
         if let Some(floor) = self.floor {
@@ -107,7 +105,7 @@ impl Complete {
 }
 
 impl Floor {
-    /// What a floor says of one validator. Without roots: nothing at the floor can be repeated.
+    /// The floor as one validator's history. It has no roots, so nothing at the floor can be repeated.
     #[must_use]
     pub const fn as_import(&self, public_key: PublicKey) -> HistoryImport {
         HistoryImport {

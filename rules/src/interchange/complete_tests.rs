@@ -1,4 +1,4 @@
-//! A complete file holds every record once, and a floor speaks for everybody.
+//! Tests that a complete file holds every record once, and that a floor applies to every validator.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -1,9 +1,7 @@
-//! The slashing-protection interchange of EIP-3076, format version 5.
+//! The slashing-protection interchange of EIP-3076, format version 5: parsing, reduction to [`HistoryImport`]s,
+//! reporting and export.
 //!
-//! In: the text of a file that another signer exported, or the watermarks of this cluster. Out: per validator what the
-//! minimal rule keeps, as [`HistoryImport`]s; a report for the operator; the text of a file for another signer.
-//! Deliberately absent: I/O, and any use of a part of a file: a file with one error is refused as a whole, because
-//! history that is silently missing is permission to sign.
+//! One error rejects the whole file, because silently missing history amounts to permission to sign.
 
 mod complete;
 mod parse;
@@ -22,7 +20,7 @@ pub use report::{ValidatorReport, Warning};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The one format version that this binary reads and writes. Version 4 and older had other meanings of the same fields.
+/// The only supported format version. In version 4 and older the same fields had other meanings.
 pub const FORMAT_VERSION: &str = "5";
 
 /// Upper bound of a file, in bytes.
@@ -31,7 +29,7 @@ pub const FORMAT_VERSION: &str = "5";
 /// about twice the size of the text.
 pub const FILE_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// A checked interchange file: everything that it says is understood.
+/// A validated interchange file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Interchange {
     genesis_validators_root: Root,
@@ -54,7 +52,7 @@ pub struct Records {
 pub struct SignedBlock {
     /// The block's slot.
     pub slot: Slot,
-    /// What the signature covers, if the file says so.
+    /// The signing root, if the file has one.
     pub signing_root: Option<Root>,
 }
 
@@ -65,7 +63,7 @@ pub struct SignedAttestation {
     pub source_epoch: Epoch,
     /// The vote's target epoch.
     pub target_epoch: Epoch,
-    /// What the signature covers, if the file says so.
+    /// The signing root, if the file has one.
     pub signing_root: Option<Root>,
 }
 
@@ -90,12 +88,12 @@ pub enum InterchangeError {
         /// The version that the file claims.
         found: String,
     },
-    /// A field that is missing or not what EIP-3076 asks for.
+    /// A field is missing or violates EIP-3076.
     #[error("{path}: {problem}")]
     Field {
         /// Where, e.g. `data[1].signed_blocks[0].slot`.
         path: String,
-        /// What.
+        /// The problem.
         problem: Problem,
     },
     /// The file is about another chain.
@@ -124,7 +122,7 @@ pub enum Problem {
         /// The name of the unknown field, shortened.
         found: String,
     },
-    /// A key manager's answer says that a deletion failed.
+    /// A key manager's response reports a failed deletion.
     #[error("the other signer could not delete this key and may still sign with it: repeat the deletion there")]
     NotDeleted,
     /// The field has another JSON type.
@@ -135,13 +133,13 @@ pub enum Problem {
         /// The JSON type found.
         found: &'static str,
     },
-    /// Text that is not a number of 64 bits.
+    /// Text that is not a 64-bit number.
     #[error("expected a decimal number from 0 to {}, got \"{found}\"", u64::MAX)]
     Number {
         /// The text, shortened.
         found: String,
     },
-    /// Text that is no byte string of the right length.
+    /// Text that is not hexadecimal of the right length.
     #[error("{0}")]
     Hex(HexError),
 }
@@ -165,15 +163,12 @@ impl Interchange {
         &self.validators
     }
 
-    /// The records of one validator, to be added to. Creates the validator if it is new.
+    /// The records of one validator, created empty if it is new.
     pub fn records_mut(&mut self, public_key: PublicKey) -> &mut Records {
         self.validators.entry(public_key).or_default()
     }
 
-    /// Adds the records of another file.
-    ///
-    /// # Errors
-    /// [`InterchangeError::OtherChain`]; nothing is added then.
+    /// Adds the records of another file. Fails without adding anything if that file is for another chain.
     pub fn merge(&mut self, other: Self) -> Result<(), InterchangeError> {
         other.check_genesis(&self.genesis_validators_root)?;
         for (public_key, more) in other.validators {
@@ -186,24 +181,21 @@ impl Interchange {
     }
 
     /// Checks that the file belongs to the given chain.
-    ///
-    /// # Errors
-    /// [`InterchangeError::OtherChain`] with both roots.
     pub fn check_genesis(&self, expected: &Root) -> Result<(), InterchangeError> {
-        // History of another chain protects nobody here, and importing it would block slots that were never signed.
+        // Another chain's history gives no protection here, and would block slots that were never signed.
         if self.genesis_validators_root == *expected {
             return Ok(());
         }
         Err(InterchangeError::OtherChain { found: self.genesis_validators_root, expected: *expected })
     }
 
-    /// What the minimal rule keeps of every validator that has records, by public key.
+    /// The maxima of every validator that has records, ordered by public key.
     #[must_use]
     pub fn reduce(&self) -> Vec<HistoryImport> {
         self.validators.iter().filter_map(|(public_key, records)| reduce::reduce(*public_key, records)).collect()
     }
 
-    /// Counts and doubts per validator, by public key. A doubt is no refusal: the import takes the maxima.
+    /// Counts and warnings per validator, ordered by public key. Warnings do not block an import.
     #[must_use]
     pub fn report(&self) -> Vec<ValidatorReport> {
         self.validators.iter().map(|(public_key, records)| report::report(*public_key, records)).collect()

@@ -1,4 +1,4 @@
-//! From text to a checked [`Interchange`], or to the first error with its path.
+//! Parses and validates an [`Interchange`]; reports the first error with its path.
 
 use super::raw::{self, Decimal, Given, List, Scalar};
 use super::{FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, Problem, SignedAttestation, SignedBlock};
@@ -6,25 +6,21 @@ use crate::primitives::{HexError, Root, decode_fixed};
 use std::fmt;
 use std::str::FromStr;
 
-/// Characters of a wrong value that an error repeats; enough to recognise it, and no more of an unknown file.
+/// Characters of a bad value quoted in an error: enough to recognise it, without exposing more of an unknown file.
 const QUOTED_CHARACTERS_MAX: usize = 40;
 
 impl Interchange {
-    /// Understands a whole file, or refuses the whole file. Takes text or bytes.
+    /// Parses a file given as text or bytes. The first missing or invalid field rejects the whole file.
     ///
-    /// Tolerated: numbers instead of decimal texts; unknown fields; hexadecimal without `0x`; a missing, null or
-    /// wrongly long signing root (the record then has no root, which is the most careful reading); an empty list of
-    /// records that is `null` or left out; a public key that occurs several times (merged); the file inside a key
-    /// manager's answer to a deletion.
-    ///
-    /// # Errors
-    /// [`InterchangeError`] naming the first field that is missing or wrong.
+    /// Tolerates: JSON numbers instead of decimal strings; unknown fields; hexadecimal without `0x`; a signing root
+    /// that is missing, null or of the wrong length (treated as unknown, the safest reading); a record list that is
+    /// `null` or omitted; repeated public keys (merged); a file embedded in a key manager's delete response.
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InterchangeError> {
         let text = text.as_ref();
         if text.len() > FILE_BYTES_MAX {
             return Err(InterchangeError::TooLarge { bytes: text.len() });
         }
-        // Editors on Windows begin a file with this mark.
+        // Windows editors prepend a byte-order mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let root = Path::Root;
         let mut file = object(text, &root)?;
@@ -71,7 +67,7 @@ fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
     require(serde_json::from_slice(text).map_err(InterchangeError::Json)?, path, "an object")
 }
 
-/// Refuses the answer of a key manager that could not delete a key.
+/// Rejects a key manager response that reports a failed deletion.
 fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeError> {
     let Given::Value(List(keys)) = data else { return Ok(()) };
     let has_failed = |key: &Given<raw::Validator>| match key {
@@ -109,8 +105,8 @@ fn require<T>(given: Given<T>, path: &Path<'_>, expected: &'static str) -> Resul
     }
 }
 
-/// A list of records. Go programs write an empty one as `null`, or leave it out. Beside an unknown field it may not be
-/// left out: a mistyped name must not pass for "nothing was signed".
+/// A list of records. Go programs write an empty one as `null` or omit it. Omitting it is an error if there is an
+/// unknown field, so that a mistyped name is not read as "nothing was signed".
 fn list<T>(given: Given<List<T>>, path: &Path<'_>, unknown: Option<&str>) -> Result<Vec<Given<T>>, InterchangeError> {
     match (given, unknown) {
         (Given::Null, _) | (Given::Missing, None) => Ok(Vec::new()),
@@ -134,8 +130,8 @@ where
     }
 }
 
-/// A signing root is optional. One of another length is kept as "unknown" and counted: no root of ours can equal it,
-/// and an unknown root makes any message at its slot or target suspicious, which errs on the safe side.
+/// A signing root is optional. One of the wrong length is counted and treated as unknown. That is safe: it cannot equal
+/// any of our roots, and an unknown root conflicts with every message at its slot or target.
 fn signing_root(
     given: Given<Scalar>,
     record: &Path<'_>,
@@ -168,7 +164,7 @@ fn shorten(text: &str) -> String {
     text.chars().take(QUOTED_CHARACTERS_MAX).filter(|character| !character.is_control()).collect()
 }
 
-/// Where in the file, without allocating while all is well.
+/// A location in the file; allocates only on error.
 enum Path<'a> {
     Root,
     Field(&'a Path<'a>, &'static str),

@@ -1,23 +1,22 @@
-//! The JSON of a file before it is checked: every field may be missing or of another type than it should.
+//! The unvalidated JSON of an interchange file.
 //!
-//! In: JSON text. Out: the same tree, in which a wrong type is a value like any other, so that [`super::parse`] can
-//! name its path. Deliberately absent: judgement. Unknown fields are skipped; a field that occurs twice in one object
-//! is an error of the JSON, because nobody knows which of the two is meant.
+//! Missing and mistyped fields are kept as values, so that [`super::parse`] can report their path. Unknown fields are
+//! skipped. A duplicate field is a JSON error, because it is ambiguous.
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 use std::marker::PhantomData;
 
-/// What stands at a place where a `T` belongs.
+/// The value found where a `T` is expected.
 #[derive(Debug, Default)]
 pub(super) enum Given<T> {
-    /// Nothing.
+    /// The field is absent.
     #[default]
     Missing,
-    /// The word `null`.
+    /// JSON `null`.
     Null,
-    /// Something else; the name of its JSON type.
+    /// A value of another JSON type, with that type's name.
     Other(&'static str),
     /// A `T`.
     Value(T),
@@ -30,8 +29,8 @@ pub(super) enum Scalar {
     Text(String),
 }
 
-/// A number of 64 bits, as decimal text or as a JSON number; any other text as it stands. Files are full of them, so they
-/// are not kept as text.
+/// A 64-bit number from a decimal string or a JSON number, or else the invalid text. Parsed early because files hold
+/// very many.
 #[derive(Debug)]
 pub(super) struct Decimal(pub(super) Result<u64, String>);
 
@@ -41,7 +40,7 @@ pub(super) struct Decimal(pub(super) Result<u64, String>);
 pub(super) struct File {
     pub(super) metadata: Given<Metadata>,
     pub(super) data: Given<List<Validator>>,
-    /// The file as text, in a key manager's answer to `DELETE /eth/v1/keystores`.
+    /// The embedded file in a key manager's response to `DELETE /eth/v1/keystores`.
     #[serde(alias = "slashingProtection")]
     pub(super) slashing_protection: Given<Scalar>,
 }
@@ -60,7 +59,7 @@ pub(super) struct Validator {
     pub(super) pubkey: Given<Scalar>,
     pub(super) signed_blocks: Given<List<Block>>,
     pub(super) signed_attestations: Given<List<Attestation>>,
-    /// What became of a key, in a key manager's answer to a deletion.
+    /// The key's status in a key manager's delete response.
     pub(super) status: Given<Scalar>,
     /// The name of the first field that EIP-3076 does not have.
     pub(super) unknown: Option<String>,
@@ -83,14 +82,14 @@ pub(super) struct Attestation {
     pub(super) signing_root: Given<Scalar>,
 }
 
-/// An array, up to its first item that cannot be used: an item in memory is much larger than `0,` in a file, and the file
-/// is refused for the first.
+/// An array, truncated after its first invalid item. That item rejects the file anyway, and an item in memory is much
+/// larger than `0,` in a file.
 #[derive(Debug)]
 pub(super) struct List<T>(pub(super) Vec<Given<T>>);
 
 /// Which JSON types can be a `Self`; everything else becomes [`Given::Other`].
 trait Accept<'de>: Sized {
-    /// Whether everything is there that it cannot do without.
+    /// Whether all required fields are present.
     fn is_whole(&self) -> bool {
         true
     }
@@ -130,7 +129,7 @@ impl Accept<'_> for Decimal {
     }
 
     fn text(text: &str) -> Given<Self> {
-        // `u64::from_str` alone would also take a sign.
+        // `u64::from_str` alone would accept a sign.
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         let number = digits.then(|| text.parse().ok()).flatten();
         Given::Value(Self(number.ok_or_else(|| text.to_owned())))
@@ -151,7 +150,7 @@ impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
     }
 }
 
-// By hand: serde's way to collect unknown fields holds all their content in memory.
+// Hand-written, because serde buffers the full content of unknown fields when it collects them.
 impl<'de> Accept<'de> for Validator {
     fn is_whole(&self) -> bool {
         matches!(self.pubkey, Given::Value(_)) || matches!(self.status, Given::Value(_))

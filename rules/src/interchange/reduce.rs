@@ -1,4 +1,4 @@
-//! From all records of a validator to what the minimal rule keeps.
+//! Reduces a validator's records to the maxima that the minimal rule keeps.
 
 use super::{Records, SignedAttestation, SignedBlock};
 use crate::command::{HistoryImport, ImportedAttestation, ImportedBlock};

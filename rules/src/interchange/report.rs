@@ -1,16 +1,16 @@
-//! What an operator should know about a file before trusting it: counts, and what in it is slashable.
+//! A report on an interchange file for the operator: record counts and slashable records.
 //!
-//! Deliberately absent: refusal. A file that proves a double vote is still history that must be merged.
+//! It never rejects a file: one that proves a double vote is still history that must be merged.
 
 use super::{Records, SignedAttestation, SignedBlock};
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Warnings listed per validator and kind; a file full of them needs a person, not a longer list.
+/// Maximum warnings per validator and kind. A file with more needs manual review anyway.
 const WARNINGS_PER_KIND_MAX: usize = 8;
 
-/// What a file says about one validator.
+/// The report on one validator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidatorReport {
     /// The validator.
@@ -19,22 +19,22 @@ pub struct ValidatorReport {
     pub blocks: usize,
     /// Attestation records, duplicates included.
     pub attestations: usize,
-    /// What is doubtful, at most a few of each kind; empty for an honest and complete file.
+    /// Suspicious records, at most a few of each kind; empty for an honest and complete file.
     pub warnings: Vec<Warning>,
-    /// Whether the records prove that two signers ran with this key: no careful one signs both of two messages that are
-    /// slashable together. Records without a root prove nothing.
+    /// Whether the records prove that two signers used this key, since one correct signer never signs a slashable pair.
+    /// Records without a root prove nothing.
     pub two_signers: bool,
 }
 
-/// Something doubtful within one file.
+/// A suspicious record, or pair of records, within one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Warning {
-    /// Two blocks of one slot that differ, or of which one has no root, so that they may differ.
+    /// Two blocks at one slot that differ, or may differ because a root is missing.
     DoubleBlock {
         /// Their slot.
         slot: Slot,
     },
-    /// Two attestations of one target that differ, or of which one has no root, so that they may differ.
+    /// Two attestations with one target that differ, or may differ because a root is missing.
     DoubleVote {
         /// Their target epoch.
         target_epoch: Epoch,
@@ -95,7 +95,7 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
     }
 }
 
-/// Whether two different roots stand at one slot or target.
+/// Whether any slot or target has two different roots.
 fn contradict(records: impl Iterator<Item = (u64, Option<Root>)>) -> bool {
     let mut known = BTreeMap::new();
     let mut rooted = records.filter_map(|(at, root)| Some((at, root?)));
@@ -135,16 +135,16 @@ fn double_votes(attestations: &[SignedAttestation]) -> Vec<Warning> {
 }
 
 //= EIP-3076 conditions 1 and 3
-// Two messages for one slot or target of which either lacks its root count as slashable.
+// Two messages at one slot or target count as slashable if either lacks a root.
 fn may_differ<T: PartialEq>(group: &[T], has_root: impl Fn(&T) -> bool) -> bool {
     let Some((first, rest)) = group.split_first() else { return false };
     !rest.is_empty() && (!has_root(first) || rest.iter().any(|other| other != first))
 }
 
-/// Finds votes that an older source surrounds: `outer.source < inner.source` and `inner.target < outer.target`.
+/// Finds surrounded votes: `outer.source < inner.source` and `inner.target < outer.target`.
 ///
-/// In the order of sources, a vote is surrounded if and only if one of a smaller source has a greater target; the one
-/// with the greatest target of all smaller sources is kept as witness. O(n log n), since files are long.
+/// Scans in source order, keeping as witness the vote with the greatest target among all smaller sources. A vote is
+/// surrounded if and only if the witness has a greater target. O(n log n), since files are long.
 fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut sorted = attestations.to_vec();
     sorted.sort_unstable_by_key(|vote| vote.source_epoch);

@@ -1,4 +1,4 @@
-//! From watermarks to the text of a file that any signer can import.
+//! Exports watermarks as an interchange file that any signer can import.
 
 use super::{FORMAT_VERSION, Interchange, Records, SignedAttestation, SignedBlock};
 use crate::command::{HistoryImport, ImportedAttestation, ImportedBlock};
@@ -23,11 +23,8 @@ impl Interchange {
         interchange
     }
 
-    /// The text of the file: indented JSON, validators by public key, records in the order held, numbers as decimal
-    /// text, absent roots left out. Equal interchanges give equal bytes.
-    ///
-    /// # Panics
-    /// Never: the values are texts and lists, and writing to memory does not fail.
+    /// Serializes the file: indented JSON, validators by public key, records in stored order, numbers as decimal
+    /// strings, absent roots omitted. Equal interchanges give equal bytes.
     #[must_use]
     #[expect(clippy::expect_used, reason = "writing texts and lists to memory cannot fail")]
     pub fn to_json(&self) -> String {
@@ -45,11 +42,12 @@ impl Interchange {
 }
 
 impl HistoryImport {
-    /// The same for an importer of another make. Where it says anything that was signed or raised here, its newest block and
-    /// vote stand one slot or epoch later if their roots are not known.
+    /// Adapts the file to other signers' importers. For a validator with anything signed or raised here, a newest block
+    /// or vote whose root is unknown moves one slot or epoch later.
     ///
-    /// Whoever signed these has them with their roots. Web3Signer cannot store a second record of that slot or target, and
-    /// then takes nothing of the validator; Nimbus takes no file whose greatest source is its greatest target.
+    /// The original signer holds those records with their roots. Web3Signer cannot store a second record for the same
+    /// slot or target, and then imports nothing for the validator. Nimbus rejects a file whose greatest source equals
+    /// its greatest target.
     #[must_use]
     pub fn for_other_signers(mut self) -> Self {
         let is_from_here = |votes: ImportedAttestation| {
@@ -75,11 +73,11 @@ const fn newest_block(block: &ImportedBlock) -> SignedBlock {
     SignedBlock { slot: block.slot, signing_root: block.signing_root }
 }
 
-/// One attestation that covers both maxima, which may come from different ones.
+/// One attestation that covers both maxima, which may come from different attestations.
 ///
-/// It names a root only if it is itself the newest signed: an importer might grant a repeat of it. Where an import left
-/// the greatest source above the greatest target, the target is raised to it: nothing could be signed in between but a
-/// vote with equal epochs, and some signers refuse a file with a source after its target.
+/// It has a root only if it is exactly the newest signed one, because an importer might allow a repeat of it. If an
+/// import left the source above the target, the target is raised to match: some signers reject a source after its
+/// target, and only a vote with equal epochs could be signed in between.
 fn covering_attestation(maxima: &ImportedAttestation) -> SignedAttestation {
     let source_epoch = maxima.max_source_epoch;
     let target_epoch = maxima.max_target_epoch.max(source_epoch);

@@ -1,6 +1,6 @@
-//! `ATTESTATION`: slashable, through the log.
+//! `ATTESTATION`: slashable, so it goes through the log.
 //!
-//! The index is not compared with zero: from Gloas on it carries the payload status.
+//! The index may be non-zero: from Gloas on it carries the payload status.
 
 use super::containers::ATTESTATION_DATA;
 use super::cursor::Cursor;
@@ -15,7 +15,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Messa
     let target_epoch = attestation.field("target")?.field("epoch")?.uint64()?;
     let object_root = context.hash(&ATTESTATION_DATA, &attestation)?;
     let slot = attestation.field("slot")?.uint64()?;
-    // Nothing here says that slot, source and target agree: the one furthest ahead counts.
+    // Slot, source and target are not checked for consistency, so use the latest.
     let latest = target_epoch.max(source_epoch).max(context.network.epoch_at_slot(slot));
     let fork_info = context.fork_info(body)?;
     Ok(Message::on_chain(object_root, DomainType::BEACON_ATTESTER, target_epoch, &fork_info)

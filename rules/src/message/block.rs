@@ -1,7 +1,7 @@
-//! `BLOCK` and `BLOCK_V2`: slashable, through the log.
+//! `BLOCK` and `BLOCK_V2`: slashable, so they go through the log.
 //!
-//! A header hashes like the block that it stands for, so it is taken for every version; a full block only for PHASE0 and
-//! ALTAIR, as in Web3Signer. Deliberately absent: later block bodies.
+//! A header has the same root as its block, so it is accepted for every version. As in Web3Signer, a full block is
+//! accepted only for PHASE0 and ALTAIR.
 
 use super::containers::{ATTESTATION, ATTESTATION_DATA, BEACON_BLOCK_HEADER, BYTES32, BYTES48, COMMITTEE, SIGNATURE};
 use super::containers::{UINT64, VOLUNTARY_EXIT};
@@ -14,12 +14,12 @@ use super::schema::{Field, Schema};
 use crate::network::Fork;
 use crate::slashing::AgreedDuty;
 
-/// The old type: always a phase 0 block.
+/// Reads `BLOCK`, which is always a phase 0 block.
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     message(body, &body.field("block")?, &PHASE0_BLOCK, context)
 }
 
-/// The type that carries its version.
+/// Reads `BLOCK_V2`, which carries its version.
 pub(super) fn read_v2(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let payload = body.field("beacon_block")?;
     let full = match version(&payload.field("version")?)? {
@@ -32,7 +32,7 @@ pub(super) fn read_v2(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Me
         return message(body, &payload.field("block_header")?, &BEACON_BLOCK_HEADER, context);
     };
     match (header, payload.optional("block")?) {
-        // Two blocks in one request: which of them was checked by whoever sent it?
+        // Ambiguous: the sender may have checked either of the two.
         (Some(header), Some(_)) => Err(header.fault(Fault::Both("block"))),
         (Some(header), None) => message(body, &header, &BEACON_BLOCK_HEADER, context),
         (None, _) => message(body, &payload.field("block")?, schema, context),

@@ -1,6 +1,6 @@
 //! `BUILDER_REQUEST_AUTH` (Gloas): authenticates a proposer's request to a builder's API.
 //!
-//! Belongs to no chain: genesis fork version of the network, zero root, `fork_info` not read.
+//! The domain uses the network's genesis fork version and a zero root; `fork_info` is ignored.
 
 use super::containers::UINT64;
 use super::cursor::Cursor;

@@ -1,6 +1,4 @@
-//! Containers that more than one message kind uses, as schemas.
-//!
-//! Source: consensus specification 1.7.0b4. Deliberately absent: containers of one kind only (they stand in its file).
+//! Schemas of the containers that several message kinds share, from the consensus specification 1.7.0b4.
 
 use super::schema::{Field, Limit, Schema};
 
@@ -46,5 +44,5 @@ pub(super) static BEACON_BLOCK_HEADER: Schema = Schema::Container(&[
 pub(super) static VOLUNTARY_EXIT: Schema =
     Schema::Container(&[Field("epoch", &UINT64), Field("validator_index", &UINT64)]);
 
-/// From Gloas on (EIP-7688); before, transactions stand in blocks only, which are signed as headers.
+/// From Gloas on (EIP-7688). Earlier, transactions appear only in blocks, which are signed as headers.
 pub(super) static TRANSACTIONS: Schema = Schema::ProgressiveList(&Schema::ProgressiveByteList);

@@ -1,14 +1,13 @@
-//! A place in the body: a value, and the path to it for error messages.
+//! Typed access to the JSON body, tracking the path for error messages.
 //!
-//! In: the JSON tree. Out: checked scalars and texts. The path is a list on the stack that is written out only when
-//! something is wrong. Deliberately absent: hashing (see `schema`).
+//! The path is a linked list on the stack and is formatted only on error.
 
 use super::error::{Fault, ParseError};
 use super::json::{Json, clip};
 use super::merkle::{CHUNK_BYTES, Chunk};
 use std::fmt::Write;
 
-/// A value and where it stands.
+/// A value and its path.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'j, 'p> {
     pub(super) json: &'j Json<'j>,
@@ -36,7 +35,7 @@ impl<'j> Cursor<'j, '_> {
 }
 
 impl<'j, 'p> Cursor<'j, 'p> {
-    /// A field that must be there.
+    /// A required field.
     pub(super) fn field<'s>(&'s self, name: &'static str) -> Result<Cursor<'j, 's>, ParseError>
     where
         'p: 's,
@@ -97,7 +96,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
             return Ok(*value);
         }
         let text = self.text()?;
-        // `parse` would take a sign.
+        // `parse` would accept a sign.
         let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(value) if digits => Ok(value),
@@ -114,10 +113,10 @@ impl<'j, 'p> Cursor<'j, 'p> {
         parse_uint256(text).ok_or_else(|| self.fault(Fault::Uint256(clip(text).into_owned())))
     }
 
-    /// The digits of a hexadecimal string and the bytes they stand for.
+    /// The digits of a hexadecimal string, without the prefix.
     pub(super) fn hex_digits(&self) -> Result<&'j [u8], ParseError> {
         let text = self.text()?;
-        // Web3Signer takes hexadecimal without the prefix too.
+        // Like Web3Signer, accept hexadecimal without the prefix.
         let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text).as_bytes();
         if digits.len().is_multiple_of(2) { Ok(digits) } else { Err(self.fault(Fault::Hexadecimal)) }
     }
@@ -133,19 +132,19 @@ impl<'j, 'p> Cursor<'j, 'p> {
         Ok(bytes)
     }
 
-    /// Decodes digits of this field into a buffer of half their number.
+    /// Decodes this field's digits into a buffer of half their length.
     pub(super) fn decode(&self, digits: &[u8], bytes: &mut [u8]) -> Result<(), ParseError> {
         hex::decode_to_slice(digits, bytes).map_err(|_| self.fault(Fault::Hexadecimal))
     }
 
-    /// Something is wrong here.
+    /// An error at this path.
     pub(super) fn fault(&self, fault: Fault) -> ParseError {
         let mut path = String::new();
         self.write_path(&mut path);
         ParseError::Field { path, fault }
     }
 
-    /// Another JSON type stands here than is expected.
+    /// An error for an unexpected JSON type at this path.
     pub(super) fn shape(&self, expected: &'static str) -> ParseError {
         let found = match self.json {
             Json::Null => "null",
@@ -163,7 +162,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
             parent.write_path(path);
         }
         match self.step {
-            // The top has no name in a path, unless it is at fault itself.
+            // The root appears in a path only if the error is in the root itself.
             Step::Field(name) => {
                 if path == "body" {
                     path.clear();
@@ -181,7 +180,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
     }
 }
 
-/// Decimal text to 32 little-endian bytes, `None` if it is no number below 2^256.
+/// Converts decimal text to 32 little-endian bytes; `None` unless it is a number below 2^256.
 fn parse_uint256(text: &str) -> Option<Chunk> {
     /// 2^256 has 78 decimal digits.
     const DIGITS_MAX: usize = 78;

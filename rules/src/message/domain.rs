@@ -1,8 +1,8 @@
 //! Signature domains and signing roots (consensus specification, phase 0: `compute_domain`, `compute_signing_root`).
 //!
-//! In: the body's `fork_info`, a message's epoch. Out: domains. Every domain type stands here once and is chosen by the
-//! message kind alone, so that no request of one kind can yield the signing root of another. Deliberately absent: a
-//! check of `fork_info` against the network's schedule (Lodestar sends the signing epoch as `fork.epoch`).
+//! The message kind alone selects the domain type, so a request of one kind can never yield the signing root of
+//! another. `fork_info` is not checked against the network's schedule, because Lodestar sends the signing epoch as
+//! `fork.epoch`.
 
 use super::cursor::Cursor;
 use super::error::ParseError;
@@ -10,7 +10,7 @@ use super::merkle::{CHUNK_BYTES, Chunk, hash_pair};
 use crate::network::{Network, Version};
 use crate::primitives::{Epoch, Root};
 
-/// What a domain is for.
+/// Consensus specification `DomainType`.
 #[derive(Clone, Copy)]
 pub(super) struct DomainType([u8; 4]);
 
@@ -48,7 +48,7 @@ pub(super) struct ForkInfo {
 }
 
 impl ForkInfo {
-    /// Reads the field, which must be there.
+    /// Reads the required `fork_info` field.
     pub(super) fn read(body: &Cursor<'_, '_>) -> Result<Self, ParseError> {
         let info = body.field("fork_info")?;
         let fork = info.field("fork")?;
@@ -71,8 +71,8 @@ impl ForkInfo {
     }
 }
 
-/// Refuses a version that the network does not have. A request for another chain passes: it is refused for its root, which
-/// tells the operator more.
+/// Rejects a version unknown to the network. A request for another chain passes here and is rejected later for its
+/// root, which is the more useful error.
 pub(super) fn check_known(version: Version, chain: Root, network: &Network) -> Result<(), ParseError> {
     let is_other_chain = network.genesis_validators_root().is_some_and(|own| own != chain);
     if is_other_chain || network.fork_of_version(version).is_some() {
@@ -92,7 +92,7 @@ pub(super) fn domain(kind: DomainType, version: Version, genesis_validators_root
     domain
 }
 
-/// A domain that belongs to no chain: messages that are valid before genesis.
+/// A domain without a genesis validators root, for messages that are valid before genesis.
 pub(super) fn domain_without_chain(kind: DomainType, genesis_fork_version: Version) -> Chunk {
     domain(kind, genesis_fork_version, &Root([0; 32]))
 }

@@ -1,10 +1,10 @@
-//! Why a body is not a request, with the path of the field at fault.
+//! Request parsing errors, with the path of the offending field.
 
 use super::signing_type::SigningType;
 use crate::network::Version;
 use crate::primitives::Root;
 
-/// Why a body is not a request. Its text is the answer to the client (status 400).
+/// An invalid request body. The text is sent to the client with status 400.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
     /// The body is not JSON, or is JSON that a signer must not accept (a field given twice, too many values).
@@ -13,7 +13,7 @@ pub enum ParseError {
     /// A field is missing or wrong.
     #[error("{path}: {fault}")]
     Field {
-        /// Where, from the top of the body: `attestation.target.epoch`.
+        /// Path from the root of the body, e.g. `attestation.target.epoch`.
         path: String,
         /// What is wrong there.
         fault: Fault,
@@ -24,7 +24,7 @@ pub enum ParseError {
         /// The value found, shortened.
         found: String,
     },
-    /// A request that no validator key must answer.
+    /// A type that must never be signed with a validator key.
     #[error(
         "type: BLS_TO_EXECUTION_CHANGE is signed with the withdrawal key, never with a validator's signing key; it is \
          not supported"
@@ -57,12 +57,12 @@ pub enum Fault {
     /// The field is absent or `null`.
     #[error("missing")]
     Missing,
-    /// Another JSON type stands there.
+    /// The value has the wrong JSON type.
     #[error("expected {expected}, found {found}")]
     Shape {
-        /// What the field takes.
+        /// The expected type.
         expected: &'static str,
-        /// What stands there.
+        /// The type found.
         found: &'static str,
     },
     /// Not a decimal number below 2^64.
@@ -74,10 +74,10 @@ pub enum Fault {
     /// Not hexadecimal.
     #[error("expected hexadecimal, two digits per byte")]
     Hexadecimal,
-    /// Another number of bytes than the field holds.
+    /// The wrong number of bytes.
     #[error("expected {expected} bytes, found {found}")]
     Length {
-        /// Bytes that the field holds.
+        /// Bytes expected.
         expected: u64,
         /// Bytes found.
         found: u64,
@@ -95,7 +95,7 @@ pub enum Fault {
         /// The count found.
         found: u64,
     },
-    /// Another number of elements than the vector holds.
+    /// The wrong number of elements for a vector.
     #[error("expected {expected} elements, found {found}")]
     Elements {
         /// Elements of the vector.
@@ -117,7 +117,7 @@ pub enum Fault {
         /// The names that would be accepted.
         known: String,
     },
-    /// The version names another SSZ shape than the fork at the object's slot.
+    /// The version implies a different SSZ shape than the fork at the object's slot.
     #[error("{version} does not fit slot {slot}, which belongs to {scheduled} on this network")]
     Schedule {
         /// The version in the body.

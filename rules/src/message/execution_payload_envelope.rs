@@ -12,7 +12,7 @@ use super::signing_type::UnslashableType;
 use super::versioned::unwrap;
 use crate::network::Fork;
 
-/// Gloas and heze share the shape, so the version is only checked to have envelopes at all.
+/// Gloas and Heze share the shape, so the version only has to be one with envelopes.
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_envelope")?;
     let object = unwrap(&payload, Fork::Gloas)?;

@@ -1,6 +1,6 @@
 //! `INCLUSION_LIST` (Heze): the transactions that a committee member wants included.
 //!
-//! The remote-signing API does not name it yet; the shape is Lodestar's, bare, and `{version, data}` is taken too.
+//! Not yet in the remote-signing API. Accepts Lodestar's bare shape, and also `{version, data}`.
 
 use super::containers::{BYTES32, TRANSACTIONS, UINT64};
 use super::cursor::Cursor;

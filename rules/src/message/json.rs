@@ -1,9 +1,8 @@
-//! The JSON text of a request as a tree that borrows from the body.
+//! Parses a request body into a [`Json`] tree that borrows from it.
 //!
-//! In: body bytes. Out: a [`Json`] tree, read once. Stricter than the grammar where a signer must be: an object that
-//! names a field twice is refused (one reader takes the first, another the last: nobody must sign what somebody else
-//! did not check), and so is a body of very many values. Deliberately absent: numbers that are not unsigned 64-bit
-//! integers (they parse, but no field takes them), and any meaning.
+//! Stricter than JSON in two ways. Duplicate fields are rejected, because parsers disagree on which one wins and the
+//! signer must sign exactly what was checked. The number of values is limited. Numbers other than unsigned 64-bit
+//! integers parse, but no field accepts them.
 
 use super::error::ParseError;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -11,9 +10,9 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 
-/// Upper bound of values in one body. The largest honest bodies (an execution payload envelope full of deposit
-/// requests; a phase 0 block full of attester slashings) hold less than 100,000; 16 MiB of `0,0,0,...` would hold eight
-/// million, which as a tree are gigabytes.
+/// Maximum number of values in a body. The largest valid bodies (an execution payload envelope full of deposit
+/// requests, a phase 0 block full of attester slashings) hold under 100,000. 16 MiB of `0,0,0,...` would hold eight
+/// million, which take gigabytes as a tree.
 const VALUES_MAX: u32 = 1 << 18;
 
 /// Upper bound of fields in one object; the largest container (an execution payload) has 19.
@@ -155,9 +154,9 @@ impl<'de> Deserialize<'de> for Key<'de> {
     }
 }
 
-/// The beginning of a text that somebody else wrote, for error messages.
+/// Truncates untrusted text for an error message.
 pub(super) fn clip(text: &str) -> Cow<'_, str> {
-    /// Characters of foreign text in an error message.
+    /// Maximum characters of untrusted text in an error message.
     const CLIP_CHARS: usize = 40;
     match text.char_indices().nth(CLIP_CHARS) {
         Some((end, _)) => Cow::Owned(format!("{}...", &text[..end])),

@@ -75,7 +75,7 @@ impl Tree {
         match self {
             Self::Bounded { nodes, .. } => nodes.push(chunk),
             Self::Progressive { depth, nodes, full } => {
-                // A tree is closed only when a chunk follows it: an empty tree must not open.
+                // Close a subtree only when another chunk follows, so that no empty subtree is started.
                 if nodes.count == 1 << *depth {
                     full.push(nodes.root(*depth));
                     *nodes = Nodes::new();

@@ -1,12 +1,10 @@
-//! From a request body to a signing root: one file per message kind.
+//! Parses a request body into a [`SignRequest`] and computes its signing root; one file per message kind.
 //!
-//! In: bytes, a public key, a [`crate::Network`]. Out: a [`SignRequest`], or a [`ParseError`] with the path of the field
-//! at fault. The facts are those of the consensus specification 1.7.0b4, of the builder specification for registrations
-//! and request authentication, and of the remote-signing API with what clients really send. Deliberately absent: keys,
-//! the slashing rule, HTTP.
+//! Follows the consensus specification 1.7.0b4, the builder specification (registrations and request authentication),
+//! and the remote-signing API as clients actually use it.
 //!
 //! ```text
-//! body -> json (a tree, read once) -> cursor (a place with its path) -> kind: fields, schema, domain
+//! body -> json (a tree, read once) -> cursor (a value with its path) -> kind: fields, schema, domain
 //!                                          schema + merkle -> object root -\
 //!                                          fork_info, network -> domain ----> signing root, compared with the claim
 //! ```

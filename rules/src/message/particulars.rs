@@ -1,19 +1,17 @@
-//! What the admission of a request looks at besides its type and its key.
-//!
-//! Deliberately absent: anything that the slashing rule decides by.
+//! Request details that are checked on admission. The slashing rule does not use them.
 
 use crate::primitives::{Address, Epoch, Slot};
 
-/// What the admission of a request looks at besides its type and its key.
+/// Details checked on admission, besides the request's type and key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Particulars {
-    /// Where the fees go, for the types by which a proposer says so.
+    /// The fee recipient, for types in which a proposer names one.
     pub fee_recipient: Option<Address>,
-    /// When the message is for, for the types that say so.
+    /// The message's slot or epoch, for types that have one.
     pub moment: Option<Moment>,
 }
 
-/// When a message is for.
+/// The slot or epoch of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
     /// A slot.

@@ -10,7 +10,8 @@ use super::signing_type::UnslashableType;
 use super::versioned::unwrap;
 use crate::network::Fork;
 
-/// The remote-signing API's name, Lighthouse's, and that of Grandine and earlier Lodestar. The first that is given counts.
+/// Field names used by the remote-signing API, by Lighthouse, and by Grandine and older Lodestar. The first present
+/// wins.
 const KEYS: [&str; 3] = ["payload_attestation_message", "payload_attestation_data", "payload_attestation"];
 
 pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {

@@ -1,4 +1,4 @@
-//! What the reader of each signing type gets, and what it returns.
+//! Inputs and results shared by the readers of all signing types.
 
 use super::cursor::Cursor;
 use super::domain::{self, DomainType, ForkInfo};
@@ -11,7 +11,7 @@ use crate::network::{Network, Version};
 use crate::primitives::{Address, Epoch, Root, Slot};
 use crate::slashing::AgreedDuty;
 
-/// The two ways to a permit.
+/// The two ways to obtain a permit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SignPath {
     /// Through the log: blocks, attestations, exits.
@@ -20,7 +20,7 @@ pub enum SignPath {
     Local(UnslashableType),
 }
 
-/// What the readers of all message kinds need besides the body.
+/// The input of every reader besides the body.
 pub(super) struct Context<'n> {
     /// Fork schedule and preset.
     pub(super) network: &'n Network,
@@ -38,7 +38,7 @@ impl Context<'_> {
     }
 }
 
-/// What a reader found.
+/// A parsed message.
 pub(super) struct Message {
     pub(super) object_root: Chunk,
     pub(super) domain: Chunk,
@@ -49,7 +49,7 @@ pub(super) struct Message {
     pub(super) particulars: Particulars,
 }
 
-/// A message whose path is still to be named.
+/// A parsed message without its [`SignPath`] yet.
 pub(super) struct Pathless {
     object_root: Chunk,
     domain: Chunk,
@@ -96,37 +96,37 @@ impl Message {
 }
 
 impl Pathless {
-    /// The message is for this slot.
+    /// Sets the message's slot.
     pub(super) const fn for_slot(mut self, slot: Slot) -> Self {
         self.particulars.moment = Some(Moment::Slot(slot));
         self
     }
 
-    /// The message is for this epoch.
+    /// Sets the message's epoch.
     pub(super) const fn for_epoch(mut self, epoch: Epoch, network: &Network) -> Self {
         let first_slot = epoch.saturating_mul(network.slots_per_epoch());
         self.particulars.moment = Some(Moment::Epoch { epoch, first_slot });
         self
     }
 
-    /// The domain was chosen by this version.
+    /// Records the fork version that selected the domain.
     pub(super) const fn depending_on(mut self, version: Version) -> Self {
         self.fork_version = Some(version);
         self
     }
 
-    /// By the message the proposer's fees go there.
+    /// Sets the proposer's fee recipient.
     pub(super) const fn paying_to(mut self, fee_recipient: Address) -> Self {
         self.particulars.fee_recipient = Some(fee_recipient);
         self
     }
 
-    /// Through the log.
+    /// Routes the message through the log.
     pub(super) fn agreed(self, duty: AgreedDuty) -> Message {
         self.finish(SignPath::Agreed(duty))
     }
 
-    /// By one node alone.
+    /// Lets one node sign the message on its own.
     pub(super) fn local(self, kind: UnslashableType) -> Message {
         self.finish(SignPath::Local(kind))
     }

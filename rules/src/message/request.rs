@@ -1,8 +1,7 @@
-//! The request: from a body to what is to be signed, and by which path.
+//! Parses a body into a [`SignRequest`].
 //!
-//! In: the body, the public key of the URL, the network. Out: a [`SignRequest`]. The signing root is always computed
-//! here; one that the client sends is only compared. Deliberately absent: whether the key exists, whether the chain is
-//! the cluster's, and whether the message may be signed.
+//! The signing root is always computed here; one sent by the client is only compared with it. Callers check that the
+//! key exists, that the chain is the cluster's, and that the message may be signed.
 
 use super::cursor::Cursor;
 use super::domain::{self, ForkInfo};
@@ -22,7 +21,7 @@ use crate::primitives::{PublicKey, Root};
 /// Lodestar has a client for this type; a validator's signing key must never answer it.
 const BLS_TO_EXECUTION_CHANGE: &str = "BLS_TO_EXECUTION_CHANGE";
 
-/// A request that was understood: what is to be signed and under which rule.
+/// A parsed sign request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignRequest {
     /// The validator.
@@ -35,7 +34,7 @@ pub struct SignRequest {
     pub genesis_validators_root: Option<Root>,
     /// Which path the request takes.
     pub path: SignPath,
-    /// What its admission looks at besides.
+    /// Further details checked on admission.
     pub particulars: Particulars,
 }
 
@@ -47,15 +46,12 @@ pub struct Unslashable {
     pub public_key: PublicKey,
     /// What the signature would cover.
     pub signing_root: Root,
-    /// What is asked for.
+    /// The signing type.
     pub kind: UnslashableType,
 }
 
 impl SignRequest {
-    /// Understands a request body and computes its signing root.
-    ///
-    /// # Errors
-    /// [`ParseError`] naming the field that is missing or wrong; its text is meant for the client (status 400).
+    /// Parses a request body and computes its signing root. The error text is meant for the client (status 400).
     pub fn parse(public_key: PublicKey, body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
@@ -65,7 +61,7 @@ impl SignRequest {
             read(signing_type, &body, &context).map_err(|error| unknown_fork(&body, network).unwrap_or(error))?;
         let signing_root = domain::signing_root(&message.object_root, &message.domain);
         let is_confirmed = compare_with_claim(&body, signing_root);
-        // An unknown fork may have changed any container: only the client's own root shows that it has not.
+        // An unknown fork may have changed any container; only a matching root from the client shows otherwise.
         if is_confirmed != Ok(true)
             && let Some((version, chain)) = message.fork_version.zip(message.genesis_validators_root)
         {
@@ -95,7 +91,7 @@ fn signing_type(text: &str) -> Result<SigningType, ParseError> {
     SigningType::by_name(text).ok_or_else(|| ParseError::UnknownType { found: clip(text).into_owned() })
 }
 
-/// Compares the client's root, under either name that clients give it, with the computed one. `false` if it sent none.
+/// Compares the client's root, under either field name, with the computed one. Returns `false` if it sent none.
 fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
     let mut is_confirmed = false;
     for name in ["signingRoot", "signing_root"] {
@@ -134,7 +130,7 @@ fn read(signing_type: SigningType, body: &Cursor<'_, '_>, context: &Context<'_>)
     }
 }
 
-/// The likely cause of a body that cannot be read: it is written for a fork that the network does not have.
+/// Detects a likely cause of a parse error: the body is for a fork unknown to the network.
 fn unknown_fork(body: &Cursor<'_, '_>, network: &Network) -> Option<ParseError> {
     let fork_info = ForkInfo::read(body).ok()?;
     domain::check_known(fork_info.current_version(), fork_info.genesis_validators_root, network).err()

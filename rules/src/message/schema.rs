@@ -1,8 +1,5 @@
-//! SSZ types as data, and the one function that hashes JSON by them.
-//!
-//! In: a [`Schema`] (a static table, see `containers`), a place in the body, the preset. Out: the hash tree root, or the
-//! path of what does not fit. Fields that the schema does not name are ignored. Deliberately absent: serialization and
-//! decoded objects; nothing but the root is needed.
+//! SSZ types as static [`Schema`] tables, and hash tree roots computed directly from JSON. Fields not in the schema are
+//! ignored.
 //!
 //! Bounded types: consensus specification, `ssz/simple-serialize.md`. Progressive types: EIP-7916 (lists) and EIP-7495
 //! (containers), used from Gloas on (EIP-7688).
@@ -33,7 +30,7 @@ pub(super) enum Schema {
     Bitlist(Limit),
     /// `List[element, limit]`
     List(&'static Schema, Limit),
-    /// `Vector[element, n]` of elements that are no basic type.
+    /// `Vector[element, n]` of non-basic elements.
     Vector(&'static Schema, u64),
     /// `Container`
     Container(&'static [Field]),
@@ -177,8 +174,8 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
         Some(limit) => Tree::bounded(limit.div_ceil(CHUNK_BITS)),
         None => Tree::progressive(),
     };
-    // The chunks before the one that holds the delimiter, then that one without it, unless nothing else is in it: an
-    // empty chunk would give a progressive tree another shape.
+    // Push the chunks before the delimiter's, then the last chunk without the delimiter. Skip that chunk if it holds no
+    // other bits: it would change the shape of a progressive tree.
     let last_chunk = (digits.len() - 1) / (2 * CHUNK_BYTES) * 2 * CHUNK_BYTES;
     push_bytes(&mut tree, at, &digits[..last_chunk])?;
     let mut chunk = [0_u8; CHUNK_BYTES];

@@ -8,7 +8,7 @@ use super::reader::{Context, Message};
 use super::schema::{Field, Schema};
 use super::signing_type::UnslashableType;
 
-/// What is signed is the block root alone; the slot only selects the domain.
+/// Only the block root is signed; the slot selects the domain.
 pub(super) fn read_message(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
     let message = body.field("sync_committee_message")?;
     let slot = message.field("slot")?.uint64()?;

@@ -55,7 +55,7 @@ fn root(schema: &Schema, json: &str) -> Result<Chunk, String> {
     hash_tree_root(schema, &at, &Preset::MAINNET).map_err(|error| error.to_string())
 }
 
-/// Bit lists whose delimiter opens a byte or a chunk: the delimiter is in no tree, and opens no chunk of its own.
+/// A delimiter that starts a new byte or chunk must not add a chunk to the tree.
 #[test]
 fn the_delimiter_of_a_bit_list_is_not_part_of_its_tree() {
     let bounded = Schema::Bitlist(|_| 600);

@@ -1,16 +1,11 @@
-//! Which fork's SSZ shape an object has.
+//! Selects the fork whose SSZ shape an object has. This never affects the domain, which comes from `fork_info` alone.
 //!
-//! In: an object, bare or as `{version, data}`, its slot. Out: the object's place and its fork. The rule, which follows
-//! the network's schedule as far as it reaches:
-//!
-//! 1. The fork of a bare object is the one that the schedule has at the object's slot. Only when the request's
-//!    `fork_info` names, for that slot, the version of a fork that this network knows but has not scheduled, that
-//!    fork is meant: the binary may be older than the decision on the date. A version that it does not know is refused.
-//! 2. The fork of `{version, data}` is `version`, in any case. If that fork is scheduled, its SSZ shape must be the
-//!    shape of the fork at the slot; the name alone may differ (Electra and Fulu share one shape). If it is not
-//!    scheduled, the version is trusted.
-//!
-//! Deliberately absent: any effect on the domain, which comes from `fork_info` alone.
+//! - A bare object has the fork scheduled at its slot. Exception: if `fork_info` gives, for that slot, the version of a
+//!   known but unscheduled fork, that fork is used, since the binary may predate its scheduling. An unknown version is
+//!   rejected.
+//! - `{version, data}` has the fork named by `version` (case-insensitive). If that fork is scheduled, its shape must
+//!   match that of the fork at the slot; only the name may differ (Electra and Fulu share a shape). If it is not
+//!   scheduled, the version is trusted.
 
 use super::cursor::Cursor;
 use super::domain::{ForkInfo, check_known};
@@ -24,7 +19,7 @@ use crate::primitives::Slot;
 pub(super) struct Versioned<'j, 'p> {
     /// The object itself.
     pub(super) data: Cursor<'j, 'p>,
-    /// The fork that the request names, and where.
+    /// The fork that the request names, and the field that names it.
     pub(super) version: Option<(Fork, Cursor<'j, 'p>)>,
 }
 

@@ -1,8 +1,8 @@
-//! `VOLUNTARY_EXIT`: not slashable but irrevocable, through the log.
+//! `VOLUNTARY_EXIT`: not slashable but irrevocable, so it goes through the log.
 //!
-//! EIP-7044: on a chain at Deneb or later an exit is valid under the Capella domain for ever, whatever fork the client
-//! names. The chain counts as at Deneb or later when the exit's epoch is (by the network's schedule), or when
-//! `fork_info` names the version of a fork of this network that is: an exit may name an epoch long past.
+//! EIP-7044: from Deneb on, exits always use the Capella domain, whatever fork the client names. This applies if the
+//! exit's epoch is at or after Deneb in the network's schedule. It also applies if `fork_info` names this network's
+//! version of Deneb or a later fork, because an exit may name an epoch long past.
 
 use super::containers::VOLUNTARY_EXIT;
 use super::cursor::Cursor;

@@ -1,8 +1,8 @@
-//! The networks that the binary knows.
+//! The built-in networks.
 //!
-//! Schedules are those of the networks' own configuration files as Teku ships them (2026-11); a newer row names its
-//! source. Genesis validators roots and genesis times are not in those files: each was found alike in several public
-//! sources, or is `None`. `minimal` has neither, since every test network makes its own.
+//! Schedules come from the networks' configuration files as shipped by Teku (2026-11); newer rows cite their source.
+//! Those files lack genesis validators roots and genesis times, so each was cross-checked in several public sources or
+//! is `None`. `minimal` has neither, since every test network has its own.
 
 use super::fork::{Fork, ForkEntry, Version};
 use super::preset::Preset;
@@ -13,7 +13,7 @@ use crate::primitives::{Root, decode_fixed};
 struct Builtin {
     name: &'static str,
     preset: Preset,
-    /// Version and epoch from phase 0 on; what is missing at the end is not known to the network.
+    /// Version and epoch of each fork from phase 0 on. Forks past the end are unknown to the network.
     forks: &'static [(u32, u64)],
     slot_duration_ms: u64,
     genesis_validators_root: Option<&'static str>,

@@ -1,6 +1,4 @@
-//! The configuration format of the consensus specification: one flat YAML mapping.
-//!
-//! In: text. Out: a [`Network`], or the key at fault. Deliberately absent: keys that no signing root depends on.
+//! Parses the configuration format of the consensus specification, a flat YAML mapping, into a [`Network`].
 
 use super::fork::{Fork, ForkEntry, Version};
 use super::numbers::{self, Readings};
@@ -11,29 +9,29 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _, Ignored
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Why a text is not a network configuration.
+/// An invalid network configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
     /// Not YAML, or not a flat mapping of keys to values.
     #[error("the network configuration is not readable as YAML")]
     Yaml(#[source] Box<serde_saphyr::Error>),
-    /// A key that must be there is not.
+    /// A required key is missing.
     #[error("{key}: missing")]
     Missing {
         /// The key.
         key: String,
     },
-    /// A value is not what its key takes.
+    /// A value is invalid.
     #[error("{key}: expected {expected}, found {found:?}")]
     Value {
         /// The key.
         key: String,
-        /// What it takes.
+        /// The expected form.
         expected: String,
-        /// What stands there.
+        /// The value found.
         found: String,
     },
-    /// A version of eight digits, and nothing in the file tells how to read them.
+    /// An eight-digit version that could be either decimal or hexadecimal.
     #[error(
         "{key}: {found} is {decimal} if a program saved it as a decimal number, or 0x{found} without its prefix; write \
          each fork version with 0x, as the network's own config.yaml does"
@@ -43,25 +41,25 @@ pub enum NetworkError {
         key: String,
         /// The digits.
         found: String,
-        /// What they mean as a decimal number.
+        /// The version if the digits are decimal.
         decimal: Version,
     },
-    /// A fork has a date but no version.
+    /// A fork has an epoch but no version.
     #[error("{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing")]
     ScheduledWithoutVersion {
         /// The fork.
         fork: Fork,
-        /// Its date.
+        /// Its epoch.
         epoch: u64,
     },
-    /// A fork would start before the one before it.
+    /// A fork would start before its predecessor.
     #[error("{fork}_FORK_EPOCH is {epoch}, before {before}_FORK_EPOCH")]
     Order {
         /// The fork.
         fork: Fork,
-        /// Its date.
+        /// Its epoch.
         epoch: u64,
-        /// The fork that must not come later.
+        /// The predecessor.
         before: Fork,
     },
 }
@@ -90,14 +88,14 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     })
 }
 
-/// A huge number that was saved as `.inf` does not spoil the file.
+/// Tolerates a huge number that was saved as `.inf`.
 fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
     let options = serde_saphyr::options! { non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::AsString };
     serde_saphyr::from_str_with_options(text, options)
 }
 
 fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
-    /// A limit that multiplies another must not overflow; no network comes near.
+    /// Keeps the product of two limits from overflowing; no network comes close.
     const LIMIT_MAX: u64 = 1 << 24;
     let base = keys.text("PRESET_BASE").unwrap_or("mainnet").to_ascii_lowercase();
     let mut preset =

@@ -1,9 +1,9 @@
-//! Numbers of a network file that another program may have loaded and saved again.
+//! Parses numbers in a network file, which another YAML tool may have reformatted.
 
 use super::{FAR_FUTURE_EPOCH, Network, Version};
 use crate::primitives::{Epoch, decode_fixed};
 
-/// What the text of a fork version can mean. To YAML `0x01017000` is a number, which comes back as `16871424`.
+/// The possible readings of a fork version. YAML treats `0x01017000` as a number and may rewrite it as `16871424`.
 #[derive(Clone, Copy)]
 pub(super) struct Readings {
     pub(super) hexadecimal: Option<Version>,
@@ -20,7 +20,7 @@ impl Readings {
         }
     }
 
-    /// Eight digits fit both readings; `all` versions of the file, from genesis on, may tell which is meant.
+    /// Eight digits fit both readings. Uses `all` versions in the file, from genesis on, to choose one.
     pub(super) fn settle(self, all: &[&str]) -> Option<Version> {
         if self.hexadecimal.is_none() || self.decimal.is_none() {
             return self.hexadecimal.or(self.decimal);
@@ -53,12 +53,12 @@ fn lacks_prefixes(all: &[&str]) -> bool {
     all.iter().any(is_bare) || (genesis.len() == 8 && (is_public || share_their_end))
 }
 
-/// A whole number, also as a program writes it that holds all numbers as floats.
+/// Parses an integer, also if it was rewritten as a float.
 pub(super) fn uint64(text: &str) -> Option<u64> {
     text.strip_suffix(".0").unwrap_or(text).parse().ok()
 }
 
-/// An epoch. 2^64 - 1 does not fit a float, so it comes back rounded or as infinity.
+/// Parses an epoch. A float cannot hold 2^64 - 1, so that value may appear rounded or as infinity.
 pub(super) fn epoch(text: &str) -> Option<Epoch> {
     let is_rounded = text.parse::<f64>().is_ok_and(|number| (1.8e19..1.9e19).contains(&number));
     let is_infinite = [".inf", "inf", "infinity"].iter().any(|word| word.eq_ignore_ascii_case(text));

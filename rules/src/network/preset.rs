@@ -1,8 +1,7 @@
-//! Presets: the limits of SSZ types that differ between kinds of networks.
+//! Presets: the SSZ limits that differ between networks and affect signed messages.
 //!
-//! Source: `presets/{mainnet,minimal}` of the consensus specification 1.7.0b4, and the gnosis preset as Lighthouse ships
-//! it. Deliberately absent: values that are equal in all presets (they stand beside the containers that use them) and
-//! values that no signed message depends on.
+//! Source: `presets/{mainnet,minimal}` of the consensus specification 1.7.0b4, and the gnosis preset as Lighthouse
+//! ships it. Values that are equal in all presets are defined next to their containers.
 
 /// Limits of SSZ types, and the length of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

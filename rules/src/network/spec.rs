@@ -1,4 +1,4 @@
-//! What all members of a cluster must agree on about their network, and how two such views differ.
+//! The network parameters that all members of a cluster must agree on, and their comparison.
 
 use super::{Fork, Network};
 use crate::primitives::{ClusterIdentity, Epoch};
@@ -11,14 +11,14 @@ const GENESIS_VERSION: &str = "GENESIS_FORK_VERSION";
 const SLOT_DURATION: &str = "SLOT_DURATION_MS";
 const SLOTS_PER_EPOCH: &str = "SLOTS_PER_EPOCH";
 
-/// A network as nodes tell it to each other and note it on disk. Keyed by text: versions may know more or fewer keys.
+/// A network as exchanged between nodes and stored on disk. Uses string keys, since versions may know different ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
-    /// For people; never compared.
+    /// Display name; not compared between specs.
     pub name: String,
-    /// What never changes in the life of a chain, by the key of the configuration or the network file.
+    /// The chain's constants, by their key in the configuration or network file.
     pub values: BTreeMap<String, String>,
-    /// Version and first epoch of each fork that has a date.
+    /// Version and first epoch of each scheduled fork.
     pub forks: BTreeMap<String, (String, Epoch)>,
 }
 
@@ -26,9 +26,9 @@ pub struct NetworkSpec {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("network {found} is not network {expected}: {key} is {found_value}, not {expected_value}")]
 pub struct OtherNetwork {
-    /// Name of the one that is judged.
+    /// Name of the network being checked.
     pub found: String,
-    /// Name of the one that it should be.
+    /// Name of the expected network.
     pub expected: String,
     key: String,
     found_value: String,
@@ -64,10 +64,7 @@ impl NetworkSpec {
         }
     }
 
-    /// Compares with the little that a cluster's state says of its network: the root, and a name.
-    ///
-    /// # Errors
-    /// [`OtherNetwork`].
+    /// Compares with the cluster's identity, which holds only the genesis validators root and a network name.
     pub fn check_identity(&self, identity: &ClusterIdentity) -> Result<(), OtherNetwork> {
         let root = identity.genesis_validators_root;
         let mut values = BTreeMap::from([(ROOT.to_owned(), root.to_string())]);
@@ -80,11 +77,9 @@ impl NetworkSpec {
         self.check(&Self { name: identity.network.clone(), values, forks: BTreeMap::new() }, 0)
     }
 
-    /// Whether this may stand in for `expected` at a time, milliseconds since the Unix epoch. It may know more, and may
-    /// differ about forks that are still to come: schedules change one node at a time.
-    ///
-    /// # Errors
-    /// [`OtherNetwork`] with the first difference that matters now.
+    /// Checks that this is compatible with `expected` at `now_ms` (milliseconds since the Unix epoch), and reports the
+    /// first conflict. Extra keys and differences in future forks are allowed, because schedules are updated one node
+    /// at a time.
     pub fn check(&self, expected: &Self, now_ms: u64) -> Result<(), OtherNetwork> {
         let other = |key: &str, found_value: String, expected_value: String| OtherNetwork {
             found: self.name.clone(),
@@ -104,7 +99,8 @@ impl NetworkSpec {
         for (fork, wanted) in &expected.forks {
             let found = self.forks.get(fork);
             let first = found.map_or(wanted.1, |found| found.1.min(wanted.1));
-            // Without a clock, two dates for one fork may both have passed; a fork that one side lacks is taken to be new.
+            // Without a clock, assume that a fork scheduled on both sides has started, and one on one side only has
+            // not.
             let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
             if found != Some(wanted) && has_begun {
                 return Err(other(&format!("fork {fork}"), schedule(found), schedule(Some(wanted))));
@@ -113,7 +109,7 @@ impl NetworkSpec {
         Ok(())
     }
 
-    /// What this and another view of one network do not share yet, for people.
+    /// Human-readable differences from another spec of the same network.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let forks: BTreeSet<&String> = self.forks.keys().chain(other.forks.keys()).collect();

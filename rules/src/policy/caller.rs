@@ -1,11 +1,11 @@
-//! What a caller has proved. Whoever builds one of these has checked it: a certificate in the handshake, a token against
-//! its hash and expiry, a JWT against its issuer's keys.
+//! A caller's credentials. They must be verified before these types are built: a certificate in the handshake, a token
+//! against its hash and expiry, a JWT against its issuer's keys.
 
 use super::token::TokenRecord;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// What a caller has proved; any of it may be missing.
+/// A caller's verified credentials, all optional.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Caller<'a> {
     /// The client certificate of the connection.
@@ -25,11 +25,11 @@ pub struct CertificateNames<'a> {
     pub dns_names: &'a [String],
     /// Subject alternative names of kind URI.
     pub uris: &'a [String],
-    /// SHA-256 of the certificate. `None` only where somebody asks what a caller would be allowed, without naming it.
+    /// SHA-256 of the certificate. `None` only in a query about a hypothetical caller.
     pub fingerprint: Option<[u8; 32]>,
 }
 
-/// What a verified JWT says.
+/// The claims of a verified JWT.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Claims {
     /// `iss`
@@ -40,11 +40,11 @@ pub struct Claims {
     pub values: BTreeMap<String, Vec<String>>,
 }
 
-/// Longest part of a name in a sentence about a caller; the names come from outside.
+/// Length at which names are truncated in a caller's description, since they are untrusted.
 const NAME_CHARS_MAX: usize = 96;
 
 impl Caller<'_> {
-    /// What was seen of the caller, for a refusal and the audit log; never a secret.
+    /// Describes the credentials for a denial and the audit log. Never includes a secret.
     #[must_use]
     pub fn describe(&self) -> String {
         let mut seen = Vec::new();
@@ -81,7 +81,7 @@ impl CertificateNames<'_> {
     }
 }
 
-/// A text from outside: shortened, and without anything that a terminal or a log would act upon.
+/// Quotes untrusted text, truncated and safe for terminals and logs.
 pub(super) fn quoted(text: &str) -> String {
     let short: String = text.chars().take(NAME_CHARS_MAX).collect();
     if short.len() < text.len() { format!("{short:?}..") } else { format!("{short:?}") }

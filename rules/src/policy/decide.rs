@@ -1,7 +1,7 @@
-//! From a caller, an operation and a key to a permission or a denial.
+//! Decides whether a caller may perform an operation with a key.
 //!
-//! The roles of every client whose proofs all hold are united, those of a token added. Roles are alternatives: what one
-//! of them grants, no other takes back. Only the bound on future slots holds for everybody.
+//! A caller has the roles of every client entry that it matches, plus those of its token. Roles are additive: none
+//! revokes what another grants. Only the bound on future slots applies to all callers.
 
 use super::caller::{Caller, CertificateNames, Claims};
 use super::model::{CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
@@ -10,21 +10,21 @@ use crate::message::{SignRequest, SigningType};
 use crate::primitives::{Address, PublicKey, Slot};
 use std::borrow::Cow;
 
-/// What the policy allows, and by which of its lines.
+/// A granted request, with the client and role that grant it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Permission {
     /// The client whose role grants it; `token:NAME` for a token.
     pub client: String,
     /// The role.
     pub role: String,
-    /// How often that client may ask, if the policy says so.
+    /// That client's rate limit, if any.
     pub rate: Option<Rate>,
 }
 
-/// Why the policy does not allow it. A sentence for the caller: it names what the server saw, and nobody else's rights.
+/// A denied request. The text is sent to the caller: it names what the server saw, never another client's rights.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
-    /// No client of the policy is proved by what the caller showed.
+    /// The caller's credentials match no client of the policy.
     #[error("the policy knows no client with what the server saw: {seen}")]
     UnknownCaller {
         /// See [`Caller::describe`].
@@ -53,17 +53,17 @@ pub enum Denial {
     FeeRecipient {
         /// The client.
         client: String,
-        /// What the message names.
+        /// The fee recipient in the message.
         fee_recipient: Address,
     },
-    /// What is to be signed lies too far ahead of the clock.
+    /// The message is too far ahead of the clock.
     #[error("slot {asked} lies more than {bound} slots ahead of the clock, which is at slot {now}")]
     TooFarAhead {
         /// The slot, or the first slot of the epoch, of the message.
         asked: Slot,
         /// The policy's bound.
         bound: u64,
-        /// Where the clock stands.
+        /// The current slot.
         now: Slot,
     },
     /// The policy has a bound that this node cannot apply.
@@ -71,7 +71,7 @@ pub enum Denial {
     NoClock,
 }
 
-/// All that a caller may do: its client entries and roles, looked up once for many questions.
+/// A caller's client entries and roles, resolved once for many checks.
 #[derive(Debug, Clone)]
 pub struct Rights<'p> {
     policy: &'p Policy,
@@ -89,12 +89,9 @@ struct Entitled<'p> {
 }
 
 impl Policy {
-    /// Whether a caller may do something, with a certain key if one is named.
+    /// Checks that a caller may perform an operation with `key`.
     ///
-    /// Without a key: whether it may do so with any key at all, or the operation has none.
-    ///
-    /// # Errors
-    /// [`Denial`]
+    /// Without a key, it is enough that the operation is allowed for some key or involves none.
     pub fn decide(
         &self,
         caller: &Caller<'_>,
@@ -104,26 +101,20 @@ impl Policy {
         self.rights(caller)?.decide(operation, key)
     }
 
-    /// Whether a caller may have this signed: key, type, fee recipient, and how far ahead of the clock it lies. `now` is
-    /// the slot of the node's clock, if it knows when the chain began.
-    ///
-    /// # Errors
-    /// [`Denial`]
+    /// Checks a sign request's key, type, fee recipient and distance ahead of the clock. `now` is the current slot, if
+    /// the node knows the genesis time.
     pub fn admit(&self, caller: &Caller<'_>, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
         self.rights(caller)?.admit(request, now)
     }
 
-    /// The first client whose proofs the caller has, else its token, and how often it may ask.
+    /// The name and rate limit of the first client that the caller matches, or else of its token.
     #[must_use]
     pub fn identify(&self, caller: &Caller<'_>) -> Option<(String, Option<Rate>)> {
         let rights = self.rights(caller).ok()?;
         Some((rights.client.into_owned(), rights.rate))
     }
 
-    /// Looks up all that a caller may do.
-    ///
-    /// # Errors
-    /// [`Denial::UnknownCaller`]
+    /// Resolves a caller's rights, or fails with [`Denial::UnknownCaller`].
     pub fn rights<'p>(&'p self, caller: &Caller<'_>) -> Result<Rights<'p>, Denial> {
         let clients = self.clients.iter().filter(|client| client.is_proved_by(caller));
         let clients = clients.map(|client| (Cow::Borrowed(client.name.as_str()), client.rate, &client.roles));
@@ -132,7 +123,7 @@ impl Policy {
         let mut entitled = Vec::new();
         for (client, rate, roles) in clients.chain(token) {
             first.get_or_insert_with(|| (client.clone(), rate));
-            // A role that a token names may be gone from the policy, and grants nothing then.
+            // A token may name a role that was removed from the policy; that role grants nothing.
             let roles = roles.iter().filter_map(|name| self.roles.get_key_value(name));
             entitled.extend(roles.map(|(name, role)| Entitled { client: client.clone(), rate, name, role }));
         }
@@ -144,22 +135,19 @@ impl Policy {
 }
 
 impl Rights<'_> {
-    /// The client's name; the first in the document, if the caller is several.
+    /// The client's name; the first in the document if several match.
     #[must_use]
     pub fn client(&self) -> &str {
         &self.client
     }
 
-    /// How often that client may ask.
+    /// That client's rate limit.
     #[must_use]
     pub const fn rate(&self) -> Option<Rate> {
         self.rate
     }
 
-    /// As [`Policy::decide`].
-    ///
-    /// # Errors
-    /// [`Denial`]
+    /// See [`Policy::decide`].
     pub fn decide(&self, operation: Operation, key: Option<&PublicKey>) -> Result<Permission, Denial> {
         self.with_key(operation, key)?.next().map(Entitled::permission).ok_or_else(|| match key {
             Some(key) => Denial::KeyNotGranted { client: self.client.clone().into_owned(), operation, key: *key },
@@ -167,16 +155,13 @@ impl Rights<'_> {
         })
     }
 
-    /// Whether [`Self::decide`] permits it with this key; for questions about many.
+    /// Whether [`Self::decide`] would allow this key; for checking many keys.
     #[must_use]
     pub fn reaches(&self, operation: Operation, key: &PublicKey) -> bool {
         self.with_key(operation, Some(key)).is_ok_and(|mut granting| granting.next().is_some())
     }
 
-    /// As [`Policy::admit`].
-    ///
-    /// # Errors
-    /// [`Denial`]
+    /// See [`Policy::admit`].
     pub fn admit(&self, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
         let operation = Operation::Sign(request.signing_type);
         let permission = self.decide(operation, Some(&request.public_key))?;
@@ -201,7 +186,7 @@ impl Rights<'_> {
         if asked > latest { Err(Denial::TooFarAhead { asked, bound, now }) } else { Ok(()) }
     }
 
-    /// The roles that grant an operation, those for another key left out.
+    /// The roles that grant an operation for this key.
     fn with_key<'s>(
         &'s self,
         operation: Operation,
@@ -226,13 +211,13 @@ impl Entitled<'_> {
 }
 
 impl Role {
-    /// Whether the role has an operation, with whatever keys. Who may sign may also list.
+    /// Whether the role grants an operation, ignoring keys. Signing implies listing.
     fn grants(&self, operation: Operation) -> bool {
         let lists = operation == Operation::ListKeys;
         self.operations.iter().any(|grant| grant.includes(operation) || (lists && grant.signs()))
     }
 
-    /// Whether the role is about this key; without one, whether it is about any key at all.
+    /// Whether the role covers this key, or any key if none is given.
     fn reaches(&self, policy: &Policy, key: Option<&PublicKey>) -> bool {
         match (&self.keys, key) {
             (None | Some(KeyScope::All), _) => true,
@@ -250,13 +235,13 @@ impl Role {
     }
 }
 
-/// The messages by which a proposer says where its fees go; a bid and a payload name the builder's.
+/// The types that name the proposer's fee recipient. Bids and payloads name the builder's.
 fn restricted(signing_type: SigningType) -> bool {
     matches!(signing_type, SigningType::ValidatorRegistration | SigningType::ProposerPreferences)
 }
 
 impl PolicyClient {
-    /// Whether the caller has every proof that the entry names; an entry that names none is nobody's.
+    /// Whether the caller has every credential that the entry requires. An entry that requires none matches nobody.
     fn is_proved_by(&self, caller: &Caller<'_>) -> bool {
         let certificate = self.certificate.as_ref();
         let certificate = certificate.map(|named| caller.certificate.as_ref().is_some_and(|shown| named.is(shown)));

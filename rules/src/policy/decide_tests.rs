@@ -1,4 +1,4 @@
-//! Who may do what: tables over one policy, with the inputs that a hostile or careless caller brings.
+//! Table tests of access decisions, including hostile and careless inputs.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
@@ -144,11 +144,11 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
     let pinned = CertificateNames { fingerprint: Some([8; 32]), ..certificate(None) };
     let pinned = nobody(&Caller { certificate: Some(pinned), ..Caller::default() });
     assert!(pinned.starts_with("certificate without CN, SHA-256 0808"), "{pinned}");
-    // A line break in a name does not make a line of its own, and a long one is cut.
+    // A name cannot inject a line break, and a long one is truncated.
     let hostile = "vc\n\u{1b}[31m".to_owned() + &"x".repeat(500);
     let seen = nobody(&by_name(&hostile));
     assert!(!seen.contains(['\n', '\u{1b}']) && seen.len() < 400, "{seen}");
-    // The common name "ops" alone, the token alone, a claim short, another issuer: not the entry that names both.
+    // Partial credentials do not match: only the common name, only the token, a missing claim, another issuer.
     let right = claims("https://idp", "me", &["users", "admins", "ops"]);
     let cases = [
         (Some("ops"), Some(right.clone()), true),
@@ -208,11 +208,11 @@ fn a_certificate_that_is_two_clients_has_the_roles_of_both() {
     assert_eq!(decided(&both, block, Some(&C)), key_not_granted("vc-1", block, C));
     let attestation = sign(SigningType::Attestation);
     assert_eq!(decided(&both, attestation, Some(&B)), key_not_granted("vc-1", attestation, B));
-    // Named after the first entry that matches; each permission after the entry that gives it.
+    // The caller is named after the first matching entry, each permission after the entry that grants it.
     let policy = policy();
     assert_eq!(policy.identify(&both), Some(("vc-1".to_owned(), Some(Rate { per_second: 5, burst: 5 }))));
     assert_eq!(policy.decide(&both, block, Some(&B)).unwrap().rate, Some(Rate { per_second: 9, burst: 9 }));
-    // The fingerprint alone, under another name, is neither.
+    // The same fingerprint with another name matches neither entry.
     let renamed = CertificateNames { fingerprint: Some([7; 32]), ..certificate(Some("vc-2")) };
     assert_eq!(policy.identify(&Caller { certificate: Some(renamed), ..Caller::default() }), None);
 }
@@ -224,7 +224,7 @@ fn a_token_carries_its_roles_by_itself_as_far_as_the_policy_has_them() {
     let alone = Caller { token: Some(&held), ..Caller::default() };
     assert_eq!(decided(&alone, attestation, Some(&A)), granted("token:ci/validator"));
     assert_eq!(policy().identify(&alone), Some(("token:ci".to_owned(), None)));
-    // On top of a certificate the roles are united, and the certificate names the caller.
+    // With a certificate too, the roles are combined and the certificate names the caller.
     let operator = token(&["operator"]);
     let both = Caller { token: Some(&operator), ..by_name("vc-1") };
     assert_eq!(decided(&both, attestation, Some(&A)), granted("vc-1/validator"));
@@ -331,7 +331,7 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
     for (request, now, expected) in cases {
         assert_eq!(judged(&policy, request.clone(), now), expected, "{request:?} {now:?}");
     }
-    // Who has no right learns nothing of the clock.
+    // An unauthorized caller learns nothing about the clock.
     assert!(matches!(policy.admit(&by_name("x"), &slot(u64::MAX), None), Err(Denial::UnknownCaller { .. })));
     policy.future_slots = None;
     assert_eq!(judged(&policy, slot(u64::MAX), None), Ok(()));
@@ -339,7 +339,7 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
 
 #[test]
 fn an_entry_that_proves_nothing_is_nobodys() {
-    // No document says this; a state that was made otherwise must still grant nothing by it.
+    // The parser rejects such an entry, but one built another way must still grant nothing.
     let empty = PolicyClient {
         name: "x".to_owned(),
         certificate: None,

@@ -1,14 +1,14 @@
-//! What a new policy changes, line by line.
+//! A line-by-line diff of two policies.
 
 use super::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
 use crate::primitives::PublicKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-/// Items of one list that are named before the rest is only counted.
+/// Maximum list items shown; the rest are counted.
 const NAMED_MAX: usize = 8;
 
-/// What `new` changes of `old`: lines that begin with `+`, `-` or `~`, in a fixed order; none if nothing changes.
+/// The changes from `old` to `new`, as lines that start with `+`, `-` or `~`, in a fixed order.
 #[must_use]
 pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
     let nothing = Policy::default();
@@ -111,7 +111,7 @@ fn set_changes<T: Ord + Display>(name: &str, old: &BTreeSet<T>, new: &BTreeSet<T
     [part('+', new, old), part('-', old, new)].into_iter().flatten().collect()
 }
 
-/// The first of them, and how many more there are.
+/// The first few items and a count of the rest.
 fn listed<T: Display>(items: impl ExactSizeIterator<Item = T>) -> String {
     let more = items.len().saturating_sub(NAMED_MAX);
     let named: Vec<String> = items.take(NAMED_MAX).map(|item| item.to_string()).collect();

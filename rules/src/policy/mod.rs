@@ -1,19 +1,17 @@
-//! Who may ask what: the replicated access policy, as a value.
+//! The replicated access policy. Everything that is not granted is denied.
 //!
-//! In: a document, a caller with what it proved, an operation. Out: a permission with the client and the role that give
-//! it, or a denial that says what is missing. Everything that is not granted is denied. Deliberately absent: any effect
-//! on a slashing verdict (the policy decides who may ask, never what may be signed), clocks (callers bring the slot and
-//! leave out what has expired), matching of addresses and hosts, and the checking of certificates, tokens and JWTs.
+//! The policy decides who may ask, and never affects a slashing verdict. Users of this module supply the current slot,
+//! verify certificates, tokens and JWTs (including expiry), and match addresses and hosts.
 //!
-//! | module | what it owns |
+//! | module | content |
 //! |---|---|
-//! | `operation` | what can be granted, by name |
+//! | `operation` | grantable operations and their names |
 //! | `model` | the policy itself |
-//! | `caller` | what a caller has proved |
-//! | `token` | bearer tokens as the cluster keeps them |
-//! | `decide` | from caller, operation and key to a permission or a denial |
-//! | `diff`, `warnings` | what a new policy changes, and what in it is probably not meant |
-//! | `document` | the YAML text, strictly |
+//! | `caller` | verified credentials |
+//! | `token` | stored bearer tokens |
+//! | `decide` | access decisions |
+//! | `diff`, `warnings` | changes between policies, and likely mistakes |
+//! | `document` | YAML parsing and writing |
 
 mod caller;
 mod decide;

@@ -1,4 +1,4 @@
-//! The policy itself: plain values, in a fixed order, as they travel through the log.
+//! The policy as stored in the log: plain values in a fixed order.
 
 use super::operation::{Grant, Operation};
 use crate::primitives::{Address, PublicKey};
@@ -10,25 +10,25 @@ pub const POLICY_BYTES_MAX: usize = 224 * 1024;
 
 const _: () = assert!(POLICY_BYTES_MAX + 16 * 1024 <= crate::codec::COMMAND_BYTES_MAX);
 
-/// Who may ask what, on every node alike. What is not granted is denied.
+/// The cluster-wide access policy. Everything that is not granted is denied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// The only values of `Host` that are answered, in lower case, on every door; narrows the nodes' own lists.
+    /// Allowed `Host` values on every listener, in lower case; narrows the nodes' own lists.
     pub hosts: Option<Vec<String>>,
-    /// The only addresses that are answered; narrows the nodes' own lists.
+    /// Allowed client addresses; narrows the nodes' own lists.
     pub addresses: Addresses,
-    /// How many slots ahead of the clock what is to be signed may lie; admission alone, no safety rests on it.
+    /// How many slots ahead of the clock a message may be. An admission check only; safety does not depend on it.
     pub future_slots: Option<u64>,
     /// Named sets of keys.
     pub tags: BTreeMap<String, BTreeSet<PublicKey>>,
     /// Named sets of rights.
     pub roles: BTreeMap<String, Role>,
-    /// Who has which roles, in the order of the document.
+    /// The clients and their roles, in document order.
     pub clients: Vec<PolicyClient>,
 }
 
 impl Policy {
-    /// Whether one of these roles may do this, with whatever keys.
+    /// Whether any of these roles grants the operation, ignoring keys.
     #[must_use]
     pub fn grants(&self, roles: &BTreeSet<String>, operation: Operation) -> bool {
         let mut held = roles.iter().filter_map(|role| self.roles.get(role));
@@ -36,10 +36,10 @@ impl Policy {
     }
 }
 
-/// Addresses and networks (`10.0.0.1`, `10.0.0.0/8`, `fd00::/8`) per door; `None` does not narrow.
+/// Allowed addresses and networks (`10.0.0.1`, `10.0.0.0/8`, `fd00::/8`) per listener; `None` adds no restriction.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Addresses {
-    /// Where signatures are asked for.
+    /// The signing API.
     pub sign: Option<Vec<String>>,
     /// The key manager API.
     pub keymanager: Option<Vec<String>>,
@@ -49,12 +49,12 @@ pub struct Addresses {
     pub metrics: Option<Vec<String>>,
 }
 
-/// What a role may do, and with which keys.
+/// A set of operations and the keys that they apply to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// The keys that its operations may name. `None`, which only a role without signing operations may have, is any.
+    /// The keys that its operations may use. `None` means any, and is valid only without signing operations.
     pub keys: Option<KeyScope>,
-    /// What it may ask for.
+    /// The granted operations.
     pub operations: BTreeSet<Grant>,
     /// The only fee recipients that registrations and proposer preferences of this role may name.
     pub fee_recipients: Option<BTreeSet<Address>>,
@@ -63,35 +63,35 @@ pub struct Role {
 /// A set of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyScope {
-    /// Every key, also those of later.
+    /// Every key, including those added later.
     All,
-    /// These.
+    /// The listed keys.
     Keys(BTreeSet<PublicKey>),
     /// The keys of these tags.
     Tags(BTreeSet<String>),
 }
 
-/// A client: who has proved all that is named here has the roles.
+/// A client entry. A caller that matches all of its credentials gets its roles.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyClient {
     /// Its name in records, limits and the audit log.
     pub name: String,
-    /// What its certificate must be.
+    /// The required certificate.
     pub certificate: Option<CertificateMatch>,
-    /// What its access token must be.
+    /// The required JWT.
     pub jwt: Option<JwtMatch>,
-    /// What it may do.
+    /// Its roles.
     pub roles: BTreeSet<String>,
-    /// How often it may ask.
+    /// Its rate limit.
     pub rate: Option<Rate>,
 }
 
-/// What a certificate must be; all that is named must hold. Names are compared whole, there are no patterns.
+/// Conditions on a certificate, all of which must hold. Names match exactly; there are no patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateMatch {
     /// The subject's common name, exactly.
     pub common_name: Option<String>,
-    /// One of the DNS names, whatever its case.
+    /// One of the DNS names, ignoring case.
     pub dns: Option<String>,
     /// One of the URIs (SPIFFE ids among them), exactly.
     pub uri: Option<String>,
@@ -100,7 +100,7 @@ pub struct CertificateMatch {
     pub fingerprint: Option<[u8; 32]>,
 }
 
-/// What a JWT must say; all that is named must hold.
+/// Conditions on a JWT, all of which must hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JwtMatch {
     /// `iss`, exactly.
@@ -111,7 +111,7 @@ pub struct JwtMatch {
     pub claims: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// How often a client may ask: a bucket that holds `burst` and gains `per_second`.
+/// A rate limit: a token bucket of size `burst`, refilled at `per_second`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     /// Requests per second in the long run.

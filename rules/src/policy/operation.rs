@@ -1,4 +1,4 @@
-//! What can be granted: every signing type, the listing of keys, the verbs of the key manager and of administration.
+//! Grantable operations: the signing types, key listing, and the key manager and admin verbs.
 
 use crate::message::SigningType;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -9,7 +9,7 @@ use std::fmt;
 pub enum Operation {
     /// A signature of this type.
     Sign(SigningType),
-    /// The public keys that it may sign something for.
+    /// Listing the public keys that the caller may sign with.
     ListKeys,
     /// A call of the key manager API.
     KeyManager(KeyManagerVerb),
@@ -55,9 +55,9 @@ verbs!(
 verbs!(
     /// The verbs of administration.
     AdminVerb {
-        /// What the nodes say about themselves.
+        /// Reading node status.
         Status = "admin.status",
-        /// Making and changing the cluster.
+        /// Creating and changing the cluster.
         Cluster = "admin.cluster",
         /// Export of slashing protection history.
         HistoryExport = "admin.history-export",
@@ -77,9 +77,9 @@ verbs!(
         PolicyWrite = "admin.policy-write",
         /// Making, listing and revoking tokens.
         Tokens = "admin.tokens",
-        /// Reading certificates and other files again.
+        /// Reloading certificates and other files.
         Reload = "admin.reload",
-        /// What the audit logs are anchored at.
+        /// Reading the audit log anchors.
         Audit = "admin.audit",
     }
 );
@@ -120,8 +120,8 @@ impl fmt::Display for Operation {
 /// One item of a role's `operations`: an operation, or a name for several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grant {
-    /// `duties`: what a validator client signs day by day. Not exits, deposits and registrations: each of those is
-    /// granted by its own name or not at all.
+    /// `duties`: the routine messages of a validator client. Excludes exits, deposits and registrations, which must be
+    /// granted by name.
     Duties,
     /// `keymanager.*`
     AnyKeyManager,
@@ -149,7 +149,7 @@ impl Grant {
         }
     }
 
-    /// Whether the grant is about validator keys on the signing doors.
+    /// Whether the grant concerns validator keys on the signing listeners.
     #[must_use]
     pub const fn is_about_keys(self) -> bool {
         match self {
@@ -193,7 +193,7 @@ impl Grant {
     }
 }
 
-/// An exit cannot be taken back, a deposit moves money, a registration says where the fees go.
+/// Not duties: an exit is irrevocable, a deposit moves money, and a registration sets the fee recipient.
 const fn is_duty(signing_type: SigningType) -> bool {
     match signing_type {
         SigningType::VoluntaryExit | SigningType::Deposit | SigningType::ValidatorRegistration => false,

@@ -1,40 +1,40 @@
-//! Bearer tokens as the cluster keeps them: a hash and what the token may do, never the token.
+//! Stored bearer tokens. The cluster keeps a token's hash and roles, never the token itself.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most tokens that a cluster holds; each is one caller that somebody must keep an eye on.
+/// Maximum number of tokens; each is a caller that an operator must keep track of.
 pub const TOKENS_MAX: usize = 1_024;
 
-/// Most roles of one token or client.
+/// Maximum number of roles per token or client.
 pub(super) const ROLES_OF_ONE_MAX: usize = 64;
 
-/// Longest name of a role, tag, client or token, in bytes: they stand in every audit line.
+/// Maximum bytes in the name of a role, tag, client or token. Names appear in every audit line.
 pub(super) const NAME_BYTES_MAX: usize = 64;
 
-/// A token, as the cluster keeps it.
+/// A stored token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRecord {
     /// Random public part of the token.
     #[serde(with = "serde_bytes")]
     pub id: [u8; 8],
-    /// What people call it.
+    /// The token's name.
     pub name: String,
     /// SHA-256 of the whole token text.
     #[serde(with = "serde_bytes")]
     pub hash: [u8; 32],
-    /// What it may do.
+    /// Its roles.
     pub roles: BTreeSet<String>,
-    /// Milliseconds since the Unix epoch when it was made; information.
+    /// Creation time in milliseconds since the Unix epoch; informational.
     pub created_ms: u64,
-    /// Milliseconds since the Unix epoch from which on it is not admitted; looked at by whoever admits.
+    /// Expiry in milliseconds since the Unix epoch. Checked on admission.
     pub expires_ms: Option<u64>,
 }
 
-/// Why a token is not one that a cluster keeps.
+/// An invalid token record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum BadToken {
-    /// Its name or the name of a role is no name.
+    /// The name of the token or of a role is invalid.
     #[error("\"{0}\" is no name: 1 to 64 of letters, digits and . _ - @ /")]
     Name(String),
     /// It has no role, or too many.
@@ -43,16 +43,13 @@ pub enum BadToken {
 }
 
 impl TokenRecord {
-    /// Whether the token counts for nothing any more at this moment (milliseconds since the Unix epoch).
+    /// Whether the token is expired at `now_ms` (milliseconds since the Unix epoch).
     #[must_use]
     pub fn is_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|expires| expires <= now_ms)
     }
 
-    /// Whether the record is one that a cluster keeps.
-    ///
-    /// # Errors
-    /// [`BadToken`]
+    /// Validates the record.
     pub fn check(&self) -> Result<(), BadToken> {
         let names = std::iter::once(&self.name).chain(&self.roles);
         if let Some(bad) = names.into_iter().find(|name| !check_name(name)) {
@@ -66,7 +63,7 @@ impl TokenRecord {
     }
 }
 
-/// Whether a text may be the name of a role, tag, client or token: it needs no quotes in YAML, logs and shells.
+/// Whether this is a valid name for a role, tag, client or token. Valid names need no quotes in YAML, logs or shells.
 #[must_use]
 pub fn check_name(name: &str) -> bool {
     let named = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'@' | b'/');

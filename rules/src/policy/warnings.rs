@@ -1,4 +1,4 @@
-//! What in a policy is allowed but probably not meant.
+//! Warnings about policies that are valid but probably mistaken.
 
 use super::model::{KeyScope, Policy, Role};
 use super::operation::{AdminVerb, Grant, Operation};
@@ -6,7 +6,7 @@ use crate::message::SigningType;
 use std::collections::BTreeSet;
 
 impl Policy {
-    /// What in the policy is allowed but probably not meant: sentences for whoever applies it.
+    /// Likely mistakes in the policy, as messages for the operator.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();

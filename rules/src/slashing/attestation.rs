@@ -11,7 +11,7 @@ pub struct AttestationMark {
     pub max_source: Epoch,
     /// Greatest target epoch ever signed or imported.
     pub max_target: Epoch,
-    /// The attestation at `max_target`, only if this cluster judged it safe itself; else it cannot be repeated.
+    /// The attestation at `max_target`, if this cluster judged it safe. Otherwise it cannot be repeated.
     pub newest: Option<NewestAttestation>,
 }
 
@@ -83,8 +83,8 @@ fn check(
     Err(Violation::DoubleVote { source_epoch: source, target_epoch: target, stored_source: stored.max_source })
 }
 
-/// Takes the maxima. An imported attestation at or above the newest target makes it unrepeatable, unless it is the
-/// very one that was recorded here.
+/// Merges by maxima. An imported attestation at or above the newest target makes the newest unrepeatable, unless they
+/// are identical.
 pub(super) fn merge(mark: &mut Option<AttestationMark>, imported: &ImportedAttestation) {
     let Some(stored) = mark else {
         *mark = Some(AttestationMark {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct BlockMark {
     /// Greatest slot ever signed or imported.
     pub max_slot: Slot,
-    /// The root at that slot, only if this cluster judged it safe itself; what is `None` cannot be repeated.
+    /// The root at that slot, if this cluster judged it safe. Otherwise the block cannot be repeated.
     pub signed_root: Option<Root>,
 }
 
@@ -40,8 +40,8 @@ pub(super) fn judge(mark: &mut Option<BlockMark>, slot: Slot, root: &Root, limit
     Ruling::Safe
 }
 
-/// Takes the maximum. An imported block at or above the newest slot makes it unrepeatable, unless it names the very
-/// root that was recorded here.
+/// Merges by maximum. An imported block at or above the newest slot makes the newest unrepeatable, unless it has the
+/// same root.
 pub(super) fn merge(mark: &mut Option<BlockMark>, imported: &ImportedBlock) {
     match mark {
         Some(stored) if imported.slot < stored.max_slot => {}

@@ -1,8 +1,7 @@
-//! The slashing rule: may this message be signed, given what this validator signed before?
+//! The slashing rule: whether a message may be signed, given the validator's [`History`].
 //!
-//! In: a validator's [`History`] and a duty with its signing root. Out: a [`Ruling`], and the history after it.
-//! Minimal EIP-3076 (maximum watermarks) plus the root of the newest block and of the newest attestation, so that a
-//! repeat of the newest message succeeds. Deliberately absent: time, other validators, who asks.
+//! Implements minimal EIP-3076 (maximum watermarks), and also keeps the roots of the newest block and attestation so
+//! that they can be repeated. A [`Ruling`] never depends on time, other validators or the caller.
 
 mod attestation;
 mod block;
@@ -14,7 +13,7 @@ pub use attestation::{AttestationMark, NewestAttestation};
 pub use block::BlockMark;
 use serde::{Deserialize, Serialize};
 
-/// A message that must be agreed before it is signed, as far as the rule needs to know it.
+/// The parts of a message that the slashing rule needs, for messages that require consensus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgreedDuty {
     /// A beacon block.
@@ -29,8 +28,8 @@ pub enum AgreedDuty {
         /// The vote's target epoch.
         target_epoch: Epoch,
     },
-    /// A voluntary exit: never slashable, but irrevocable, so it is agreed and recorded. Never refused for an earlier
-    /// one: order and epoch do not matter.
+    /// A voluntary exit: not slashable but irrevocable, so it is agreed and recorded. Earlier exits never cause a
+    /// refusal, whatever their epoch.
     VoluntaryExit {
         /// The exit's epoch.
         epoch: Epoch,
@@ -39,7 +38,7 @@ pub enum AgreedDuty {
     },
 }
 
-/// The judgement on one intent.
+/// The decision on one intent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ruling {
     /// Recorded now; may be signed.
@@ -48,18 +47,18 @@ pub enum Ruling {
     Repeat,
     /// Slashable; nothing was recorded.
     Refused(Violation),
-    /// Admitted under another policy than the current one; nothing was recorded, the node admits anew.
+    /// Admitted under an outdated policy version. Nothing was recorded; the node repeats the admission.
     Stale {
         /// The current policy version.
         policy_version: u64,
     },
     /// The cluster holds no such key; nothing was recorded.
     UnknownKey,
-    /// The cluster was restored and waits for a floor above whatever it may have missed; nothing was recorded.
+    /// The cluster was restored and is waiting for a floor; nothing was recorded.
     AwaitingFloor,
 }
 
-/// Why a message would be slashable, or cannot be known not to be. Says what is stored and what was asked.
+/// Why a message is, or might be, slashable. Carries the stored and the requested values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Violation {
     /// EIP-3076 condition 2.
@@ -147,7 +146,7 @@ pub enum Violation {
     },
 }
 
-/// What one validator has signed, reduced to what the rule needs. O(1) per validator.
+/// A validator's signing history, reduced to constant-size watermarks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// Blocks, if any.
@@ -157,7 +156,7 @@ pub struct History {
 }
 
 impl History {
-    /// Judges a message and, if it is safe, records it: one step, so that nothing can stand between.
+    /// Judges a message and records it if it is safe, in one atomic step.
     pub fn judge(&mut self, duty: &AgreedDuty, signing_root: &Root, limit: Option<&HighWatermark>) -> Ruling {
         match *duty {
             AgreedDuty::Block { slot } => block::judge(&mut self.block, slot, signing_root, limit),
@@ -168,10 +167,10 @@ impl History {
         }
     }
 
-    /// Merges imported history by maxima. Answers whether anything changed.
+    /// Merges imported history by maxima. Returns whether anything changed.
     ///
-    /// Never lowers a watermark, and never makes an imported root repeatable: a forged or faulty import must not
-    /// become permission to sign.
+    /// Never lowers a watermark, and never makes an imported root repeatable: a forged or faulty import must not become
+    /// permission to sign.
     pub fn merge(&mut self, import: &HistoryImport) -> bool {
         let before = *self;
         if let Some(imported) = &import.block {
@@ -183,7 +182,7 @@ impl History {
         *self != before
     }
 
-    /// Whether an import knows everything that was signed here, as the history of a signer does that took over from here.
+    /// Whether an import covers everything signed here, as the history of a signer that took over from this one does.
     #[must_use]
     pub fn is_covered_by(&self, import: &HistoryImport) -> bool {
         let block = self.block.filter(|mark| mark.signed_root.is_some());
@@ -204,7 +203,7 @@ pub struct HistoryImport {
     pub public_key: PublicKey,
     /// The newest block that was signed elsewhere.
     pub block: Option<ImportedBlock>,
-    /// The attestation maxima of elsewhere.
+    /// The maxima of the attestations signed elsewhere.
     pub attestation: Option<ImportedAttestation>,
 }
 
@@ -237,7 +236,7 @@ pub struct HighWatermark {
     pub slot: Slot,
 }
 
-/// The judgement on one [`SignIntent`], echoing the committed record. Permits are minted from this and nothing else.
+/// The decision on one [`SignIntent`], echoing the committed record. Permits for agreed duties come only from this.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The request that is answered.
@@ -248,6 +247,6 @@ pub struct Verdict {
     pub duty: AgreedDuty,
     /// The signing root of the committed record.
     pub signing_root: Root,
-    /// The judgement.
+    /// The decision.
     pub ruling: Ruling,
 }

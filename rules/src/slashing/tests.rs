@@ -17,7 +17,7 @@ fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
     AgreedDuty::Attestation { source_epoch, target_epoch }
 }
 
-/// A history that signed these here, each of which must have been safe.
+/// A history built by signing these messages, each of which must be safe.
 fn signed(messages: &[(AgreedDuty, Root)]) -> History {
     let mut history = History::default();
     for (duty, root) in messages {

@@ -1,8 +1,7 @@
-//! Who may ask: the policy, the tokens, and how far the audit logs have come.
+//! State changes for the policy, bearer tokens and audit anchors.
 //!
-//! In: the commands about them. Out: outcomes, changes, records. What lowers anybody's rights raises the policy version,
-//! so that an intent that was admitted before is stale. Deliberately absent: any look at the policy by a verdict, and
-//! clocks (an expired token is held until it is revoked; whoever admits looks at the expiry).
+//! Any change that reduces rights raises the policy version, which makes intents admitted earlier stale. Verdicts never
+//! read the policy itself. An expired token stays stored until it is revoked; expiry is checked on admission.
 
 use super::apply::Step;
 use super::records;
@@ -20,7 +19,7 @@ impl State {
         self.policy.as_ref().map(|held| &held.policy)
     }
 
-    /// The policy version with which the policy came, if one was applied.
+    /// The version at which the current policy was applied, if there is one.
     #[must_use]
     pub fn policy_since(&self) -> Option<u64> {
         self.policy.as_ref().map(|held| held.since)
@@ -37,7 +36,7 @@ impl State {
         self.tokens.values()
     }
 
-    /// How far the audit logs have come, by the key that signs them.
+    /// The audit anchors, ordered by their signing key.
     pub fn audit_anchors(&self) -> impl ExactSizeIterator<Item = &AuditAnchor> {
         self.audit_anchors.values()
     }
@@ -60,7 +59,7 @@ impl Step<'_> {
             && Some(held.since) == replaces.checked_add(1)
             && *held.policy == *policy
         {
-            // The same proposal, sent again because its answer was lost.
+            // A retry of the same proposal after a lost response.
             return Outcome::PolicyRenewed(held.since);
         }
         if replaces != version {
@@ -118,7 +117,7 @@ impl Step<'_> {
         Outcome::TokenRevoked { was_held: true, version: self.raise_policy_version() }
     }
 
-    /// An anchor only ever moves on: a log that was shortened or rewritten cannot move it to where it is now.
+    /// An anchor only advances, so a truncated or rewritten log cannot reset it.
     pub(super) fn anchor_audit(&mut self, anchor: &AuditAnchor) -> Outcome {
         let held = self.state.audit_anchors.get(&anchor.public_key);
         match held {

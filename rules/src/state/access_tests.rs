@@ -1,4 +1,4 @@
-//! Policies that replace each other, tokens that come and go, audit logs that only move on.
+//! Tests of policy replacement, tokens and audit anchors.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -43,14 +43,14 @@ fn anchor(node: u64, key: u8, sequence: u64, hash: u8) -> AuditAnchor {
     AuditAnchor { node, public_key: [key; 32], sequence, hash: [hash; 32] }
 }
 
-/// A cluster with a policy, which is its version 2.
+/// A cluster with a policy, at policy version 2.
 fn governed() -> State {
     let mut state = ready();
     assert_eq!(one(&mut state, set(&policy(&["one"]), 1)), Outcome::PolicyRenewed(2));
     state
 }
 
-/// The state as another node would load it.
+/// Asserts that the state survives a reload from its records.
 fn assert_reloads(state: &State) {
     let loaded = State::from_records(state.records().map(|record| (record.key, record.value))).unwrap();
     assert_eq!(loaded.digest(), state.digest());
@@ -84,9 +84,9 @@ fn a_policy_that_was_proposed_twice_is_set_once() {
     let applied = apply(&mut state, vec![set(&policy(&["one"]), 1)]);
     assert_eq!((applied.outcomes, applied.changes.len()), (vec![Outcome::PolicyRenewed(2)], 0));
     assert_eq!(state.digest(), before);
-    // Asked for anew, the same document is a new version: admissions under the old one end.
+    // Applying the same document again is a new version, which invalidates earlier admissions.
     assert_eq!(one(&mut state, set(&policy(&["one"]), 2)), Outcome::PolicyRenewed(3));
-    // And the late first proposal does not bring an older policy back.
+    // A delayed copy of the first proposal does not restore the older policy.
     assert_eq!(one(&mut state, set(&policy(&["two"]), 3)), Outcome::PolicyRenewed(4));
     assert_eq!(one(&mut state, set(&policy(&["one"]), 2)), changed_meanwhile(4));
     assert_eq!(state.policy().unwrap().hosts.as_ref().unwrap(), &["two"]);
@@ -96,7 +96,7 @@ fn a_policy_that_was_proposed_twice_is_set_once() {
 fn a_policy_makes_older_admissions_stale_and_changes_no_verdict() {
     let mut state = ready();
     assert_eq!(rule(&mut state, block(KEY, 5, A)), Ruling::Safe);
-    // The least policy denies everything; the verdicts are those of the slashing rule all the same.
+    // The empty policy denies everything, but verdicts still follow the slashing rule alone.
     assert_eq!(one(&mut state, set(&Policy::default(), 1)), Outcome::PolicyRenewed(2));
     assert_eq!(rule(&mut state, block(KEY, 6, A)), Ruling::Stale { policy_version: 2 });
     let current = |intent: SignIntent| SignIntent { policy_version: 2, ..intent };
@@ -149,7 +149,7 @@ fn a_late_proposal_brings_no_revoked_token_back() {
     one(&mut state, Command::RevokeToken { id: [1; 8] });
     assert_eq!(one(&mut state, add(&token(1), 2)), changed_meanwhile(3));
     assert!(state.tokens().len() == 0);
-    // A revocation leaves the policy; what was decided on it before must be looked at again.
+    // A revocation keeps the policy but invalidates earlier admissions.
     assert_eq!(state.policy_since(), Some(2));
     assert_eq!(one(&mut state, set(&policy(&["two"]), 2)), changed_meanwhile(3));
     assert_eq!(one(&mut state, set(&policy(&["one"]), 1)), Outcome::PolicyRenewed(2), "a repeat is still one");
@@ -205,7 +205,7 @@ fn an_audit_anchor_only_moves_on() {
     assert_eq!(anchored(&mut state, anchor(2, 1, 11, 1)), stolen);
     assert_eq!(state.digest(), before);
     assert_eq!(anchored(&mut state, anchor(1, 1, 11, 2)), Outcome::AuditAnchored);
-    // A node that lost its disk has a new key; how far the old log came is not forgotten.
+    // A node that lost its disk has a new key; the old log's anchor is kept.
     assert_eq!(anchored(&mut state, anchor(1, 2, 1, 3)), Outcome::AuditAnchored);
     let held: Vec<_> = state.audit_anchors().cloned().collect();
     assert_eq!(held, [anchor(1, 1, 11, 2), anchor(1, 2, 1, 3)]);

@@ -11,11 +11,11 @@ use crate::primitives::PublicKey;
 use crate::slashing::{History, Ruling};
 use std::collections::BTreeMap;
 
-/// The rules since which a record says through which node the request came.
+/// The first rules version whose records name the node that received the request.
 const RULES_OF_NODES: u32 = 3;
 
 impl State {
-    /// Applies one committed batch. Commands are judged in order, each against the state that the former left.
+    /// Applies one committed batch. Each command sees the effects of those before it.
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
         let mut step = Step {
             state: self,
@@ -31,13 +31,13 @@ impl State {
     }
 }
 
-/// One batch being applied: the state, and what has happened so far.
+/// A batch being applied: the state and the results so far.
 pub(super) struct Step<'a> {
     pub(super) state: &'a mut State,
     pub(super) changes: Vec<Change>,
     pub(super) touched: TouchedKeys,
     pub(super) admission_changed: bool,
-    /// What the store must hold after the batch; `None` where it must hold nothing.
+    /// Pending store writes; `None` deletes the record.
     records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
@@ -94,7 +94,7 @@ impl Step<'_> {
         Outcome::Initialised
     }
 
-    /// Judges an intent and records it if it is safe: the check and the record are this one step.
+    /// Judges an intent and records it if it is safe, in one atomic step.
     fn sign(&mut self, intent: &SignIntent) -> Verdict {
         let ruling = self.judge(intent);
         self.changes.extend(recorded(intent, &ruling, self.state.rules_version()));
@@ -167,7 +167,7 @@ impl Step<'_> {
         self.write(before, records::history_record(public_key, &history));
     }
 
-    /// Notes a record for the store and moves the digest from its old to its new content.
+    /// Queues a record write and updates the digest.
     pub(super) fn write(&mut self, before: Option<Record>, after: Record) {
         let digest: &mut Digest = &mut self.state.digest;
         if let Some(before) = &before {
@@ -177,14 +177,14 @@ impl Step<'_> {
         self.records.insert(after.key, Some(after.value));
     }
 
-    /// Notes that the store must not hold a record any more, and takes it out of the digest.
+    /// Queues a record deletion and updates the digest.
     pub(super) fn erase(&mut self, before: Record) {
         self.state.digest.remove(&before);
         self.records.insert(before.key, None);
     }
 }
 
-/// What a ruling leaves in the outbox, in the form that the rules ask for. Nothing if it recorded nothing.
+/// The outbox change for a ruling, if any, in the form of the given rules version.
 fn recorded(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> {
     let SignIntent { request_id, public_key, duty, signing_root, .. } = *intent;
     let (node, peer) = (request_id.node(), intent.peer.clone());

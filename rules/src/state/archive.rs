@@ -1,9 +1,8 @@
-//! How far the archive has come: one record that only moves on.
+//! The archive cursor: one record that only advances.
 //!
-//! In: the command that moves it, proposed by whoever wrote the rows. Out: an outcome and the record. Every node purges
-//! its outbox up to the mark, so a mark that went back or jumped would lose rows. Deliberately absent: whether the rows
-//! are where the mark says (the proposer made sure before), and any [`crate::Change`]: the archive would archive itself
-//! for ever.
+//! Every node purges its outbox up to the cursor, so moving it back or skipping ahead would lose rows. The proposer
+//! ensures beforehand that the rows are archived. Advancing emits no [`crate::Change`], which would itself need
+//! archiving, forever.
 
 use super::State;
 use super::apply::Step;
@@ -12,7 +11,7 @@ use crate::archive::ArchiveMark;
 use crate::command::{Outcome, Rejection};
 
 impl State {
-    /// How far the archive has come; `None` before anything was archived.
+    /// The archive cursor; `None` if nothing is archived.
     #[must_use]
     pub const fn archive_mark(&self) -> Option<&ArchiveMark> {
         self.archive_mark.as_ref()
@@ -20,15 +19,15 @@ impl State {
 }
 
 impl Step<'_> {
-    /// Moves the mark on from `after`, where the proposer knew it: of two exporters at a time the later one is rejected.
+    /// Advances the cursor if it is still at `after`. Of two concurrent exporters, the later is rejected.
     pub(super) fn advance_archive(&mut self, after: u64, mark: &ArchiveMark) -> Outcome {
         let held = self.state.archive_mark;
-        // The same proposal, sent again because its answer was lost.
+        // A retry of the same proposal after a lost response.
         if held.as_ref() == Some(mark) {
             return Outcome::ArchiveAdvanced;
         }
         let index = held.map_or(0, |held| held.index);
-        // Fewer rows than before are no fault: an archive that was lost and begun anew counts from its own begin.
+        // The row count may fall: an archive that was lost and started again counts from zero.
         if after != index || mark.index <= after {
             return Outcome::Rejected(Rejection::ArchiveMoved { index });
         }

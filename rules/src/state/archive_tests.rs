@@ -1,4 +1,4 @@
-//! The archive's mark moves on from where it is, and nothing else moves it; and rows say through which node they came.
+//! Tests of the archive cursor, and of the node id in rows.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -75,7 +75,7 @@ fn a_proposal_that_was_sent_twice_or_late_moves_nothing() {
     let before = state.digest();
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced, "its answer was lost");
     assert_eq!(state.digest(), before);
-    // The same place with another chain is another archive.
+    // The same index with a different chain belongs to another archive.
     let other = ArchiveMark { chain: Root([6; 32]), ..mark(4, 7) };
     assert_eq!(advance(&mut state, 0, other), moved(4));
     assert_eq!(advance(&mut state, 4, mark(6, 9)), Outcome::ArchiveAdvanced);

@@ -1,8 +1,5 @@
-//! After a restore: nothing is signed until every history was raised above whatever the sources may have missed.
-//!
-//! In: the state that was put together from backups and survivors; the command that ends the wait. Out: a state that
-//! refuses to sign; a state whose histories all lie at the floor or above. Deliberately absent: where the floor comes
-//! from (a clock and every source that can be reached; the operator decides).
+//! The floor after a restore. Nothing is signed until every history is raised above anything that the backups and
+//! surviving nodes may have missed. The operator chooses the floor.
 
 use super::apply::Step;
 use super::records;
@@ -12,19 +9,19 @@ use crate::primitives::PublicKey;
 use crate::slashing::History;
 use std::sync::Arc;
 
-/// What makes a new cluster out of an old one's state.
+/// The inputs for building a new cluster from an old one's state.
 #[derive(Debug, Clone)]
 pub struct Rebirth {
-    /// Who it is now.
+    /// The new identity.
     pub identity: ClusterIdentity,
-    /// The data keys under which its keys lie.
+    /// The data keys that `keys` are sealed under.
     pub data_keys: Vec<DataKey>,
-    /// Its keys, sealed anew for the new identity.
+    /// The keys, resealed for the new identity.
     pub keys: Vec<SealedKey>,
 }
 
 impl State {
-    /// Whether the cluster was restored and signs nothing until it is told a floor.
+    /// Whether the cluster was restored and signs nothing until it gets a floor.
     #[must_use]
     pub fn awaiting_floor(&self) -> bool {
         self.floor == Some(HeldFloor::Awaited)
@@ -39,12 +36,12 @@ impl State {
         }
     }
 
-    /// The state of a new cluster that knows what the old one signed.
+    /// Builds the state of a new cluster that keeps the old one's signing history.
     ///
-    /// Histories, deletions, high watermark and policy stay. Everything that let somebody in goes: bearer tokens, join
-    /// tokens, node records, positions, audit anchors. So do the mark of the archive, which is another lineage now, and
-    /// the instance: the old cluster may still run.
-    /// Admissions by the old policy version are stale. Keys that are not named in `rebirth` are not held any more.
+    /// Keeps histories, deletion counts, the high watermark and the policy. Drops bearer tokens, join tokens, node
+    /// records, positions and audit anchors. Also drops the archive cursor, which belongs to the old cluster id, and
+    /// the instance id, since the old cluster may still run. Admissions under the old policy version become stale. Keys
+    /// not in `rebirth` are dropped.
     #[must_use]
     pub fn reborn(self, rebirth: Rebirth) -> Self {
         let cluster = Cluster {
@@ -66,18 +63,18 @@ impl State {
             let public_key = sealed.public_key;
             reborn.validators.entry(public_key).or_default().key = Some(Arc::new(sealed));
         }
-        // What is in no record is not loaded again: a validator without key, history and deletions.
+        // A validator without key, history or deletions has no record, so a reload would drop it too.
         reborn.validators.retain(|_, validator| *validator != Validator::default());
         reborn.with_digest()
     }
 }
 
 impl Step<'_> {
-    /// A history that lies above the floor stays as it is: it silences its own validator, and no other.
+    /// A history above the floor is left unchanged; it blocks only its own validator.
     pub(super) fn resume(&mut self, floor: &Floor) -> Outcome {
         match self.state.floor {
             Some(HeldFloor::Awaited) => {}
-            // The same proposal, sent again because its answer was lost.
+            // A retry of the same proposal after a lost response.
             Some(HeldFloor::Raised(raised)) if raised == *floor => return Outcome::Resumed { raised: 0 },
             Some(HeldFloor::Raised(_)) | None => return Outcome::Rejected(Rejection::NotAwaitingFloor),
         }
@@ -91,7 +88,7 @@ impl Step<'_> {
         Outcome::Resumed { raised }
     }
 
-    /// Raises one history to the floor, if there is one. Whether it rose. Told by [`Change::Resumed`] alone.
+    /// Raises one history to the floor, if any, and returns whether it rose. Only [`Change::Resumed`] reports this.
     pub(super) fn raise_to_floor(&mut self, public_key: &PublicKey) -> bool {
         let Some(floor) = self.state.floor() else { return false };
         let mut history = self.state.validator(public_key).map_or_else(History::default, |known| known.history);

@@ -16,7 +16,7 @@ fn identity(number: u8) -> ClusterIdentity {
     ClusterIdentity { cluster_id: ClusterId([number; 16]), network: "mainnet".to_owned(), genesis_validators_root: A }
 }
 
-/// By a client that the restored cluster admitted.
+/// An intent admitted under the state's current policy version.
 fn intent(duty: AgreedDuty, state: &State) -> SignIntent {
     SignIntent { duty, policy_version: state.cluster().policy_version, ..block(KEY, 0, A) }
 }
@@ -62,7 +62,7 @@ fn a_restored_cluster_is_another_one_that_knows_what_was_signed() {
     assert_eq!(new.cluster().high_watermark, old.cluster().high_watermark);
     assert!(new.histories().eq(old.histories()));
     assert_eq!((new.deletions(&OTHER), new.holds(&OTHER)), (1, false));
-    // The keys are those that were sealed anew, and no other.
+    // Only the resealed keys remain.
     assert!(new.keys().map(|key| (**key).clone()).eq([SealedKey { data_key: [2; 16], ..sealed(KEY, 5) }]));
     assert!(new.data_keys().eq([&data_key(2)]));
     assert_eq!((new.tokens().len(), new.join_tokens().len(), new.nodes().len()), (0, 0, 0));
@@ -87,14 +87,14 @@ fn nothing_is_signed_before_the_floor() {
     let mut state = restored();
     let before = state.digest();
     let exit = AgreedDuty::VoluntaryExit { epoch: 1, validator_index: 1 };
-    // Not even what was signed before: the record of a later one may be among what was lost.
+    // Even repeats are refused: a later record may have been lost.
     for duty in [AgreedDuty::Block { slot: 20 }, AgreedDuty::Block { slot: 30_000 }, vote(900, 901), exit] {
         let intent = intent(duty, &state);
         let applied = apply(&mut state, vec![Command::Sign(intent)]);
         assert_eq!(applied.outcomes.into_iter().find_map(ruling), Some(Ruling::AwaitingFloor), "{duty:?}");
         assert_eq!((applied.changes.len(), applied.records.len(), state.digest()), (0, 0, before));
     }
-    // Keys and histories may come all the while.
+    // Keys and histories can still be imported.
     let outcome = one(&mut state, Command::ImportHistory(block_history(KEY, 25, None)));
     assert_eq!(outcome, Outcome::HistoryMerged { public_key: KEY, raised: true });
 }
@@ -156,7 +156,7 @@ fn a_key_that_comes_after_the_floor_signs_nothing_below_it() {
     assert_eq!(rule(&mut state, below), Ruling::Refused(Violation::BlockBelow { asked: 300, stored: 319 }));
     let above = late_block(320, &state);
     assert_eq!(rule(&mut state, above), Ruling::Safe);
-    // Its own history counts where it lies higher.
+    // Its own history applies where it is higher.
     let known = PublicKey([4; 48]);
     one(&mut state, import_key(known, Some(block_history(known, 500, None))));
     assert_eq!(state.validator(&known).unwrap().history.block.unwrap().max_slot, 500);
@@ -166,7 +166,7 @@ fn a_key_that_comes_after_the_floor_signs_nothing_below_it() {
 fn the_floor_is_set_once() {
     let mut state = restored();
     assert_eq!(one(&mut state, Command::Resume(FLOOR)), Outcome::Resumed { raised: 2 });
-    // Sent again because its answer was lost.
+    // A retry after a lost response.
     let again = apply(&mut state, vec![Command::Resume(FLOOR)]);
     assert_eq!((again.outcomes, again.records.len()), (vec![Outcome::Resumed { raised: 0 }], 0));
     let higher = Floor { slot: 640, source: 19, target: 19 };

@@ -1,4 +1,4 @@
-//! Keys that are deleted, sealed anew and left without a data key, over a small state.
+//! Tests of key deletion, resealing and data key removal.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -125,7 +125,7 @@ fn who_does_not_know_of_a_deletion_neither_brings_the_key_back_nor_deletes_it_ag
     assert_eq!(one(&mut state, import(0)), late);
     assert_eq!(state.digest(), before);
     assert_eq!(rule(&mut state, block(KEY, 10, A)), Ruling::UnknownKey);
-    // Somebody who knows of it imports the key; the same deletion, sent twice, does not take it away.
+    // An import that has seen the deletion succeeds, and a duplicate of that deletion does not undo it.
     assert_eq!(one(&mut state, import(1)), Outcome::KeyImported { public_key: KEY, duplicate: false });
     assert_eq!(one(&mut state, Command::DeleteKey { public_key: KEY, deletions_seen: 0 }), late);
     assert_eq!(rule(&mut state, block(KEY, 10, A)), Ruling::Safe);

@@ -1,7 +1,6 @@
-//! Keys come, move and go: validator keys and the data keys that they are sealed under.
+//! State changes for validator keys and the data keys that they are sealed under.
 //!
-//! In: the commands about keys. Out: outcomes, changes, records. History is only ever merged here, never removed: a key
-//! that was deleted and comes back finds what it signed. Deliberately absent: anything that opens a key.
+//! History is only merged, never removed, so a deleted and reimported key keeps its watermarks.
 
 use super::State;
 use super::apply::Step;
@@ -47,7 +46,7 @@ impl Step<'_> {
 
     /// A key without its data key could never be opened again.
     pub(super) fn remove_data_key(&mut self, id: &[u8; 16]) -> Outcome {
-        // Before the walk over all keys: a list of ids that nobody holds must not hold up the others.
+        // Check before scanning all keys, so that a list of unknown ids cannot delay other commands.
         if !self.state.data_keys.contains_key(id) {
             return Outcome::DataKeyRemoved { was_held: false };
         }
@@ -64,7 +63,7 @@ impl Step<'_> {
         Outcome::DataKeyRemoved { was_held: removed.is_some() }
     }
 
-    /// Merges the history first and enables the key after it, in one step: at no index is the key enabled without.
+    /// Merges the history and then enables the key in one step, so that the key is never enabled without its history.
     pub(super) fn import_key(
         &mut self,
         sealed: &SealedKey,
@@ -97,7 +96,7 @@ impl Step<'_> {
         Outcome::KeyImported { public_key, duplicate }
     }
 
-    /// Removes the key and keeps the history, and that there was a deletion, for ever.
+    /// Removes the key. Its history and deletion count are kept forever.
     pub(super) fn delete_key(&mut self, public_key: &PublicKey, deletions_seen: u64) -> Outcome {
         let public_key = *public_key;
         let Some(validator) = self.state.validators.get_mut(&public_key) else {
@@ -136,7 +135,7 @@ impl Step<'_> {
         Outcome::Resealed { replaced, skipped: resealed.len() as u64 - replaced }
     }
 
-    /// Answers whether the key was replaced.
+    /// Returns whether the key was replaced.
     fn replace_sealing(&mut self, from: &[u8; 16], sealed: &SealedKey) -> bool {
         if !self.state.data_keys.contains_key(&sealed.data_key) {
             return false;

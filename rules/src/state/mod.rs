@@ -1,8 +1,8 @@
-//! The replicated state and how a committed batch changes it.
+//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes, changes and the records to
+//! persist.
 //!
-//! In: a log index and a [`CommandBatch`]. Out: [`Applied`]: outcomes in command order, changes, and the records to
-//! persist. The verdict on a slashable message is reached here and nowhere else, on every node alike.
-//! Deliberately absent: I/O, clocks, randomness, logging; a clone of the state plus the same batch is the same answer.
+//! This is the only place where slashing verdicts are reached. It uses no I/O, clocks, randomness or logging, so the
+//! same state and batch give the same result on every node.
 
 mod access;
 #[cfg(test)]
@@ -70,7 +70,7 @@ pub struct State {
 pub struct Cluster {
     /// Identity, once initialised.
     pub identity: Option<ClusterIdentity>,
-    /// The rules by which `apply` judges; raised only by a command.
+    /// The rules version that `apply` uses; raised only by a command.
     pub rules_version: u32,
     /// Version of the access policy; admissions under another one are stale.
     pub policy_version: u64,
@@ -95,21 +95,21 @@ pub struct Validator {
     pub deletions: u64,
 }
 
-/// The policy that holds.
+/// The current policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct HeldPolicy {
-    /// The policy version with which it came; later revocations raise the version and leave the document.
+    /// The version at which it was applied. Later revocations raise the version without changing the document.
     since: u64,
     policy: Arc<Policy>,
 }
 
-/// What a restored cluster knows of its floor.
+/// The floor of a restored cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum HeldFloor {
     /// None yet: nothing is signed.
     Awaited,
-    /// All histories were raised to this, and so is that of every key that comes later: it may have signed in the old
-    /// cluster after the backup was made.
+    /// All histories were raised to this. So is that of every key imported later, which may have signed in the old
+    /// cluster after the backup.
     Raised(Floor),
 }
 
@@ -122,22 +122,22 @@ pub struct Record {
     pub value: Vec<u8>,
 }
 
-/// What applying one batch brought.
+/// The result of applying one batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Applied {
     /// One per command, in order.
     pub outcomes: Vec<Outcome>,
     /// What happened, in order; empty when nothing was recorded.
     pub changes: Vec<Change>,
-    /// The keys that came, moved or went: the keyrings follow them.
+    /// The keys that were added, resealed or removed, for updating the keyrings.
     pub touched: TouchedKeys,
-    /// Whether the policy, its version or the tokens changed: whoever admits callers follows them.
+    /// Whether the policy, its version or the tokens changed, so that admission must be updated.
     pub admission_changed: bool,
     /// The records to persist or to remove, each once, with its content after the batch.
     pub records: Vec<RecordWrite>,
 }
 
-/// The keys that a batch added, replaced or removed; what became of them stands in the state after the batch.
+/// The keys that a batch added, replaced or removed. Their new values are in the state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TouchedKeys {
     /// Validators whose sealed key changed.
@@ -171,7 +171,7 @@ impl State {
         self.validators.get(public_key).is_some_and(|known| known.key.is_some())
     }
 
-    /// How often a key was deleted: what an import or a deletion must have seen to take effect.
+    /// A key's deletion count. An import or deletion must carry it to take effect.
     #[must_use]
     pub fn deletions(&self, public_key: &PublicKey) -> u64 {
         self.validators.get(public_key).map_or(0, |known| known.deletions)
@@ -200,13 +200,13 @@ impl State {
 
     /// A digest of all records, equal on all nodes at equal applied index (invariant S8).
     ///
-    /// Kept incrementally; [`State::recomputed_digest`] computes it afresh.
+    /// Maintained incrementally; [`State::recomputed_digest`] computes it from scratch.
     #[must_use]
     pub fn digest(&self) -> Root {
         self.digest.value()
     }
 
-    /// The digest computed over all records again, to check what was loaded or kept.
+    /// The digest computed from scratch, to verify the incremental one.
     #[must_use]
     pub fn recomputed_digest(&self) -> Root {
         let mut digest = Digest::default();

@@ -1,4 +1,4 @@
-//! Ids that are used once, leave to join that is used once, positions that only rise.
+//! Tests that node ids and join tokens are single-use, and that positions only rise.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -29,7 +29,7 @@ fn rejected(rejection: Rejection) -> Outcome {
     Outcome::Rejected(rejection)
 }
 
-/// The state as another node would load it.
+/// Asserts that the state survives a reload from its records.
 fn assert_reloads(state: &State) {
     let loaded = State::from_records(state.records().map(|record| (record.key, record.value))).unwrap();
     assert_eq!(loaded.digest(), state.digest());
@@ -64,7 +64,7 @@ fn join_tokens_are_bounded() {
         assert_eq!(one(&mut state, add(&token(number, 100 + u64::from(number)))), Outcome::JoinTokenHeld);
     }
     assert_eq!(one(&mut state, add(&token(200, 4))), rejected(Rejection::TooManyJoinTokens));
-    // One that is held is no further one.
+    // A token that is already held does not count against the limit.
     assert_eq!(one(&mut state, add(&token(0, 100))), Outcome::JoinTokenHeld);
 }
 
@@ -83,7 +83,7 @@ fn a_token_admits_one_disk_under_one_id_once() {
     // Every token for that id is used up, the other one is not.
     assert_eq!(state.join_tokens().map(|held| held.id).collect::<Vec<_>>(), [[2; 8]]);
     assert_reloads(&state);
-    // Sent again because its answer was lost.
+    // A retry after a lost response.
     let again = apply(&mut state, vec![admit(4, 7, 1)]);
     assert_eq!((again.outcomes, again.changes.len(), again.records.len()), (vec![Outcome::NodeAdmitted], 0, 0));
     // A wiped disk comes with the same id, and may even have a new token.
@@ -106,7 +106,7 @@ fn an_id_that_left_is_used_up_for_ever() {
     for command in [add(&token(2, 4)), admit(4, 7, 2), admit(4, 8, 2)] {
         assert_eq!(one(&mut state, command), rejected(Rejection::NodeIdUsed { node: 4 }));
     }
-    // A member of the first hour has no record until it leaves; leave for its successor by that id goes with it.
+    // A founding member has no record until it leaves; join tokens for its id are dropped then.
     apply(&mut state, vec![add(&token(3, 2)), Command::RetireNode { node: 2 }]);
     assert_eq!(state.node_record(2), Some(&NodeRecord { incarnation: None, retired: true }));
     assert_eq!(state.join_tokens().len(), 0);

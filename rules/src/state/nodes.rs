@@ -1,8 +1,7 @@
-//! Who may join, whose id is used up, and how far each node is known to have come (DESIGN 9).
+//! State changes for join tokens, used node ids and node positions.
 //!
-//! In: the commands about nodes. Out: outcomes, changes, records. An id is used once: it stays with the first disk that
-//! was admitted under it, and with nobody after that one left. Deliberately absent: the membership itself, which is
-//! Raft's, and clocks (who admits a node looks at the token's expiry).
+//! A node id is used once: it belongs to the first disk admitted under it, and is never reassigned. Raft keeps the
+//! membership itself. Token expiry is checked on admission, not here.
 
 use super::State;
 use super::apply::Step;
@@ -11,13 +10,13 @@ use crate::command::{Change, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What is known of a node id that was used.
+/// The record of a used node id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// What tells its disk from others; `None` for a member of the first hour, whose incarnation is in the membership.
+    /// Identifies its disk; `None` for a founding member, whose incarnation is in the membership.
     #[serde(with = "serde_bytes")]
     pub incarnation: Option<[u8; 16]>,
-    /// Whether it left for good.
+    /// Whether it left permanently.
     pub retired: bool,
 }
 
@@ -33,7 +32,7 @@ impl State {
         self.join_tokens.values()
     }
 
-    /// What is known of a node id, if it was admitted or retired.
+    /// The record of a node id, if it was admitted or retired.
     #[must_use]
     pub fn node_record(&self, node: u64) -> Option<&NodeRecord> {
         self.nodes.get(&node)
@@ -88,7 +87,7 @@ impl Step<'_> {
     pub(super) fn admit_node(&mut self, node: u64, name: &str, incarnation: &[u8; 16], token: &[u8; 8]) -> Outcome {
         let admitted = NodeRecord { incarnation: Some(*incarnation), retired: false };
         match self.state.nodes.get(&node) {
-            // The same proposal, sent again because its answer was lost; its token is used up.
+            // A retry of the same proposal after a lost response; its token is already consumed.
             Some(record) if *record == admitted => return Outcome::NodeAdmitted,
             Some(_) => return Outcome::Rejected(Rejection::NodeIdUsed { node }),
             None => {}
@@ -126,8 +125,8 @@ impl Step<'_> {
         Outcome::NodeRetired
     }
 
-    /// Positions only rise, and what left has none: a note that arrives late must not bring it back. No [`Change`]: this
-    /// comes every few seconds and says nothing to an archive.
+    /// Positions only rise, and a late update must not recreate that of a retired node. Emits no [`Change`]: this runs
+    /// every few seconds and is irrelevant to the archive.
     pub(super) fn note_positions(&mut self, positions: &BTreeMap<u64, NodePosition>) -> Outcome {
         for (node, position) in positions {
             let held = self.state.positions.get(node).copied();
@@ -148,7 +147,7 @@ impl Step<'_> {
         self.write(before, records::node_record(node, &record));
     }
 
-    /// An id that is used up needs no leave to join.
+    /// Drops the join tokens for a node id that is used up.
     fn forget_join_tokens_of(&mut self, node: u64) {
         let ids: Vec<[u8; 8]> =
             self.state.join_tokens.values().filter(|token| token.node == node).map(|token| token.id).collect();

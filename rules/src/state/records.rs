@@ -1,4 +1,4 @@
-//! The state as key-value records: what the state store keeps and what a snapshot carries.
+//! The state as key-value records, for the state store and for snapshots.
 //!
 //! | key | value |
 //! |---|---|
@@ -46,12 +46,12 @@ const POSITION: u8 = b'q';
 const TOKEN: u8 = b't';
 const DELETIONS: u8 = b'x';
 
-/// What the store must do to one record.
+/// A write or deletion of one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordWrite {
     /// Kind and name.
     pub key: Vec<u8>,
-    /// Encoded content; `None` removes the record, which may not have been there.
+    /// Encoded content; `None` removes the record if it exists.
     pub value: Option<Vec<u8>>,
 }
 
@@ -66,14 +66,14 @@ pub enum CorruptRecord {
     Value {
         /// First byte of the key.
         kind: char,
-        /// Why.
+        /// The cause.
         #[source]
         source: DecodeError,
     },
     /// The value names another validator or data key than the record's key.
     #[error("state record of kind '{0}' lies under another record's key")]
     Misplaced(char),
-    /// The cluster has moved to rules that this binary does not know: it would judge differently from the others.
+    /// The state uses a rules version unknown to this binary, whose verdicts could differ from other nodes'.
     #[error("the state asks for rules version {found}, this binary knows up to {RULES_VERSION}; run a newer binary")]
     NewerRules {
         /// The version that the state asks for.
@@ -147,7 +147,7 @@ fn named(kind: u8, name: &[u8]) -> Vec<u8> {
 impl State {
     /// Every record of the state, in a fixed order.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        // A state that was never applied to has no records, so that its digest is that of nothing.
+        // A fresh state has no records, so that its digest is the empty one.
         let cluster = (self.cluster != Cluster::default()).then(|| cluster_record(&self.cluster));
         let data_keys = self.data_keys.values().map(data_key_record);
         let validators = self.validators.iter().flat_map(|(public_key, validator)| {
@@ -173,10 +173,7 @@ impl State {
         floor.into_iter().chain(join_tokens).chain(nodes).chain(positions).chain(mark).chain(instance)
     }
 
-    /// Builds a state from records in any order.
-    ///
-    /// # Errors
-    /// [`CorruptRecord`] on the first record that cannot be read; nothing of the others is used then.
+    /// Builds a state from records in any order. One unreadable record fails the whole load.
     pub fn from_records<K, V>(records: impl IntoIterator<Item = (K, V)>) -> Result<Self, CorruptRecord>
     where
         K: AsRef<[u8]>,
@@ -186,7 +183,7 @@ impl State {
         let mut first = None;
         for (key, value) in records {
             let (key, value) = (key.as_ref(), value.as_ref());
-            // Newer rules bring records that this binary cannot know: say that rather than that one is unknown.
+            // Newer rules add unknown record kinds, so prefer the error about the rules version.
             if first.is_none() || key == [CLUSTER] {
                 first = state.load(key, value).err().or(first);
             }
@@ -200,7 +197,7 @@ impl State {
         }
     }
 
-    /// With the digest of its records, computed afresh.
+    /// Recomputes the digest from the records.
     pub(super) fn with_digest(self) -> Self {
         let mut digest = Digest::default();
         for record in self.records() {

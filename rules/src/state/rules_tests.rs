@@ -1,4 +1,4 @@
-//! Rules are raised by a command alone, and what a binary does not know it does not apply.
+//! Tests that only a command raises the rules, and that a binary applies nothing that it does not know.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -27,7 +27,7 @@ fn commands_of_version_3() -> Vec<Command> {
     vec![Command::AdvanceArchive { after: 0, mark }]
 }
 
-/// That of rules version 4.
+/// The command that came with rules version 4.
 fn command_of_version_4() -> Vec<Command> {
     vec![Command::SetInstance(InstanceId([1; 16]))]
 }
@@ -45,7 +45,7 @@ fn rules_rise_by_a_command_and_never_fall() {
     let applied = apply(&mut state, vec![Command::RaiseRules { version: 2 }]);
     assert_eq!((applied.outcomes, applied.changes), (vec![Outcome::RulesRaised(2)], vec![Change::RulesRaised(2)]));
     assert_eq!((applied.records.len(), state.rules_version()), (1, 2));
-    // Sent again because its answer was lost.
+    // A retry after a lost response.
     let again = apply(&mut state, vec![Command::RaiseRules { version: 2 }]);
     assert_eq!((again.outcomes, again.changes.len(), again.records.len()), (vec![Outcome::RulesRaised(2)], 0, 0));
     for version in [0, 1] {
@@ -106,7 +106,7 @@ fn a_batch_of_unknown_rules_is_not_to_be_applied() {
     }
     let known = [commands_of_version_2(), commands_of_version_3(), command_of_version_4()].concat();
     assert_eq!(State::knows(&batch(known)), Ok(()));
-    // Wherever in the batch it stands: what comes before it would have been applied alone otherwise.
+    // At any position in the batch; otherwise the commands before it would be applied on their own.
     let newer = Command::RaiseRules { version: RULES_VERSION + 1 };
     let error = State::knows(&batch(vec![Command::RenewPolicy, newer, Command::RenewPolicy])).unwrap_err();
     assert_eq!(error, TooNew { found: RULES_VERSION + 1 });

@@ -1,4 +1,4 @@
-//! Commands over a small state: who may do what, in which order, and what is recorded of it.
+//! Tests of commands on a small state: outcomes, ordering and records.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -29,7 +29,7 @@ pub(super) fn import_key(public_key: PublicKey, history: Option<HistoryImport>) 
     Command::ImportKey { sealed: sealed(public_key, 1), history, deletions_seen: u64::MAX }
 }
 
-/// By somebody who has seen all that happened before.
+/// A deletion that has seen all earlier ones.
 pub(super) fn delete_key(public_key: PublicKey) -> Command {
     Command::DeleteKey { public_key, deletions_seen: u64::MAX }
 }
@@ -209,7 +209,7 @@ fn an_imported_key_finds_its_history_in_the_same_step() {
     let double = Ruling::Refused(Violation::DoubleBlock { slot: 5 });
     assert_eq!(applied.outcomes[0], Outcome::KeyImported { public_key: OTHER, duplicate: false });
     assert_eq!(ruling(applied.outcomes[1].clone()), Some(double));
-    // History first: whoever stops between the two changes holds no key without its history.
+    // History first, so that a consumer that stops between the two changes has no key without history.
     assert_eq!(applied.changes[..2], [Change::HistoryMerged(history), Change::KeyAdded(OTHER)]);
 }
 

@@ -36,7 +36,7 @@ fn claiming(body: &Value, root: Root) -> Value {
     body
 }
 
-/// The root that a client computes which knows [`UNKNOWN`], if that fork changes no container.
+/// The root computed by a client that knows [`UNKNOWN`], assuming that fork changes no container.
 fn clients_root(body: &Value) -> Root {
     let text = format!("SECONDS_PER_SLOT: 12\nGENESIS_FORK_VERSION: 0x90000069\nHEZE_FORK_VERSION: {UNKNOWN}\n");
     root_on(&Network::from_yaml(&text, "newer").unwrap(), body).unwrap()

@@ -1,4 +1,4 @@
-//! The clients of a policy: what each must prove, and which roles it then has.
+//! Parses a policy's clients: their required credentials and their roles.
 
 use super::PolicyError;
 use super::fields::{Fields, unknown};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const CLIENTS_MAX: usize = 1_024;
 const CLAIMS_MAX: usize = 16;
 const CLAIM_VALUES_MAX: usize = 16;
-/// Above what one node can answer.
+/// More than one node can serve.
 const RATE_MAX: u64 = 1_000_000;
 
 type Roles = BTreeMap<String, Role>;
@@ -32,7 +32,7 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, P
         if let Some(first) = names.insert(client.name.clone(), line) {
             return Err(item.at.error(format!("client {} stands already in line {first}", client.name)));
         }
-        // Debug is a total text of what is compared.
+        // The `Debug` text covers every compared field, so it works as a key.
         if let Some(first) = proofs.insert(format!("{:?}{:?}", client.certificate, client.jwt), line) {
             return Err(item.at.error(format!(
                 "client {} proves the same as the client in line {first}; give one entry all the roles",

@@ -1,4 +1,4 @@
-//! Values of the tree as the kinds that a policy has, each with a sentence when it is another.
+//! Typed access to the YAML tree, with an error message for each mismatch.
 
 use super::PolicyError;
 use super::nearest::nearest;
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 /// Longest value from a certificate or a JWT.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// Most names of a mapping or list that an error lists.
+/// Maximum number of names listed in an error.
 const LISTED_MAX: usize = 40;
 
-/// A mapping of which every name is known.
+/// A mapping whose keys are all known.
 pub(super) struct Fields<'n> {
     at: At,
     what: &'static str,
@@ -76,7 +76,7 @@ impl Node {
         }
     }
 
-    /// A list whose items are read one by one and of which none may stand there twice; in the order of the text.
+    /// A list without duplicates, in document order.
     pub(super) fn distinct<T: Ord + Clone>(
         &self,
         what: &str,
@@ -102,7 +102,7 @@ impl Node {
         }
     }
 
-    /// A text from a certificate or a JWT: nothing in it that cannot be seen.
+    /// A certificate or JWT value, without invisible characters.
     pub(super) fn text(&self, what: &str) -> Result<String, PolicyError> {
         let text = self.scalar(what)?;
         let problem = if text.is_empty() {
@@ -119,7 +119,7 @@ impl Node {
         Err(self.at.error(format!("{what} {problem}")))
     }
 
-    /// A text that is compared whole, and must not look like a pattern.
+    /// A value that is matched exactly, and so must not look like a pattern.
     pub(super) fn exact(&self, what: &str) -> Result<String, PolicyError> {
         let text = self.text(what)?;
         if text.contains('*') {
@@ -137,7 +137,7 @@ impl Node {
     /// A decimal number.
     pub(super) fn number(&self, what: &str, max: u64) -> Result<u64, PolicyError> {
         let text = self.scalar(what)?;
-        // `parse` would take a sign.
+        // `parse` would accept a sign.
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(number) if digits && number <= max => Ok(number),
@@ -146,7 +146,7 @@ impl Node {
         }
     }
 
-    /// Another kind of value stands here than is expected.
+    /// An error for a value of the wrong kind.
     pub(super) fn not(&self, what: &str, expected: &str) -> PolicyError {
         let found = match &self.value {
             Value::Null => "nothing",
@@ -158,14 +158,14 @@ impl Node {
     }
 }
 
-/// What cannot be seen can be confused: control characters, marks of direction, joiners, the byte order mark.
+/// Invisible characters allow lookalikes: control characters, direction marks, joiners, the byte order mark.
 fn is_invisible(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
         || matches!(character, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff0}'..='\u{ffff}' | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// Something is named that there is not; what there is, and what was probably meant.
+/// The message for an unknown name, with the known names and a suggestion.
 pub(super) fn unknown<'a>(kind: &str, word: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
     let listed: Vec<&str> = known.clone().take(LISTED_MAX).collect();
     let meant = nearest(word, known).map_or_else(String::new, |meant| format!("did you mean \"{meant}\"? "));

@@ -1,10 +1,10 @@
-//! The YAML text of a policy, strictly: what is not understood is refused, with its place.
+//! Strict parsing and canonical writing of a [`Policy`] as YAML.
 //!
-//! In: text. Out: a [`Policy`] in which every name that is used is known, or a [`PolicyError`] with line and column. And
-//! back: a canonical text. Deliberately absent: anchors, aliases, tags of YAML, several documents, defaults that grant.
+//! Anything unknown is a [`PolicyError`] with line and column, as are YAML anchors, aliases, tags and multiple
+//! documents. No default grants anything.
 //!
 //! ```text
-//! text -> tree (places kept) -> fields: known names only -> sections: values, names looked up -> Policy
+//! text -> tree (with positions) -> fields: known names only -> sections: values, names resolved -> Policy
 //! ```
 
 mod clients;
@@ -24,13 +24,13 @@ use crate::codec;
 use fields::Fields;
 use tree::{At, Node};
 
-/// Longest text of a policy, in bytes: what it holds must fit into one command of the log.
+/// Maximum size of a policy document in bytes; the policy must fit into one log command.
 pub const POLICY_TEXT_BYTES_MAX: usize = 192 * 1024;
 
 /// The version of the document that this binary reads.
 const VERSION: u64 = 1;
 
-/// Why a text is not a policy.
+/// An invalid policy document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {what}")]
 pub struct PolicyError {
@@ -43,10 +43,7 @@ pub struct PolicyError {
 }
 
 impl Policy {
-    /// Reads a policy. Every name in it is looked up, so that what is accepted means what it says.
-    ///
-    /// # Errors
-    /// [`PolicyError`] with the place of the first thing that is wrong.
+    /// Parses a policy and resolves every name in it. Reports the first error with its position.
     pub fn parse(yaml: &str) -> Result<Self, PolicyError> {
         if yaml.len() > POLICY_TEXT_BYTES_MAX {
             let bytes = yaml.len();
@@ -59,7 +56,7 @@ impl Policy {
             let problem = format!("the policy takes {bytes} bytes in the log, more than {POLICY_BYTES_MAX}");
             return Err(At::TOP.error(problem));
         }
-        // What is shown can be edited and applied again.
+        // The canonical text must fit too, so that it can be edited and applied again.
         if written > POLICY_TEXT_BYTES_MAX {
             let problem = format!("written out, the policy has {written} bytes, more than {POLICY_TEXT_BYTES_MAX}");
             return Err(At::TOP.error(problem));

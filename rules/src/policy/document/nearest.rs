@@ -1,12 +1,12 @@
-//! The known word that somebody probably meant.
+//! "Did you mean" suggestions for unknown words.
 
-/// Words longer than any that is known are nobody's slip of the pen; bounds the work over a hostile text.
+/// A word longer than any known one is not a typo. Bounds the work on hostile input.
 const WORD_CHARS_MAX: usize = 64;
 
-/// Candidates that are looked at.
+/// Maximum number of candidates compared.
 const CANDIDATES_MAX: usize = 1_024;
 
-/// The known word that is nearest to `word`, whatever its case, if one is near enough to be what was meant.
+/// The known word closest to `word`, ignoring case, if it is close enough to be a typo.
 pub(super) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word: Vec<char> = word.to_lowercase().chars().take(WORD_CHARS_MAX).collect();
     let limit = (word.len() / 3).max(2);

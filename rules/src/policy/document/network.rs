@@ -1,8 +1,8 @@
-//! Texts of hosts and of networks, without asking any resolver. What is accepted here, the doors understand.
+//! Parses hosts and networks without DNS lookups. The listeners must accept everything that is accepted here.
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// A host as it is compared: a name in lower case, or an address without brackets.
+/// Normalizes a host: a name in lower case, or an address without brackets.
 pub(super) fn host(text: &str) -> Result<String, &'static str> {
     let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if let Some(inner) = inner {

@@ -1,4 +1,4 @@
-//! Any policy that can be written is read back as it was; any text is read or refused, never more.
+//! Property tests: every policy survives a round trip, and no text makes the parser panic.
 
 use super::super::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
 use super::super::operation::{Grant, Operation};
@@ -93,7 +93,7 @@ fn clients(roles: Vec<String>) -> impl Strategy<Value = Vec<PolicyClient>> {
     })
 }
 
-/// Policies that a document can say.
+/// Policies that a document can express.
 pub(crate) fn policies() -> impl Strategy<Value = Policy> {
     let tags = btree_map(names(), btree_set(keys(), 0..4), 0..4);
     tags.prop_flat_map(|tags| {
@@ -139,7 +139,7 @@ proptest! {
         }
     }
 
-    /// A damaged document, which is nearer to a policy than noise is.
+    /// A damaged document gets further into the parser than random noise.
     #[test]
     fn a_damaged_document_is_read_or_refused(policy in policies(), at in any::<usize>(), with in "[ -~\n]{0,3}") {
         let mut text = policy.to_yaml();

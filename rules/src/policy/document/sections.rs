@@ -1,4 +1,4 @@
-//! The sections of a policy but the clients: hosts, addresses, tags, roles.
+//! Parses a policy's hosts, addresses, tags and roles.
 
 use super::PolicyError;
 use super::fields::{Fields, unknown};
@@ -20,7 +20,7 @@ const OPERATIONS_MAX: usize = 64;
 const FEE_RECIPIENTS_MAX: usize = 256;
 /// As many as fit into the longest text.
 const KEYS_MAX: usize = 4_096;
-/// A year of slots on mainnet is 2.6 million; more is no bound.
+/// A mainnet year has 2.6 million slots; a larger bound would be meaningless.
 const FUTURE_SLOTS_MAX: u64 = 10_000_000;
 
 pub(super) fn hosts(node: &Node) -> Result<Vec<String>, PolicyError> {
@@ -52,7 +52,7 @@ pub(super) fn future_slots(node: &Node) -> Result<u64, PolicyError> {
     node.number("future-slots", FUTURE_SLOTS_MAX)
 }
 
-/// A tag without keys is one that is to be filled; a role with it has no key until then.
+/// An empty tag is a placeholder and grants no keys.
 pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, PolicyError> {
     let mut tags = BTreeMap::new();
     for entry in node.named("tags", TAGS_MAX)? {
@@ -93,7 +93,7 @@ fn role(node: &Node, tags: &Tags) -> Result<Role, PolicyError> {
     Ok(Role { keys, operations: operations.into_iter().collect(), fee_recipients })
 }
 
-/// A role that signs, without a word on keys: neither all nor none is what everybody would expect.
+/// `keys` has no default for a signing role: both "all" and "none" would surprise somebody.
 const NO_KEYS: &str = "a role that signs or lists must say with which keys: \"keys: all\", a list of keys, or \
                        \"keys: {tags: [..]}\"";
 

@@ -1,4 +1,4 @@
-//! Documents that are read, and documents that are refused with the place and the reason.
+//! Valid documents, and invalid ones with the position and text of their errors.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
@@ -10,7 +10,7 @@ fn key(number: u8) -> String {
     PublicKey([number; 48]).to_string()
 }
 
-/// Everything that a document can say.
+/// A document that uses every feature.
 fn full() -> String {
     format!(
         r#"# Who may ask what.
@@ -98,7 +98,7 @@ fn every_operation_has_one_name() {
     }
 }
 
-/// Asserts place and words of a refusal.
+/// Asserts the position and text of an error.
 fn refused(text: &str, line: usize, column: usize, words: &str) {
     let error = Policy::parse(text).unwrap_err();
     assert_eq!((error.line, error.column), (line, column), "{error} in\n{text}");

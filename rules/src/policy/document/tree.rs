@@ -1,4 +1,4 @@
-//! YAML text as a tree that remembers where everything stood. Scalars are still text.
+//! Parses YAML into a tree with source positions. Scalars stay text.
 #![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
 
 use super::PolicyError;
@@ -8,21 +8,21 @@ use std::collections::BTreeMap;
 /// Deeper than any field; bounds the recursion over a hostile text.
 const DEPTH_MAX: usize = 8;
 
-/// A place in the text.
+/// A position in the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct At {
     line: usize,
     column: usize,
 }
 
-/// A value and its place.
+/// A value and its position.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) at: At,
     pub(super) value: Value,
 }
 
-/// What stands there.
+/// A YAML value.
 #[derive(Debug)]
 pub(super) enum Value {
     /// Nothing, `~` or `null`.
@@ -31,7 +31,7 @@ pub(super) enum Value {
     Text(String),
     /// A sequence.
     List(Vec<Node>),
-    /// A mapping in the order of the text; no name twice.
+    /// A mapping in document order, without duplicate keys.
     Map(Vec<Entry>),
 }
 
@@ -39,7 +39,7 @@ pub(super) enum Value {
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) name: String,
-    /// Where the name stands.
+    /// Position of the name.
     pub(super) at: At,
     pub(super) node: Node,
 }
@@ -47,7 +47,7 @@ pub(super) struct Entry {
 impl At {
     pub(super) const TOP: Self = Self { line: 1, column: 1 };
 
-    /// Something is wrong here.
+    /// An error at this position.
     pub(super) fn error(self, what: impl Into<String>) -> PolicyError {
         PolicyError { line: self.line, column: self.column, what: what.into() }
     }
@@ -159,10 +159,10 @@ fn scan_error(error: &ScanError) -> PolicyError {
     at.error(format!("not YAML: {}", error.info()))
 }
 
-/// Longest part of the text that an error repeats.
+/// Maximum characters quoted in an error.
 const QUOTED_CHARS_MAX: usize = 64;
 
-/// A part of the text, in quotes, shortened, with nothing in it that a terminal would act upon.
+/// Quotes part of the text, truncated and safe for terminals.
 pub(super) fn quoted(text: &str) -> String {
     let short: String = text.chars().take(QUOTED_CHARS_MAX).collect();
     if short.len() < text.len() { format!("{short:?}..") } else { format!("{short:?}") }

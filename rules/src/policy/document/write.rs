@@ -1,4 +1,4 @@
-//! A policy as text: one way to write each, which reads back to the same.
+//! Writes a policy as canonical YAML that parses back to the same policy.
 
 use crate::policy::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Role};
 use std::fmt::Write;
@@ -119,10 +119,10 @@ impl Lines {
     }
 }
 
-/// Words that a reader of YAML may take for something else than a text.
+/// Words that a YAML parser may not treat as strings.
 const WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
 
-/// A scalar that every reader of YAML takes for this text: bare if it is a simple word, else in double quotes.
+/// A scalar that every YAML parser reads as this string: bare if it is a simple word, else double-quoted.
 fn scalar(text: &str) -> String {
     let simple = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let word = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic()) && text.bytes().all(simple);
