@@ -1,4 +1,4 @@
-//! Pauses between retries that double up to a limit.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl Backoff {
         self.pause_after(self.failures)
     }
 
-    /// The pause after so many failures in a row, for callers that count them anyway.
+    /// The pause after `failures` consecutive failures, for callers that keep their own count.
     #[must_use]
     pub fn pause_after(&self, failures: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(self.longest)

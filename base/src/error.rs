@@ -1,4 +1,4 @@
-//! Errors that are only ever shown to people, and how any error is shown.
+//! An opaque error type for messages to people, and one-line formatting of any error.
 
 use std::error::Error as StdError;
 use std::fmt::{self, Display};
@@ -18,17 +18,17 @@ pub fn one_line(error: &dyn StdError) -> String {
     text
 }
 
-/// A failure that no caller tells from another. `?` makes one of every error, and it is displayed with its causes.
+/// An error that callers only display, with its causes. `?` converts any error into it.
 ///
-/// It does not implement [`std::error::Error`], or that conversion would overlap with `From<T> for T`.
+/// It does not implement [`std::error::Error`], because that conversion would then overlap with `From<T> for T`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error(String);
 
-/// A result whose failure is only shown.
+/// A result with the opaque [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// A failure with this text.
+    /// An error with this message.
     pub fn new(message: impl Into<String>) -> Self {
         Self(message.into())
     }
@@ -54,7 +54,7 @@ macro_rules! bail {
     };
 }
 
-/// Says what was being done when something failed.
+/// Adds context to an error.
 pub trait Context<T>: Sized {
     /// Fails with `what: cause`, or for `None` with `what`.
     fn context(self, what: &str) -> Result<T> {

@@ -1,25 +1,22 @@
-//! Reads with a limit, into memory that is wiped: any file may hold a secret, and any path may point at a device.
+//! Size-limited reads into zeroized memory, since any file may hold a secret and any path may be a device.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// The first buffer for a source of unknown length.
+/// Initial buffer size for a source of unknown length.
 const STREAM_BYTES: u64 = 8 << 10;
 
-/// The whole file. Pipes work too, so that `<(pass show ..)` can stand for a file.
+/// Reads a whole file. Pipes work too, such as `<(pass show ..)`.
 ///
 /// # Errors
-/// The system's, or [`io::ErrorKind::FileTooLarge`] past `bytes_max`. None names the path.
+/// An I/O error, or [`io::ErrorKind::FileTooLarge`] past `bytes_max`. Errors do not include the path.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     read_open(&File::open(path)?, bytes_max)
 }
 
-/// The same of a file that is open already.
-///
-/// # Errors
-/// As [`read`].
+/// Like [`read`], for an open file.
 pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     match file.metadata()?.len() {
         0 => read_stream(file, bytes_max),
@@ -28,20 +25,17 @@ pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> 
     }
 }
 
-/// The same of any reader, such as standard input.
-///
-/// # Errors
-/// As [`read`].
+/// Like [`read`], for any reader, such as standard input.
 pub fn read_stream(reader: impl Read, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     fill(reader, STREAM_BYTES, bytes_max)
 }
 
-/// Grows the buffer by hand: a vector that grows by itself leaves unwiped copies behind.
+/// Grows the buffer manually, because `Vec` reallocation leaves unwiped copies behind.
 fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     let mut length = expected.min(bytes_max);
     loop {
-        // One byte more shows whether the source ends here.
+        // One extra byte shows whether the source ends here.
         let room = usize::try_from(length + 1).map_err(|_| too_large(bytes_max))?;
         let mut larger = Zeroizing::new(Vec::with_capacity(room));
         larger.extend_from_slice(&bytes);

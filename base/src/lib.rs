@@ -1,4 +1,4 @@
-//! What every crate needs, written once: the files that people bring, time, retries, errors and output.
+//! Utilities shared by all crates: reading user-supplied files, time, retries, errors and output.
 
 pub mod backoff;
 pub mod error;

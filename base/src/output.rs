@@ -4,15 +4,15 @@
 
 use std::io::Write as _;
 
-/// One line of a command's product.
+/// Prints one line of command output.
 pub fn line(text: &str) {
     let mut stdout = std::io::stdout().lock();
     let written = writeln!(stdout, "{text}");
-    // A reader of `dev` waits for single lines.
+    // Flush, because scripts that read `dev` wait for individual lines.
     let _closed_by_the_reader = written.and_then(|()| stdout.flush());
 }
 
-/// A table: columns as wide as their widest cell, two spaces between.
+/// Formats a table, with each column as wide as its widest cell and two spaces between columns.
 #[must_use]
 pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let mut widths: Vec<usize> = head.iter().map(|cell| cell.chars().count()).collect();

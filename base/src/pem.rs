@@ -1,4 +1,5 @@
-//! Certificates, private keys and revocation lists in PEM: all that a file holds, or an error with its line.
+//! Reads certificates, private keys and revocation lists from PEM. Nothing is silently skipped, and errors give the
+//! line.
 
 mod der;
 mod scan;
@@ -10,12 +11,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// The largest PEM file: a list of 2^16 revoked certificates takes about 3 MiB.
+/// Maximum size of a PEM file. A list of 2^16 revoked certificates takes about 3 MiB.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
 const IS_PKCS7: &str = "this is PKCS#7: convert it (openssl pkcs7 -print_certs)";
 
-/// Why a PEM file cannot be used. It names the file and quotes none of its content but labels.
+/// An unusable PEM file. The message names the file and quotes nothing from it except labels.
 #[derive(Debug, thiserror::Error)]
 pub enum PemError {
     /// The file cannot be opened or read, or is too large.
@@ -23,7 +24,7 @@ pub enum PemError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// The file has no section of the wanted kind.
@@ -31,7 +32,7 @@ pub enum PemError {
     Missing {
         /// The file.
         path: PathBuf,
-        /// What was looked for.
+        /// The kind of section wanted.
         what: &'static str,
         /// The label of its first section.
         holds: Option<String>,
@@ -41,7 +42,7 @@ pub enum PemError {
     Der {
         /// The file.
         path: PathBuf,
-        /// Where the binary part begins, counted from 1.
+        /// The line where the binary part starts, from 1.
         line: usize,
         /// The command that converts it.
         how: &'static str,
@@ -52,12 +53,12 @@ pub enum PemError {
         /// The file.
         path: PathBuf,
     },
-    /// A section is damaged, or of a kind that would be lost.
+    /// A section is damaged, or is of a kind that would be silently skipped.
     #[error("{} is not valid PEM: line {line}: {reason}", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Counted from 1.
+        /// Line number, from 1.
         line: usize,
         /// What is wrong, and what to do.
         reason: String,
@@ -68,51 +69,33 @@ fn from_line(line: usize) -> String {
     if line > 1 { format!("; the binary part begins in line {line}") } else { String::new() }
 }
 
-/// The certificates of a chain or CA bundle, in their order: at least one.
-///
-/// # Errors
-/// A file that cannot be read, or from which a certificate would be lost.
+/// Reads the certificates of a chain or CA bundle, in order. Fails if there is none, or if one would be skipped.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
     certificates_in(path, &read(path)?)
 }
 
-/// The same of bytes that were read already; `path` is for errors.
-///
-/// # Errors
-/// As [`certificates`].
+/// Like [`certificates`], for bytes already read; `path` is used in errors.
 pub fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
     all(path, bytes, CERTIFICATES, "certificate")
 }
 
-/// The revocation lists of a file: at least one.
-///
-/// # Errors
-/// A file that cannot be read, or from which a list would be lost.
+/// Reads the revocation lists of a file. Fails if there is none, or if one would be skipped.
 pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
     revocation_lists_in(path, &read(path)?)
 }
 
-/// The same of bytes that were read already; `path` is for errors.
-///
-/// # Errors
-/// As [`revocation_lists`].
+/// Like [`revocation_lists`], for bytes already read; `path` is used in errors.
 pub fn revocation_lists_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
     all(path, bytes, LISTS, "revocation list")
 }
 
-/// The first private key of a file: PKCS#8, PKCS#1 or SEC1. No other copy stays in memory; rustls wipes this one when it
-/// takes it, other callers wrap it in [`Zeroizing`].
-///
-/// # Errors
-/// A file that cannot be read, or whose key is missing, damaged or encrypted.
+/// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. No other copy stays in memory. rustls
+/// wipes this one when it takes it; other callers wrap it in [`Zeroizing`].
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
     private_key_in(path, &read(path)?)
 }
 
-/// The same of bytes that were read already, or of a string in another file; `path` is for errors.
-///
-/// # Errors
-/// As [`private_key`].
+/// Like [`private_key`], for bytes already read or a string from another file; `path` is used in errors.
 pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     let sections = Sections::scan(bytes, KEYS);
     let Some(section) = sections.found.iter().find(|section| KEYS.contains(&section.label.as_str())) else {
@@ -123,7 +106,7 @@ pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static
             None => missing(path, bytes, &sections, "private key"),
         });
     };
-    // The header of RFC 1421, in OpenSSL's older sections.
+    // The RFC 1421 header of OpenSSL's legacy encrypted keys.
     if section.body.starts_with(b"Proc-Type:4,ENCRYPTED") {
         return Err(PemError::Encrypted { path: path.into() });
     }
@@ -159,7 +142,7 @@ fn all<T: From<Vec<u8>>>(path: &Path, bytes: &[u8], labels: &[&str], what: &'sta
     if items.is_empty() { Err(missing(path, bytes, &sections, what)) } else { Ok(items) }
 }
 
-/// The one item of a section.
+/// Decodes the single DER item of a section.
 fn content(section: &Section) -> Result<Vec<u8>, Fault> {
     let fault = |reason: &str| Fault::new(section.line, reason);
     let damaged = || fault(&format!("the section of {} is damaged: copy it again from its source", section.label));
@@ -186,7 +169,7 @@ fn malformed(path: &Path, Fault { line, reason }: Fault) -> PemError {
 }
 
 fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
-    // A SEQUENCE that is long, or begins with a version: no text begins so.
+    // A SEQUENCE that is long or starts with a version; no text starts like that.
     if matches!(bytes, [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..]) {
         return binary(path, bytes, 0);
     }

@@ -10,11 +10,11 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The content of a text file, without its byte-order mark. It is wiped when dropped.
 pub type Text = Zeroizing<String>;
 
-/// Bytes that are no text. They are not quoted: they may be part of a secret.
+/// Invalid text. The bytes are not quoted, since they may be part of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is not UTF-8 or UTF-16 text: save the file as UTF-8")]
 pub struct NotText {
-    /// Counted from 1.
+    /// Line number, from 1.
     pub line: usize,
 }
 
@@ -24,7 +24,7 @@ impl From<NotText> for io::Error {
     }
 }
 
-/// The text of a file of at most `bytes_max`.
+/// Reads a text file of at most `bytes_max` bytes.
 ///
 /// # Errors
 /// Those of [`crate::file::read`], or [`NotText`] as [`io::ErrorKind::InvalidData`].
@@ -32,30 +32,24 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<Text> {
     read_open(&File::open(path)?, bytes_max)
 }
 
-/// The same of a file that is open already.
-///
-/// # Errors
-/// As [`read`].
+/// Like [`read`], for an open file.
 pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Text> {
     Ok(decode(&crate::file::read_open(file, bytes_max)?)?)
 }
 
-/// The text in these bytes. Line ends stay as they are.
-///
-/// # Errors
-/// For any other encoding: which code page the writer had cannot be told.
+/// Decodes UTF-8 or UTF-16, keeping line endings. Other encodings fail, since the code page cannot be detected.
 pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
     let mut text = match bytes {
-        // Without a mark, UTF-16 shows in the zero half of its first characters.
+        // Without a byte-order mark, detect UTF-16 by the zero bytes in its first characters.
         [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => from_utf16(bytes, u16::from_le_bytes)?,
         [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => from_utf16(bytes, u16::from_be_bytes)?,
         _ => from_utf8(bytes)?,
     };
-    // No text holds a zero; UTF-32 and binary files do.
+    // Zero bytes indicate UTF-32 or a binary file.
     if let Some(zero) = text.find('\0') {
         return Err(not_text(&text.as_bytes()[..zero]));
     }
-    // A tool that does not know the mark keeps it as text and writes another.
+    // Tools unaware of the byte-order mark keep it as text and add another.
     let marks = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
     text.drain(..marks);
     Ok(text)
@@ -68,7 +62,7 @@ fn from_utf8(bytes: &[u8]) -> Result<Text, NotText> {
 
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
     let (pairs, odd) = bytes.as_chunks::<2>();
-    // The most that it can become: a string that grows leaves unwiped copies behind.
+    // Allocate the maximum size, because reallocation leaves unwiped copies behind.
     let mut text = Zeroizing::new(String::with_capacity(pairs.len() * 3));
     for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
         let character = character.map_err(|_| not_text(text.as_bytes()))?;

@@ -1,4 +1,4 @@
-//! The wall clock, and dates in UTC as RFC 3339 writes them.
+//! The wall clock, and RFC 3339 dates in UTC.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 use time::OffsetDateTime;
@@ -38,7 +38,7 @@ pub fn format_ms(unix_ms: u64) -> String {
     format!("{}Z", date_and_time(unix_ms))
 }
 
-/// [`format()`] for seconds since 1970, signed as in certificates or not. An earlier time is shown as 1970.
+/// [`format()`] for seconds since 1970, unsigned or signed (as in certificates). Earlier times show as 1970.
 #[must_use]
 pub fn format_secs(unix_secs: impl TryInto<u64>) -> String {
     format_ms(unix_secs.try_into().unwrap_or(0).saturating_mul(1000))
@@ -58,7 +58,7 @@ fn date_and_time(unix_ms: u64) -> String {
     format!("{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}", u8::from(month))
 }
 
-/// Milliseconds since 1970 of an RFC 3339 time. The seconds may be left out, and a date alone means midnight in UTC.
+/// Parses an RFC 3339 time to milliseconds since 1970. Seconds are optional, and a date alone means midnight UTC.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let (date, rest) = text.split_at_checked(10)?;

@@ -1,10 +1,10 @@
-//! Measures how long a node takes from its start to `ready` with many sealed keys, and what a validator costs in memory.
+//! Measures a node's startup time with many sealed keys, and its memory use per validator.
 //!
 //! `cargo run --release -p consigner-devnet --example startup_scale -- 1000 10000 100000`
 //!
-//! For each number of keys: a cluster of one is made and filled by `consigner dev`, stopped, and its node started three
-//! times by itself. Told are the times from the start of the process to `/ready` and its resident memory then, against
-//! that of a node without keys. The binary beside the example is measured, so build it with the same profile first.
+//! For each key count, `consigner dev` creates and fills a single-node cluster, and the node is then started three
+//! times on its own. Reports the time to `/ready` and the resident memory at that point, compared with a node without
+//! keys. It measures the binary next to the example, so build that with the same profile first.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -26,10 +26,10 @@ use std::time::{Duration, Instant};
 /// Starts per number of keys.
 const STARTS: usize = 3;
 
-/// Between two looks at `/ready`; the resolution of the times.
+/// Polling interval for `/ready`, and so the resolution of the times.
 const POLL: Duration = Duration::from_millis(2);
 
-/// Far longer than any start; a node that never gets there ends the measurement.
+/// Startup timeout, far longer than any real start; reaching it aborts the measurement.
 const PATIENCE: Duration = Duration::from_secs(1800);
 
 fn main() {
@@ -70,9 +70,9 @@ async fn measure(keys: u64) -> (Vec<Duration>, u64) {
     (times, resident)
 }
 
-/// Makes a cluster of one with so many keys, and stops it.
+/// Creates a single-node cluster with this many keys, and stops it.
 fn fill(dir: &Path, keys: u64) {
-    // Of its own, so that measurements can follow each other; below the range of outgoing connections.
+    // A port per process, so that runs can follow each other; below the ephemeral range.
     let port = 20_000 + u16::try_from(std::process::id() % 1_000).unwrap() * 10;
     let mut dev = Command::new(binary())
         .args(["dev", "--nodes", "1", "--base-port", &port.to_string(), "--validators", &keys.to_string(), "--dir"])

@@ -1,4 +1,4 @@
-//! `DIR/cluster.json`: what `consigner dev` says about the cluster that it runs (a stable contract, DESIGN 11).
+//! `DIR/cluster.json`, which describes the cluster that `consigner dev` runs. Its format is stable.
 
 use consigner_api::client::{CallError, ClusterClient};
 use consigner_net::ClientTls;
@@ -11,7 +11,7 @@ pub const FILE_NAME: &str = "cluster.json";
 /// The whole file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// By id.
+    /// The nodes, sorted by id.
     pub nodes: Vec<NodeEntry>,
     /// CA certificate of the API.
     pub ca: PathBuf,
@@ -30,11 +30,11 @@ pub struct Deployment {
 pub struct NodeEntry {
     /// Node id.
     pub id: u64,
-    /// Process id of the child that runs, or ran last.
+    /// Process id of the current or most recent child.
     pub pid: u32,
     /// `https://127.0.0.1:PORT`.
     pub api_url: String,
-    /// `host:port` between the nodes.
+    /// `host:port` for peer traffic.
     pub peer_addr: String,
     /// `http://127.0.0.1:PORT/metrics`.
     pub metrics_url: String,
@@ -42,7 +42,7 @@ pub struct NodeEntry {
     pub data_dir: PathBuf,
 }
 
-/// Why a directory tells of no cluster.
+/// A failure to read or write `cluster.json`.
 #[derive(Debug, thiserror::Error)]
 pub enum DeploymentError {
     /// The file is not there or cannot be read.
@@ -50,7 +50,7 @@ pub enum DeploymentError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The file is not what this version writes.
@@ -58,34 +58,28 @@ pub enum DeploymentError {
     Parse {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The parse error.
         source: serde_json::Error,
     },
-    /// It cannot be replaced.
+    /// The file cannot be written.
     #[error("{} cannot be written", path.display())]
     Write {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
 
 impl Deployment {
-    /// Reads the file of a directory.
-    ///
-    /// # Errors
-    /// See [`DeploymentError`].
+    /// Reads the file in `dir`.
     pub fn read(dir: &Path) -> Result<Self, DeploymentError> {
         let path = dir.join(FILE_NAME);
         let text = std::fs::read(&path).map_err(|source| DeploymentError::Read { path: path.clone(), source })?;
         serde_json::from_slice(&text).map_err(|source| DeploymentError::Parse { path, source })
     }
 
-    /// Replaces the file of a directory in one step, nodes sorted by id.
-    ///
-    /// # Errors
-    /// See [`DeploymentError`].
+    /// Atomically replaces the file in `dir`, with nodes sorted by id.
     pub fn write(&self, dir: &Path) -> Result<(), DeploymentError> {
         let path = dir.join(FILE_NAME);
         let mut sorted = self.clone();
@@ -102,19 +96,13 @@ impl Deployment {
         self.nodes.iter().map(|node| node.api_url.clone()).collect()
     }
 
-    /// A client with the certificate that may sign.
-    ///
-    /// # Errors
-    /// Certificates that cannot be used.
+    /// A client with the signing certificate.
     pub fn signer(&self, idle_per_host: usize) -> Result<ClusterClient, CallError> {
         let tls = ClientTls { cert: self.client_cert.clone(), key: self.client_key.clone(), ca: self.ca.clone() };
         ClusterClient::new(self.endpoints(), &tls, idle_per_host)
     }
 
-    /// A client with the certificate that may do everything.
-    ///
-    /// # Errors
-    /// Certificates that cannot be used.
+    /// A client with the admin certificate.
     pub fn admin(&self) -> Result<ClusterClient, CallError> {
         let tls = ClientTls { cert: self.admin_cert.clone(), key: self.admin_key.clone(), ca: self.ca.clone() };
         ClusterClient::new(self.endpoints(), &tls, 1)

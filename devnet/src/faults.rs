@@ -8,50 +8,47 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How often a condition is looked at.
+/// Polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// One look at `/ready`.
+/// Timeout of one `/ready` probe.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// How long a cluster may take to have a leader, or to have all nodes back, before that counts as failed.
+/// Timeout for electing a leader, or for all nodes to return.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Pause between two tries to sign while no leader is there: short against what is measured.
+/// Pause between sign attempts while there is no leader; short relative to the measured gap.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
 
-/// What a kill did.
+/// The result of killing the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kill {
     /// The leader that died.
     pub leader: u64,
-    /// Its process.
+    /// Its process id.
     pub pid: u32,
     /// From the signal to the next acknowledged signature.
     pub gap: Duration,
 }
 
-/// Why a fault could not be shown.
+/// A failure of a fault test.
 #[derive(Debug, thiserror::Error)]
 pub enum FaultError {
     /// The cluster does not answer.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// `cluster.json`.
+    /// `cluster.json` is unusable.
     #[error(transparent)]
     Deployment(#[from] crate::deployment::DeploymentError),
     /// A wait took too long.
     #[error("{what} did not happen within {} s", PATIENCE.as_secs())]
     Late {
-        /// What was waited for.
+        /// The awaited event.
         what: String,
     },
 }
 
-/// The node that leads, once there is one.
-///
-/// # Errors
-/// No leader in time.
+/// Waits for a leader and returns its id.
 pub async fn leader(admin: &ClusterClient) -> Result<u64, FaultError> {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -67,10 +64,8 @@ pub async fn leader(admin: &ClusterClient) -> Result<u64, FaultError> {
     }
 }
 
-/// Kills the leader and signs through the others until one succeeds. `duty` gives a new message for each try.
-///
-/// # Errors
-/// No leader, or no signature, in time.
+/// Kills the leader and signs through the other nodes until one succeeds. `duty` returns a new message for each
+/// attempt.
 pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<Kill, FaultError> {
     let deployment = Deployment::read(dir)?;
     let leader = leader(&deployment.admin()?).await?;
@@ -98,10 +93,7 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
     Err(FaultError::Late { what: "a signature after the leader's death".to_owned() })
 }
 
-/// Returns once node `id` runs as another process than `pid` and every node is ready.
-///
-/// # Errors
-/// Not in time.
+/// Waits until node `id` runs with a process id other than `pid` and every node is ready.
 pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration, FaultError> {
     let begun = Instant::now();
     let admin = Deployment::read(dir)?.admin()?;
@@ -126,10 +118,9 @@ async fn all_ready(admin: &ClusterClient) -> bool {
     true
 }
 
-/// The applied index and digest that all nodes share, once they do.
+/// Waits until all nodes have the same applied index, and returns it with their digest.
 ///
-/// # Errors
-/// Two nodes differ at one index (invariant S8), or never come to one index.
+/// The inner error reports two nodes that differ at the same index (invariant S8).
 pub async fn equal_digests(admin: &ClusterClient) -> Result<Result<(u64, String), String>, FaultError> {
     let until = Instant::now() + PATIENCE;
     loop {

@@ -1,10 +1,10 @@
-//! How far a cluster has signed already, so that the tour and the bench begin above it.
+//! Finds a cluster's highest watermarks, so that the tour and the benchmark start above them.
 
 use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Epoch, Slot};
 
-/// The greatest of all validators.
+/// The maxima over all validators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Highest {
     /// Target epoch.
@@ -13,10 +13,7 @@ pub struct Highest {
     pub slot: Slot,
 }
 
-/// Reads it from an export.
-///
-/// # Errors
-/// The cluster does not answer, or its export is not an interchange file.
+/// Computes the maxima from a history export.
 pub async fn highest(admin: &ClusterClient) -> Result<Highest, CallError> {
     let text = admin::export(admin).await?;
     let understood = |error: &dyn std::error::Error| CallError::Answer {

@@ -1,8 +1,8 @@
-//! What `consigner dev` prints.
+//! Progress output of `consigner dev`.
 
 pub use consigner_base::output::{line, table};
 
-/// One line of progress of `consigner dev`; never begins with `ready`, which scripts wait for.
+/// Prints a progress line. It never starts with `ready`, which scripts wait for.
 pub fn say(text: &str) {
     line(&format!("dev: {text}"));
 }

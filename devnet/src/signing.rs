@@ -1,7 +1,6 @@
-//! Requests to sign as a validator client would send them, and their answers.
+//! Builds and sends sign requests as a validator client would, for the tour and the benchmark.
 //!
-//! In: a chain, slots, roots. Out: request bodies; signatures that were checked against the public key. Used by the
-//! tour and the bench. Deliberately absent: any belief in a node; [`Chain::verify`] computes the root itself.
+//! Nodes are not trusted: [`Chain::verify`] computes the signing root itself.
 
 use bytes::Bytes;
 use consigner_api::client::{CallError, ClusterClient, OPERATE};
@@ -13,7 +12,7 @@ use serde::Deserialize;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// How long a validator client would wait (Teku: 5 s), and a little more to see late answers as answers.
+/// Slightly above a validator client's timeout (Teku: 5 s), so that late responses are still seen.
 pub const SIGN_DEADLINE: Duration = Duration::from_secs(6);
 
 /// A chain to sign for.
@@ -32,12 +31,12 @@ pub struct Duty {
     pub body: Bytes,
 }
 
-/// What a cluster answered to a request to sign.
+/// The response to a sign request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Signed {
     /// A signature, not checked yet.
     Signature(Signature),
-    /// 412: never.
+    /// 412: permanently refused.
     Refused(String),
     /// 307 to this URL.
     Redirect(String),
@@ -54,11 +53,11 @@ pub struct Vote {
     pub source: Epoch,
     /// Target epoch.
     pub target: Epoch,
-    /// Chooses the roots: votes of one number are equal.
+    /// Seeds the roots: votes with the same number have the same roots.
     pub head: u64,
 }
 
-/// Asks for the signature as JSON.
+/// The JSON form of a signature response.
 #[derive(Deserialize)]
 struct SignatureBody {
     signature: String,
@@ -77,7 +76,7 @@ impl Chain {
         &self.network
     }
 
-    /// An epoch from which on all forks with a date are active, so that every request is of the newest kind.
+    /// An epoch at which all scheduled forks are active, so that requests use the newest shapes.
     #[must_use]
     pub fn newest_fork_epoch(&self) -> Epoch {
         let scheduled = Fork::ALL.iter().filter(|fork| self.network.is_scheduled(**fork));
@@ -168,10 +167,7 @@ impl Chain {
         .into()
     }
 
-    /// Whether the signature is the validator's over this request, by our own root.
-    ///
-    /// # Errors
-    /// The body is no request; a slip of this program.
+    /// Verifies the signature against a locally computed signing root. An error means that this crate built a bad body.
     pub fn verify(&self, duty: &Duty, signature: &Signature) -> Result<bool, consigner_rules::ParseError> {
         let request = SignRequest::parse(duty.public_key, &duty.body, &self.network)?;
         Ok(consigner_keys::verify(&duty.public_key, &request.signing_root, signature))
@@ -188,25 +184,19 @@ fn attestation_data(vote: &Vote) -> String {
     )
 }
 
-/// A root that is as different as its number.
+/// A distinct root for each kind and number.
 fn root(kind: u8, number: u64) -> Root {
     let mut bytes = [kind; 32];
     bytes[24..].copy_from_slice(&number.to_be_bytes());
     Root(bytes)
 }
 
-/// Sends a request to sign to the first endpoint of the client that answers.
-///
-/// # Errors
-/// No endpoint answers, or a 200 without a signature.
+/// Sends a sign request to the first endpoint that responds.
 pub async fn sign(client: &ClusterClient, duty: &Duty) -> Result<Signed, CallError> {
     sign_as(client, duty, None).await
 }
 
-/// As [`sign`], naming the client's software, by which a follower decides to redirect or to forward.
-///
-/// # Errors
-/// As [`sign`].
+/// Like [`sign`], with a user agent, which decides whether a follower redirects or forwards.
 pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static str>) -> Result<Signed, CallError> {
     let path = format!("/api/v1/eth2/sign/{}", duty.public_key);
     let json = HeaderValue::from_static("application/json");
@@ -231,10 +221,7 @@ pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static
     })
 }
 
-/// All keys that the cluster holds.
-///
-/// # Errors
-/// No node answers with the complete list.
+/// Lists all keys that the cluster holds.
 pub async fn public_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallError> {
     client.get_json("/api/v1/eth2/publicKeys", OPERATE).await?.json()
 }

@@ -1,8 +1,7 @@
-//! Every sequence of small messages, signed and imported in every order, against an oracle that forgets nothing.
+//! Checks every sequence of small messages, signed or imported, against an oracle with the full history.
 //!
-//! A refused message changes neither side, so a sequence that holds one behaves as the shorter sequence without it: only
-//! messages that change something are extended, and at every position every message is tried. Equal positions (same
-//! watermarks, same set of records) are visited once.
+//! A refused message changes neither side, so only sequences that change something are extended. Every message is tried
+//! at every position, and equal positions (same watermarks and records) are visited once.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
@@ -15,7 +14,7 @@ use slashing_common::oracle::{Demand, Message, Oracle};
 use slashing_common::{key, root};
 use std::collections::BTreeSet;
 
-/// What may happen at one position.
+/// The moves available at each position.
 struct Moves {
     signable: Vec<Message>,
     importable: Vec<Message>,
@@ -27,7 +26,7 @@ struct Position {
     oracle: Oracle,
 }
 
-/// Counts of what was compared, so that a test can show that it tested something.
+/// Counts of the comparisons, so that a test can assert that it was not vacuous.
 #[derive(Debug, Default)]
 struct Tally {
     positions: usize,
@@ -106,7 +105,7 @@ fn explore(moves: &Moves, depth: usize) -> Tally {
     tally
 }
 
-/// Judges the message, compares with the oracle, and answers the position after it if there is a new one.
+/// Judges the message, compares with the oracle, and returns the next position if it changed.
 fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Option<Position> {
     let mut after = position.clone();
     let ruling = after.rule.judge(&message.duty(), &message.root().unwrap(), None);
@@ -159,7 +158,7 @@ fn importing(position: &Position, message: &Message) -> Position {
     after
 }
 
-/// Positions of equal future: same watermarks, same records, same newest signed message.
+/// Identifies equivalent positions: same watermarks, records and newest signed message.
 fn fingerprint(position: &Position) -> (Vec<u8>, Vec<Message>, Vec<Message>) {
     let mut imported = position.oracle.imported.clone();
     imported.sort_unstable();

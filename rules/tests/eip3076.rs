@@ -1,7 +1,7 @@
-//! The official interchange tests of EIP-3076 (38 files), strict, through the commands that a cluster would agree on.
+//! Runs the official EIP-3076 interchange tests (38 files) through the state machine's commands.
 //!
-//! The column for minimal stores (`should_succeed`) is met in both directions: every expected success and every expected
-//! refusal. A file that proves a slashing is imported all the same, by its maxima; only another chain's is refused.
+//! Every expected success and refusal for minimal stores (`should_succeed`) must match. A file with slashable data is
+//! still imported by its maxima; only a file for another chain is rejected.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 #![allow(clippy::disallowed_methods, reason = "vectors lie in files; only the rules themselves touch none")]
@@ -33,7 +33,7 @@ fn official_set() {
     assert!(checks > 100, "{checks}");
 }
 
-/// Plays one file from an empty cluster; answers the number of signings compared.
+/// Runs one file on an empty cluster and returns the number of signings compared.
 fn play(file: &Value) -> usize {
     let name = text(file, "name");
     let genesis: Root = text(file, "genesis_validators_root").parse().unwrap();
@@ -49,7 +49,7 @@ fn play(file: &Value) -> usize {
             break;
         }
         if index == 0 {
-            // The flag of later steps also speaks of what earlier steps brought.
+            // A later step's flag also covers data from earlier steps.
             let doubtful = interchange.report().iter().any(|report| !report.warnings.is_empty());
             assert_eq!(
                 doubtful,

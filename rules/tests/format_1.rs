@@ -1,7 +1,7 @@
-//! Bytes that lie on disks: every command, change and record of format 1, written down by hand.
+//! Pins the stored bytes of every command, change and record of format 1, written out by hand.
 //!
-//! A rolling upgrade replays old logs to the same digest, so none of these may ever change: a new binary brings new
-//! variants at the end of an enum and new kinds of records, nothing else (docs/FORMATS.md).
+//! A rolling upgrade must replay old logs to the same digest, so none of these may ever change. A new binary may only
+//! append enum variants and add record kinds (docs/FORMATS.md).
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -26,7 +26,7 @@ fn text(text: &str) -> String {
     format!("{:02x}{}", 0xa0 + text.len(), hex::encode(text))
 }
 
-/// MessagePack bytes: `length` times the same one.
+/// MessagePack binary: `byte` repeated `length` times.
 fn bytes(byte: u8, length: usize) -> String {
     format!("c4{length:02x}{}", format!("{byte:02x}").repeat(length))
 }
@@ -162,7 +162,7 @@ fn commands_of_version_1() -> Vec<(Command, String)> {
     commands
 }
 
-/// Those of version 2, and the one that leads there.
+/// The commands of rules version 2, and the one that raises the version.
 fn commands_of_version_2() -> Vec<(Command, String)> {
     let token = JoinToken { id: [1; 8], node: 4, hash: [2; 32], created_ms: 3, expires_ms: 300 };
     let position = NodePosition { term: 1, leader: 2, index: 300 };
@@ -193,13 +193,13 @@ fn mark() -> (ArchiveMark, String) {
     (ArchiveMark { index: 300, rows: 7, chain: root(6) }, fields(&["cd012c", "07", &bytes(6, 32)]))
 }
 
-/// Those of version 3.
+/// The commands of rules version 3.
 fn commands_of_version_3() -> Vec<(Command, String)> {
     let advance = Command::AdvanceArchive { after: 9, mark: mark().0 };
     vec![(advance, variant("AdvanceArchive", &fields(&["09", &mark().1])))]
 }
 
-/// That of version 4.
+/// The command of rules version 4.
 fn command_of_version_4() -> (Command, String) {
     (Command::SetInstance(InstanceId([7; 16])), variant("SetInstance", &bytes(7, 16)))
 }
@@ -219,7 +219,7 @@ fn every_command_is_pinned() {
     assert_bytes(&empty, &fields(&["00", &fields(&["cd012c", &bytes(3, 32)]), "90"]));
 }
 
-/// What lies in the outbox and goes to the archive.
+/// Changes are stored in the outbox and the archive.
 #[test]
 fn every_change_is_pinned() {
     let signed = |duty, encoded: &str| {
@@ -254,7 +254,7 @@ fn every_change_is_pinned() {
             variant("TokenRevoked", &fields(&[&bytes(1, 8), &text("t")])),
         ),
         (Change::AuditAnchored(anchor().0), variant("AuditAnchored", &anchor().1)),
-        // An array of numbers: it came before the others were written as bytes, and stays.
+        // An array of numbers, not binary: it predates that convention and cannot change.
         (Change::DataKeyAdded([2; 16]), variant("DataKeyAdded", &format!("dc0010{}", "02".repeat(16)))),
     ];
     changes.extend(duties().into_iter().map(|(duty, encoded)| signed(duty, &encoded)));
@@ -263,7 +263,7 @@ fn every_change_is_pinned() {
     }
 }
 
-/// Those that came with rules version 2 and 3.
+/// The changes added in rules versions 2 and 3.
 #[test]
 fn every_newer_change_is_pinned() {
     let (public_key, signing_root, peer, node) = (key(1), root(6), "vc".to_owned(), 300);
@@ -302,7 +302,7 @@ fn every_newer_change_is_pinned() {
     }
 }
 
-/// Who asked for a signature stands at the end of the request's id.
+/// The node id is at the end of the request id.
 #[test]
 fn the_node_in_a_request_id_is_pinned() {
     let id = RequestId::new(300, [9; 8]);
@@ -318,7 +318,7 @@ fn name(kind: char, name: &str) -> String {
     format!("{:02x}{name}", u32::from(kind))
 }
 
-/// Digests are compared between binaries of two versions: this one must come out the same for ever.
+/// Binaries of different versions compare digests, so this one must never change.
 #[test]
 fn every_record_of_version_1_and_its_digest_are_pinned() {
     let mut state = State::default();
@@ -396,7 +396,7 @@ fn every_record_of_version_2_is_pinned() {
     assert_eq!(found, expected);
 }
 
-/// Of the record that came with version 3, and of the digest with it.
+/// Pins the record added in rules version 3, and the digest that includes it.
 #[test]
 fn the_record_of_version_3_is_pinned() {
     let mut state = State::default();

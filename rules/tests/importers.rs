@@ -1,5 +1,5 @@
-//! What other signers make of an export: each judges it by its own importer's rules, and then refuses every message that
-//! conflicts with one that was signed before.
+//! Models other signers' importers. After importing our export, each must refuse every message that conflicts with one
+//! signed before.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
@@ -11,7 +11,7 @@ const CHAIN: Root = Root([9; 32]);
 const KEY: PublicKey = PublicKey([1; 48]);
 const ROOT: Root = Root([5; 32]);
 
-/// What a signer knows of the validator after its import; before, what it had signed itself.
+/// A signer's stored history for one validator.
 #[derive(Debug, Clone, Default)]
 struct Known {
     /// Greatest slot, source and target: nothing at or below slot and target is signed, nothing below the source.
@@ -32,7 +32,7 @@ fn maxima(known: &mut Known, records: &Records) {
     known.target = known.target.max(records.attestations.iter().map(|vote| vote.target_epoch).max());
 }
 
-/// Nimbus takes the greatest numbers as one vote, and passes over a vote whose source is not before its target.
+/// Nimbus combines the maxima into one vote, and skips it unless its source is before its target.
 fn nimbus(known: &mut Known, records: &Records) {
     let source = records.attestations.iter().map(|vote| vote.source_epoch).max();
     let target = records.attestations.iter().map(|vote| vote.target_epoch).max();
@@ -40,14 +40,14 @@ fn nimbus(known: &mut Known, records: &Records) {
     maxima(known, &Records { attestations: votes, ..records.clone() });
 }
 
-/// Prysm and Lodestar pass over votes whose source lies after their target.
+/// Prysm and Lodestar skip votes whose source is after their target.
 fn ordered(known: &mut Known, records: &Records) {
     let is_ordered = |vote: &&SignedAttestation| vote.source_epoch <= vote.target_epoch;
     let attestations = records.attestations.iter().filter(is_ordered).copied().collect();
     maxima(known, &Records { attestations, ..records.clone() });
 }
 
-/// Web3Signer inserts each record, with its root if it has one, and takes nothing of a validator if one insert fails.
+/// Web3Signer inserts each record, with its root if any. One failed insert discards the validator's whole import.
 fn web3signer(known: &mut Known, records: &Records) {
     let mut after = known.clone();
     let blocks = records.blocks.iter().map(|block| (block.slot, block.signing_root));
@@ -64,7 +64,7 @@ fn web3signer(known: &mut Known, records: &Records) {
 
 fn insert(rows: &mut BTreeMap<u64, Option<Root>>, (at, root): (u64, Option<Root>)) -> bool {
     match (rows.get(&at), root) {
-        // A record without a root is looked for among those without one, and breaks the unique index otherwise.
+        // A record without a root matches only rows without one; otherwise it violates the unique index.
         (Some(Some(_)), None) => false,
         (Some(_), _) => true,
         (None, root) => {
@@ -93,7 +93,7 @@ fn histories() -> Vec<HistoryImport> {
     all
 }
 
-/// What a signer knows that had the validator before: everything that was not signed or raised here.
+/// The history of the validator's previous signer: everything that was not signed or raised here.
 fn before(history: &HistoryImport) -> Known {
     let mut known = Known::default();
     if let Some(block) = history.block {
@@ -122,7 +122,7 @@ fn every_importer_knows_afterwards_what_was_signed() {
             continue;
         };
         for (name, import) in IMPORTERS {
-            // The validator may come back to where it signed before.
+            // The validator may return to its previous signer.
             for mut known in [Known::default(), before(&history)] {
                 import(&mut known, records);
                 let what = format!("{name}: {history:?} as {records:?}: {known:?}");

@@ -8,11 +8,11 @@ mod slashing_common;
 use consigner_rules::interchange::{Interchange, Warning};
 use slashing_common::vectors;
 
-/// What becomes of a file.
+/// The expected result for a file.
 enum Expect {
     /// Refused as a whole with this message.
     Refused(&'static str),
-    /// Taken; so many validators, so many warnings in all.
+    /// Accepted, with this many validators and warnings.
     Taken { validators: usize, warnings: usize, because: &'static str },
 }
 

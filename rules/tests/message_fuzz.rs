@@ -1,4 +1,4 @@
-//! Random damage to real bodies: parsing answers, never panics, and what it accepts it computed.
+//! Randomly damages real bodies. Parsing must never panic and must be deterministic.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -85,7 +85,7 @@ fn damaged_bodies_are_answered() {
                 apply(&mut body, damage);
             }
             match SignRequest::parse(PUBLIC_KEY, &body, &networks[network]) {
-                // A refusal says something, and little.
+                // An error message is non-empty and short.
                 Err(error) => {
                     refused.set(refused.get() + 1);
                     prop_assert!((1..2000).contains(&error.to_string().len()));
@@ -99,11 +99,11 @@ fn damaged_bodies_are_answered() {
             Ok(())
         })
         .unwrap();
-    // Both answers occurred, so both were tested.
+    // Both outcomes occurred, so both were tested.
     assert!(accepted.get() > 10 && refused.get() > 1000, "{} accepted, {} refused", accepted.get(), refused.get());
 }
 
-/// Well-formed JSON with values in the wrong places: what byte damage rarely leaves alive.
+/// Well-formed JSON with misplaced values, which byte damage rarely produces.
 #[test]
 fn bodies_with_values_of_other_bodies_are_answered() {
     let Some(kats) = kats() else { return };
@@ -139,6 +139,6 @@ fn bodies_with_values_of_other_bodies_are_answered() {
             Ok(())
         })
         .unwrap();
-    // Both answers occurred, so both were tested.
+    // Both outcomes occurred, so both were tested.
     assert!(accepted.get() > 10 && refused.get() > 1000, "{} accepted, {} refused", accepted.get(), refused.get());
 }

@@ -1,6 +1,6 @@
-//! What is not a request, and why: the error names the field. What clients write differently, and is taken all the same.
+//! Tests that errors name the offending field, and that clients' variations are accepted.
 //!
-//! The bodies are the known-answer tests, so this file is skipped without vectors, except where it says its own body.
+//! Most bodies come from the known-answer vectors; those tests are skipped without them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -50,8 +50,7 @@ fn every_required_field_is_named_when_it_is_missing_or_null() {
     for kat in &kats {
         for pointer in places(&kat.request) {
             let (parent, name) = pointer.rsplit_once('/').unwrap();
-            // Without `version` the object is bare, which is another request.
-            // Elements of lists may be fewer.
+            // Without `version` the object is bare, which is a different request. List elements may be omitted.
             let optional = name == "signingRoot" || name.parse::<usize>().is_ok();
             if optional || (name == "version" && pointer != "/beacon_block/version") {
                 continue;
@@ -80,7 +79,7 @@ fn every_wrong_value_is_named_with_its_field() {
         for pointer in pointers.iter().filter(|pointer| *pointer != "/type") {
             let old = kat.request.pointer(pointer).unwrap();
             let wrong = match old {
-                // A byte too many, unless it is a list of bytes or bits, which takes any length: then no digits.
+                // One byte too many. Byte and bit lists accept any length, so they get invalid digits instead.
                 Value::String(text) if is_byte_or_bit_list(pointer) => vec![json!(text.replace("0x", "0xzz"))],
                 Value::String(text) if text.starts_with("0x") => {
                     vec![json!(format!("{text}00")), json!(text[..text.len() - 2]), json!(text.replace("0x", "0xzz"))]
@@ -104,7 +103,7 @@ fn every_wrong_value_is_named_with_its_field() {
     assert!(replaced > 2000, "only {replaced} values");
 }
 
-/// Where a body says when its message is for; every type that has such a place.
+/// The slot or epoch fields of every type that has one.
 const MOMENTS: &[(&str, &[&str])] = &[
     ("BLOCK", &["/block/slot"]),
     ("BLOCK_V2", &["/beacon_block/block_header/slot", "/beacon_block/block/slot"]),
@@ -131,7 +130,7 @@ const MOMENTS: &[(&str, &[&str])] = &[
     ("INCLUSION_LIST", &["/inclusion_list/data/slot", "/inclusion_list/slot"]),
 ];
 
-/// What the bound on future slots and the list of fee recipients look at is what the body says.
+/// The future-slot bound and the fee recipient list must see the values in the body.
 #[test]
 fn the_particulars_of_a_request_are_those_of_its_body() {
     let Some(kats) = kats() else { return };
@@ -171,7 +170,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
     assert_eq!(seen.len(), SigningType::ALL.len(), "{seen:?}");
 }
 
-/// An attestation cannot hide how far ahead it reaches behind another of its numbers.
+/// An attestation cannot hide a future slot or epoch behind its other fields.
 #[test]
 fn the_furthest_number_of_an_attestation_counts() {
     let Some(kats) = kats() else { return };
@@ -368,7 +367,7 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
     assert_eq!(parse(&body, &mainnet()).unwrap().signing_root.to_string(), kat.signing_root);
 }
 
-/// One reader takes the first of two equal fields, another the last; what was checked and what is signed could differ.
+/// Parsers disagree on which duplicate field wins, so what was checked and what is signed could differ.
 #[test]
 fn a_field_given_twice_is_refused_wherever_it_stands() {
     let Some(kat) = kat("fulu_attestation") else { return };

@@ -1,4 +1,4 @@
-//! The networks in the binary are those of the networks' own files.
+//! Checks the built-in networks against the networks' own configuration files.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,9 +1,8 @@
-//! Random batches of commands, bytes and files: what must hold whatever happens.
+//! Property tests over random command batches, bytes and files.
 //!
-//! `Checked` asserts after every batch: no watermark falls (S3), equal nodes agree (S8), the batch split into single
-//! commands gives the same, the incremental digest is the recomputed one, and the records handed to the store are the
-//! state. The tests here add the oracle, the codec and the interchange. Longer than other files: half of it makes the random
-//! commands that all of them are tried with.
+//! After every batch, `Checked` asserts that no watermark falls (S3), equal nodes agree (S8), applying the commands one
+//! by one gives the same result, the incremental digest equals the recomputed one, and the stored records match the
+//! state. The tests here add the oracle, the codec and the interchange. Half of the file is the shared generators.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -102,7 +101,7 @@ fn commands() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Commands about the life of the cluster, and the one that lets them mean anything.
+/// Lifecycle commands, and the one that raises the rules to enable them.
 fn lifecycle() -> impl Strategy<Value = Command> {
     let tokens = (1_u8..4, 1_u64..6, 1_u8..3).prop_map(|(id, node, hash)| JoinToken {
         id: [id; 8],
@@ -138,7 +137,7 @@ fn floors() -> impl Strategy<Value = Floor> {
     (small(10), small(10), small(10)).prop_map(|(slot, source, target)| Floor { slot, source, target })
 }
 
-/// Commands about who may ask; versions as they are in the first steps of a cluster.
+/// Access commands, with the low policy versions of a young cluster.
 fn access() -> impl Strategy<Value = Command> {
     let role = || Role { keys: Some(KeyScope::All), operations: [Grant::Duties].into(), fee_recipients: None };
     let policies = vec(prop::sample::select(vec!["a", "b", "c"]), 0..3).prop_map(move |names| Policy {
@@ -261,7 +260,7 @@ proptest! {
         governed_cluster(commands);
     }
 
-    /// Under the first rules a command of the second ones is as if it had not been there.
+    /// Under rules version 1, a command of version 2 has no effect.
     #[test]
     fn newer_commands_mean_nothing_under_older_rules(batches in vec(vec((commands(), lifecycle()), 0..4), 1..8)) {
         let mut plain = Checked::initialised(root(9));
@@ -282,8 +281,8 @@ proptest! {
         }
     }
 
-    /// S3 through a disaster: a restored cluster signs nothing, then nothing at the floor or below; nor does a key that
-    /// comes later.
+    /// S3 across a restore: the cluster signs nothing until it has a floor, and then nothing at or below it, even with
+    /// a key imported later.
     #[test]
     fn a_restored_cluster_signs_nothing_up_to_its_floor(
         before in vec(batches(), 0..6),
@@ -326,7 +325,7 @@ proptest! {
         }
     }
 
-    /// Policy is admission: two clusters of which one has policies reach the same verdicts on what is not stale.
+    /// Policy affects only admission: clusters with and without policies reach the same verdicts on non-stale intents.
     #[test]
     fn no_policy_changes_a_verdict(steps in steps(), rights in vec(access(), 24)) {
         let mut plain = Checked::initialised(root(9));
@@ -384,7 +383,7 @@ proptest! {
         }
     }
 
-    /// S2: whatever was signed or imported is refused by a cluster that took the export, and more is hardly refused.
+    /// S2: a cluster that imports the export refuses everything that was signed or imported, and little else.
     #[test]
     fn the_export_covers_the_state(
         batches in vec(batches(), 0..12),

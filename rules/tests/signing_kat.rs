@@ -94,7 +94,7 @@ fn requests_that_lodestar_sent_have_its_roots() {
     assert!(seen > 20, "only {seen} samples");
 }
 
-/// COMPATIBILITY: the examples of Web3Signer's interface description that are internally consistent.
+/// Uses the examples of Web3Signer's OpenAPI file that are internally consistent.
 #[test]
 fn openapi_examples_have_their_roots() {
     let Some(vectors) = vectors() else { return };
@@ -159,8 +159,7 @@ fn bodies_of_teku_have_a_known_shape() {
     }
 }
 
-/// Parsing and hashing an attestation is on the path of every duty; this prints what it costs and bounds it loosely
-/// (a debug build on a busy machine).
+/// Every attestation is parsed and hashed, so print the cost. The bound is loose, for debug builds on busy machines.
 #[test]
 fn an_attestation_is_understood_quickly() {
     let Some(kats) = kats() else { return };

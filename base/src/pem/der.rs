@@ -1,9 +1,9 @@
-//! Just enough of DER to tell whether an item is whole, and what kind it is.
+//! Minimal DER parsing, to check that an item is complete and to detect its kind.
 
 const BIT_STRING: u8 = 0x03;
 const OID: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
-/// In OpenSSL's trust settings.
+/// Tag of the rejected uses in OpenSSL's trust settings.
 const REJECTED_USES: u8 = 0xa0;
 /// serverAuth, clientAuth, anyExtendedKeyUsage.
 const TLS_USES: [&[u8]; 3] = [&[0x2b, 6, 1, 5, 5, 7, 3, 1], &[0x2b, 6, 1, 5, 5, 7, 3, 2], &[0x55, 0x1d, 0x25, 0]];
@@ -27,17 +27,17 @@ pub(super) fn sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     element(bytes).filter(|(tag, ..)| *tag == SEQUENCE).map(|(_, content, rest)| (content, rest))
 }
 
-/// Of the content of an item: certificates, lists and keys do not begin with an object identifier.
+/// Takes an item's content. Unlike PKCS#7, certificates, lists and keys never start with an object identifier.
 pub(super) fn is_pkcs7(item: &[u8]) -> bool {
     item.first() == Some(&OID)
 }
 
-/// Where the first binary certificate or revocation list begins.
+/// The offset of the first binary certificate or revocation list.
 pub(super) fn find_signed(bytes: &[u8]) -> Option<usize> {
     (0..bytes.len()).find(|at| bytes[*at] == SEQUENCE && signature(&bytes[*at..]).is_some())
 }
 
-/// The whole frame is checked, since comments in other encodings may begin as DER does.
+/// Checks the whole structure, since comments in other encodings may start like DER.
 fn signature(bytes: &[u8]) -> Option<&[u8]> {
     let (item, _) = sequence(bytes)?;
     let (_signed, rest) = sequence(item)?;
@@ -46,7 +46,7 @@ fn signature(bytes: &[u8]) -> Option<&[u8]> {
     (tag == BIT_STRING && rest.is_empty()).then_some(signature)
 }
 
-/// Whether the trust settings behind a `TRUSTED CERTIFICATE` forbid anything, or allow only other uses than TLS.
+/// Whether the trust settings after a `TRUSTED CERTIFICATE` forbid anything, or allow only non-TLS uses.
 pub(super) fn is_restricted(settings: &[u8]) -> bool {
     let content = sequence(settings).map_or(&[][..], |(content, _)| content);
     elements(content).any(|(tag, uses)| match tag {

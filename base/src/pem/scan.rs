@@ -19,10 +19,10 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 
 const LABEL_BYTES_MAX: usize = 40;
 
-/// So much base64 in one piece is no word of a comment.
+/// A run of base64 this long cannot be a word in a comment.
 const STRAY_BYTES_MIN: usize = 60;
 
-/// What is wrong, and where.
+/// An error and its line.
 pub(super) struct Fault {
     pub(super) line: usize,
     pub(super) reason: String,
@@ -34,12 +34,12 @@ impl Fault {
     }
 }
 
-/// What stands between BEGIN and END.
+/// The text between BEGIN and END.
 pub(super) struct Section {
     pub(super) label: String,
-    /// Of its BEGIN.
+    /// Line of the BEGIN marker.
     pub(super) line: usize,
-    /// Without blanks; empty unless the label is a wanted one.
+    /// Without whitespace; empty unless the label is wanted.
     pub(super) body: Zeroizing<Vec<u8>>,
 }
 
@@ -56,17 +56,17 @@ impl Section {
 #[derive(Default)]
 pub(super) struct Sections {
     pub(super) found: Vec<Section>,
-    /// A wanted section that is not whole.
+    /// A wanted section that is incomplete.
     pub(super) fault: Option<Fault>,
-    /// The first remains of a section whose kind cannot be told.
+    /// The first fragment of a section of unknown kind.
     pub(super) stray: Option<Fault>,
 }
 
 impl Sections {
-    /// Only sections with a `wanted` label must be whole.
+    /// Only sections with a `wanted` label must be complete.
     pub(super) fn scan(bytes: &[u8], wanted: &[&str]) -> Self {
-        // PEM is ASCII, so without zeros it is the same in UTF-8, UTF-16 and any mixture of them. Buffers have their
-        // full size at once: a vector that grows leaves unwiped copies behind.
+        // PEM is ASCII, so dropping zero bytes handles UTF-8, UTF-16 and any mixture of them. Buffers are allocated at
+        // full size, because reallocation leaves unwiped copies behind.
         let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
         text.extend(bytes.iter().filter(|byte| **byte != 0));
         let body = Zeroizing::new(Vec::with_capacity(text.len()));
@@ -121,7 +121,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// What is commented out stays out, even if only its BEGIN line is.
+    /// Skips a commented-out section, even if only its BEGIN line is commented.
     fn read_comment(&mut self, comment: &[u8]) {
         let Some(marker) = Marker::find(comment) else { return };
         let is_bare = !marker.before.iter().any(u8::is_ascii_alphanumeric) && trim(marker.behind).is_empty();
@@ -159,7 +159,7 @@ impl Scanner<'_> {
         let label = marker.label.to_owned();
         let is_wanted = self.wanted.contains(&marker.label);
         if !trim(marker.before).is_empty() {
-            // It may be quoted from a mail, or put out of use: neither trust nor loss must be a guess.
+            // It may be quoted from an email or deliberately disabled. Fail rather than guess whether to trust it.
             let behind = trim(marker.behind);
             if is_wanted && (behind.is_empty() || behind.starts_with(b"MI")) {
                 let reason = format!("text stands before BEGIN {label}: remove it, or comment the section out with #");
@@ -220,13 +220,13 @@ impl<'t> Marker<'t> {
         let (label, behind) = rest.split_at(rest.iter().take(LABEL_BYTES_MAX).take_while(is_of_label).count());
         let label = std::str::from_utf8(label).ok()?.trim();
         let is_framed = is_dash(*before.trim_ascii_end().last()?) && is_dash(*behind.first()?);
-        // The dashes stay with the text on both sides: the next marker may share them.
+        // Leave the dashes on both sides, because the next marker may share them.
         let before = &before[..before.iter().rposition(|byte| !is_filler(*byte)).map_or(0, |last| last + 1)];
         (is_framed && !label.is_empty()).then_some(Self { before, is_begin: word[0] == b'B', label, behind })
     }
 }
 
-/// A hyphen, or a part of what word processors make of it: U+2010 to U+2015 in any encoding.
+/// A hyphen, or a byte of the dashes that word processors substitute (U+2010 to U+2015 in any encoding).
 const fn is_dash(byte: u8) -> bool {
     matches!(byte, b'-' | 0x10..=0x15 | 0x80..)
 }
@@ -236,7 +236,7 @@ const fn is_filler(byte: u8) -> bool {
     !byte.is_ascii_graphic() || matches!(byte, b'-' | b'"' | b'\'')
 }
 
-/// Line ends as JSON and environment files write them.
+/// Strips escaped line endings, as found in JSON and environment files.
 fn without_escapes(mut text: &[u8]) -> &[u8] {
     while let [b'\\', b'n' | b'r', rest @ ..] = text {
         text = rest;
@@ -254,7 +254,7 @@ fn trim(mut text: &[u8]) -> &[u8] {
     }
 }
 
-/// Any other label is a heading, or hides an item that must not be lost.
+/// Any other label is a heading, or hides an item that must not be silently skipped.
 fn is_known(label: &str) -> bool {
     [CERTIFICATES, LISTS, PKCS7].iter().any(|labels| labels.contains(&label))
         || ["KEY", "KEY BLOCK", "REQUEST", "PARAMETERS"].iter().any(|end| label.ends_with(end))

@@ -2,7 +2,7 @@ use super::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// Framed as a certificate is: what is signed, an algorithm, a signature.
+/// Has the structure of a certificate: signed data, algorithm, signature.
 fn item(fill: u8) -> Vec<u8> {
     [&[0x30, 0x81, 160, 0x30, 120][..], &[fill; 120], &[0x30, 2, 5, 0, 0x03, 32], &[fill; 32]].concat()
 }
@@ -27,7 +27,7 @@ fn found(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     Ok(found.iter().map(|der| der.to_vec()).collect())
 }
 
-/// One section, as people and their tools save it.
+/// Variants of one section, as different editors and tools save it.
 fn saved(text: &str) -> Vec<Vec<u8>> {
     let texts = [
         text.to_owned(),

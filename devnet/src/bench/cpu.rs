@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
-/// What every thread of some processes has used, by (process, thread).
+/// CPU time by (process, thread).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Usage(BTreeMap<(u32, u32), u64>);
 
 impl Usage {
-    /// Reads the processes' threads; a thread that ends meanwhile is left out.
-    ///
-    /// # Errors
-    /// A process is gone.
+    /// Reads the CPU time of each thread. Skips threads that exit meanwhile; fails if a process is gone.
     pub fn read(pids: &[u32]) -> io::Result<Self> {
         let mut usage = BTreeMap::new();
         for pid in pids {
@@ -27,8 +24,8 @@ impl Usage {
         Ok(Self(usage))
     }
 
-    /// What was used since `earlier`, per process. Threads that ended in between are not seen; the nodes' signing and
-    /// worker threads live as long as the process.
+    /// CPU time per process since `earlier`. Misses threads that exited in between, but the nodes' signing and worker
+    /// threads live as long as the process.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> BTreeMap<u32, u64> {
         let mut used = BTreeMap::new();

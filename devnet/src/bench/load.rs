@@ -1,4 +1,4 @@
-//! Sends many requests at one time over kept-alive connections to all nodes, and measures each.
+//! Sends concurrent requests to all nodes over keep-alive connections, and times each.
 
 use crate::signing::{Chain, Duty, Signed, sign};
 use consigner_api::client::ClusterClient;
@@ -10,19 +10,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// Latencies up to a minute in microseconds, three digits.
+/// Largest latency recorded: one minute, in microseconds, at three significant digits.
 const LATENCY_MAX_US: u64 = 60_000_000;
 
-/// What became of the requests of one duty.
+/// The results of one duty's requests.
 #[derive(Debug, Clone)]
 pub struct Tally {
     /// Microseconds from the first byte sent to the last received.
     pub latency: Histogram<u64>,
     /// Signatures received.
     pub signed: u64,
-    /// Requests without one.
+    /// Failed requests.
     pub errors: u64,
-    /// Why, for the first of them.
+    /// The first failure's reason.
     pub first_error: Option<String>,
     /// From the first request to the last answer, summed over bursts.
     pub elapsed: Duration,
@@ -34,7 +34,7 @@ impl Default for Tally {
     }
 }
 
-/// A histogram for one minute at most; the bounds are constants that are known to be good.
+/// An empty latency histogram. Its bounds are constants known to be valid.
 fn empty_histogram() -> Histogram<u64> {
     #[expect(clippy::expect_used, reason = "constant bounds")]
     Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("constant bounds")
@@ -65,23 +65,23 @@ impl Tally {
     }
 }
 
-/// A burst of requests: what they were, and the signatures in the same order.
+/// The results of a burst of requests.
 #[derive(Debug, Default)]
 pub struct Burst {
-    /// Counted.
+    /// Counts and latencies.
     pub tally: Tally,
     /// Per request; `None` where there was no signature.
     pub signatures: Vec<Option<Signature>>,
 }
 
-/// Sends the duties, spread over all endpoints, with so many under way per endpoint; verifies the first signature.
+/// Sends the duties to all endpoints, `per_node` at a time on each, and verifies the first signature.
 pub async fn burst(client: &ClusterClient, chain: &Chain, duties: Vec<Duty>, per_node: usize) -> Burst {
     let duties = Arc::new(duties);
     let next = Arc::new(AtomicUsize::new(0));
     let begun = Instant::now();
     let mut workers = JoinSet::new();
     let endpoints = client.endpoints();
-    // Lane by lane over the nodes, so that a burst smaller than all lanes reaches every node.
+    // Assign workers round-robin, so that even a small burst reaches every node.
     for worker in 0..(per_node * endpoints.len()).min(duties.len()) {
         let node = client.only(&endpoints[worker % endpoints.len()]).following(true);
         workers.spawn(work(node, duties.clone(), next.clone()));
@@ -117,7 +117,7 @@ async fn work(node: ClusterClient, duties: Arc<Vec<Duty>>, next: Arc<AtomicUsize
     }
 }
 
-/// One signature per burst is checked: a bench that measures wrong signatures measures nothing.
+/// Verifies one signature per burst, since timing wrong signatures would be meaningless.
 fn check_first(chain: &Chain, duties: &[Duty], burst: &mut Burst) {
     let first = duties.iter().zip(&burst.signatures).find_map(|(duty, signature)| Some((duty, (*signature)?)));
     if let Some((duty, signature)) = first

@@ -1,11 +1,11 @@
-//! `consigner bench`: mainnet-shaped slots against a development cluster, and what they cost.
+//! `consigner bench`: runs mainnet-shaped slots back to back against a development cluster and builds a [`Report`].
 //!
 //! ```text
-//! slot:  block, randao -> attestations of 1/32 -> sync messages of 1/64 -> selection proofs -> aggregates -> yardstick
+//! slot:  block, randao -> attestations of 1/32 -> sync messages of 1/64 -> selection proofs -> aggregates -> baseline
 //! ```
-//! In: the directory of a running cluster. Out: a [`Report`]. The CPU of the node processes is read from `/proc`, and
-//! one plain BLS signature is measured in between, so that the ratio of both holds on any machine. Deliberately absent:
-//! the pace of real slots; they follow each other as fast as the cluster answers.
+//!
+//! The nodes' CPU time is read from `/proc`. A plain BLS signature is timed between slots as a baseline, so that the
+//! ratio of the two is comparable across machines.
 
 mod cpu;
 mod load;
@@ -30,39 +30,39 @@ use report::Kills;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What to do.
+/// Options of the benchmark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BenchOptions {
     /// Directory of the running cluster.
     pub dir: PathBuf,
     /// Validators that take part; `None`: all that the cluster holds.
     pub validators: Option<usize>,
-    /// Slots to play.
+    /// Number of slots to run.
     pub slots: u64,
-    /// Every attester sees another head.
+    /// Whether every attester sees a different head.
     pub distinct_roots: bool,
-    /// Requests under way per node.
+    /// Concurrent requests per node.
     pub connections: usize,
-    /// How often the leader is killed afterwards.
+    /// How many times to kill the leader afterwards.
     pub kills: usize,
 }
 
-/// Why there is no measurement.
+/// A failure of the benchmark.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     /// No running cluster in the directory.
     #[error(transparent)]
     Deployment(#[from] crate::deployment::DeploymentError),
-    /// The directory is not one of `consigner dev`.
+    /// The directory was not created by `consigner dev`.
     #[error("{} was not made by `consigner dev`", .0.display())]
     NotDev(PathBuf),
     /// The cluster does not answer.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// A kill could not be shown.
+    /// The leader kill test failed.
     #[error(transparent)]
     Fault(#[from] FaultError),
-    /// The chain of the cluster.
+    /// The cluster's chain cannot be determined.
     #[error(transparent)]
     Chain(#[from] ChainError),
     /// Fewer keys than asked for.
@@ -73,18 +73,15 @@ pub enum BenchError {
         /// Keys asked for.
         asked: usize,
     },
-    /// What a node process used cannot be read.
+    /// A node's CPU time cannot be read.
     #[error("the CPU time of a node process cannot be read")]
     Cpu(#[source] std::io::Error),
 }
 
-/// The metrics of the nodes are published every second; a little more, so that the last second is in them.
+/// Nodes publish metrics every second; wait slightly longer to include the last one.
 const METRICS_LAG: Duration = Duration::from_millis(1_300);
 
-/// Plays the slots, then the kills.
-///
-/// # Errors
-/// See [`BenchError`]; requests that fail are counted, not errors.
+/// Runs the slots, then the leader kills. Failed requests are counted and do not fail the run.
 pub async fn run(options: &BenchOptions) -> Result<Report, BenchError> {
     let deployment = Deployment::read(&options.dir)?;
     let chain = chain(&options.dir)?;

@@ -1,4 +1,4 @@
-//! What the bench found, for people and for scripts.
+//! Benchmark results, as text and for scripts.
 
 use super::BenchOptions;
 use super::load::Tally;
@@ -9,22 +9,22 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Everything, with units in the names.
+/// The results; field names carry the units.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
     /// Validators that took part.
     pub validators: usize,
-    /// Slots played.
+    /// Number of slots run.
     pub slots: u64,
-    /// Whether every attester saw another head.
+    /// Whether every attester saw a different head.
     pub distinct_roots: bool,
-    /// Requests under way per node.
+    /// Concurrent requests per node.
     pub connections_per_node: usize,
     /// Signatures of all duties.
     pub signatures: u64,
     /// Requests without a signature.
     pub errors: u64,
-    /// Signatures per second while the slots were played.
+    /// Signatures per second over all slots.
     pub signatures_per_second: f64,
     /// By duty.
     pub duties: BTreeMap<&'static str, Duty>,
@@ -32,7 +32,7 @@ pub struct Report {
     pub node_cpu_us_per_signature: BTreeMap<u64, f64>,
     /// The sum over all nodes.
     pub cpu_us_per_signature: f64,
-    /// All nodes, during the attestation bursts, per attestation.
+    /// CPU microseconds per attestation, summed over all nodes during the attestation bursts.
     pub cpu_us_per_attestation: f64,
     /// Median of one plain BLS signature, measured between the slots.
     pub plain_bls_us: f64,
@@ -41,22 +41,22 @@ pub struct Report {
     /// fsyncs of the leader's log per slashable signature; absent when metrics are off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_fsyncs_per_slashable_signature: Option<f64>,
-    /// Appends with entries, of all nodes, per entry.
+    /// Non-empty append RPCs per log entry, summed over all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub append_rpcs_per_entry: Option<f64>,
-    /// If the leader was killed.
+    /// Failover times, if the leader was killed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kills: Option<Kills>,
 }
 
-/// One duty.
+/// The results of one duty.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Duty {
     /// Signatures.
     pub count: u64,
-    /// Requests without one.
+    /// Failed requests.
     pub errors: u64,
-    /// Why, for the first.
+    /// The first failure's reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_error: Option<String>,
     /// Signatures per second within the bursts.
@@ -65,18 +65,18 @@ pub struct Duty {
     pub p50_us: u64,
     /// 99th percentile.
     pub p99_us: u64,
-    /// The worst.
+    /// Maximum latency.
     pub max_us: u64,
 }
 
-/// Gaps after the leader's death.
+/// Signing gaps after leader kills.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Kills {
-    /// How many.
+    /// Number of kills.
     pub count: usize,
     /// Median, milliseconds.
     pub median_ms: f64,
-    /// The worst, milliseconds.
+    /// Maximum, milliseconds.
     pub max_ms: f64,
     /// All, in order, milliseconds.
     pub gaps_ms: Vec<f64>,
@@ -92,7 +92,7 @@ impl Kills {
     }
 }
 
-/// The middle value; 0 of nothing.
+/// The median; 0 if empty.
 #[must_use]
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
@@ -105,7 +105,7 @@ pub fn median(values: &[f64]) -> f64 {
     }
 }
 
-/// Divides, and gives 0 where there is nothing to divide by.
+/// Divides, returning 0 if `count` is 0.
 fn per(total: f64, count: u64) -> f64 {
     if count == 0 { 0.0 } else { total / count as f64 }
 }
@@ -172,7 +172,7 @@ impl Duty {
 }
 
 impl Report {
-    /// The report as people read it.
+    /// The report as human-readable text.
     #[must_use]
     pub fn text(&self) -> String {
         let mut lines = vec![

@@ -1,4 +1,4 @@
-//! Counters of the nodes' metrics, before and after.
+//! Scrapes the nodes' metrics and computes counter deltas.
 
 use crate::deployment::Deployment;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use http::{Method, StatusCode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A scrape of a node on loopback.
+/// Timeout for scraping a node on loopback.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 const FSYNCS: &str = "consigner_log_fsyncs_total";
@@ -18,18 +18,18 @@ const APPENDS: &str = "consigner_raft_append_rpcs_total";
 /// The samples of each node, by name with labels.
 pub type Scraped = BTreeMap<u64, BTreeMap<String, f64>>;
 
-/// What the cluster did between two scrapes.
+/// Counter deltas between two scrapes.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Counters {
     /// fsyncs of the leader's log.
     pub leader_fsyncs: f64,
-    /// Entries that the leader's log took.
+    /// Entries appended to the leader's log.
     pub leader_entries: f64,
-    /// Appends with entries that all nodes sent.
+    /// Non-empty append RPCs sent by all nodes.
     pub append_rpcs: f64,
 }
 
-/// Asks every node; one that does not answer is left out.
+/// Scrapes every node, skipping those that do not respond.
 pub async fn all(deployment: &Deployment) -> Scraped {
     let tls = consigner_net::ClientTls {
         cert: deployment.client_cert.clone(),
@@ -59,7 +59,7 @@ pub fn samples(text: &str) -> BTreeMap<String, f64> {
         .collect()
 }
 
-/// `None` when a node did not answer or counts nothing of this.
+/// `None` if a node did not respond or lacks these counters.
 #[must_use]
 pub fn difference(before: &Scraped, after: &Scraped, leader: u64) -> Option<Counters> {
     let grown = |node: u64, matches: &dyn Fn(&str) -> bool| -> Option<f64> {

@@ -1,4 +1,4 @@
-//! What a slot of mainnet asks of a signer.
+//! Simulates the signing load of mainnet slots.
 
 use super::cpu::Usage;
 use super::load::{Burst, Tally, burst};
@@ -17,17 +17,17 @@ const SLOTS_PER_ROUND: usize = 32;
 /// Share of the validators in the sync committee of this model.
 const SYNC_SHARE: usize = 64;
 
-/// Aggregators per slot that are played: the protocol aims at 16 per committee.
+/// Aggregators per simulated slot; the protocol targets 16 per committee.
 const AGGREGATORS: usize = 16;
 
-/// Plain signatures measured after each slot; the median of all is the yardstick.
+/// Plain signatures timed after each slot; their overall median is the baseline.
 const YARDSTICKS_PER_SLOT: u64 = 16;
 
 /// The duties, as the report names them.
 pub const DUTIES: [&str; 6] =
     ["block", "randao", "attestation", "sync_message", "selection_proof", "aggregate_and_proof"];
 
-/// Everything that was measured.
+/// The raw measurements.
 #[derive(Debug, Default)]
 pub struct Measured {
     /// By duty.
@@ -38,13 +38,13 @@ pub struct Measured {
     pub attestation_cpu: u64,
     /// Microseconds of each plain BLS signature.
     pub plain_us: Vec<f64>,
-    /// Of the slots, without the yardstick.
+    /// Duration of the slots, excluding the baseline measurements.
     pub elapsed: Duration,
-    /// Process by node.
+    /// Process id by node.
     pub pids: BTreeMap<u64, u32>,
 }
 
-/// A bench on its cluster.
+/// A benchmark run against one cluster.
 pub struct Bench<'b> {
     options: &'b BenchOptions,
     chain: &'b Chain,
@@ -55,7 +55,7 @@ pub struct Bench<'b> {
 }
 
 impl<'b> Bench<'b> {
-    /// Nothing is sent yet.
+    /// Prepares the run without sending anything.
     pub fn new(
         options: &'b BenchOptions,
         deployment: &Deployment,
@@ -68,7 +68,7 @@ impl<'b> Bench<'b> {
         Self { options, chain, client, keys, first_epoch, pids }
     }
 
-    /// Plays all slots.
+    /// Runs all slots.
     pub async fn play(&self) -> Result<Measured, BenchError> {
         let mut measured = Measured { pids: self.pids.clone(), ..Measured::default() };
         let yardstick = Yardstick::new();
@@ -86,8 +86,8 @@ impl<'b> Bench<'b> {
         Ok(measured)
     }
 
-    /// Opens all connections, and lets every node compare the public key of every validator that will attest, which
-    /// it does once in its life before a key's first signature.
+    /// Opens all connections, and triggers the public key check that each node does once before a key's first
+    /// signature.
     async fn warm_up(&self) {
         let turns = usize::try_from(self.options.slots).unwrap_or(usize::MAX).min(SLOTS_PER_ROUND) as u64;
         let randao = self.chain.randao(self.slot(0));
@@ -183,7 +183,7 @@ impl Measured {
     }
 }
 
-/// The cluster rests meanwhile, so wall time is CPU time; the median leaves out what was interrupted.
+/// The cluster is idle meanwhile, so wall time equals CPU time; the median discards interrupted samples.
 fn measure_plain(yardstick: &Yardstick, slot: u64, into: &mut Vec<f64>) {
     for number in 0..YARDSTICKS_PER_SLOT {
         let mut root = Root([0; 32]);

@@ -1,4 +1,4 @@
-//! Tests of what the bench computes.
+//! Tests of the benchmark's calculations.
 #![allow(clippy::unwrap_used, clippy::float_cmp, reason = "tests")]
 
 use super::cpu::Usage;

@@ -1,4 +1,4 @@
-//! From started processes to a cluster that serves: initialise once, then wait until every node is ready.
+//! Initialises the started nodes as a cluster, once, and waits until all are ready.
 
 use super::layout::{Layout, Plan, node_name};
 use super::supervisor::Supervisor;
@@ -10,19 +10,18 @@ use consigner_api::wire::InitMember;
 use http::{Method, StatusCode};
 use std::time::{Duration, Instant};
 
-/// How often a node that is not ready is asked again.
+/// Polling interval for nodes that are not ready.
 const POLL: Duration = Duration::from_millis(50);
 
-/// A node on loopback that takes longer than this to answer is busy starting.
+/// Probe timeout. A slower node on loopback is still starting.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// How often the wait is explained.
+/// Interval between progress messages while waiting.
 const EXPLAIN: Duration = Duration::from_secs(10);
 
-/// Returns once `/ready` is 200 on every node, after saying so on a line that begins with `ready`.
+/// Waits until `/ready` is 200 on every node, then prints a line that starts with `ready`.
 ///
-/// # Errors
-/// The cluster refuses to be initialised, or a file cannot be written. Nodes that do not answer are waited for.
+/// Fails if initialisation is refused or a file cannot be written. Keeps waiting for unresponsive nodes.
 pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<(), DevError> {
     let begun = Instant::now();
     let admin = supervisor.deployment().admin()?;
@@ -68,7 +67,7 @@ async fn not_ready(admin: &ClusterClient) -> Vec<String> {
     missing
 }
 
-/// Makes the nodes a cluster, through node 1, once all of them answer.
+/// Initialises the cluster through node 1, once all nodes respond.
 async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<(), DevError> {
     for endpoint in admin.endpoints() {
         let node = admin.only(endpoint);
@@ -89,11 +88,11 @@ async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<(), DevError> 
     loop {
         match admin::initialise(&first, &members).await {
             Ok(_) => return Ok(()),
-            // The node may have died between its answer to /upcheck and now; it is started again.
+            // The node may have died since /upcheck; the supervisor restarts it.
             Err(CallError::Unreachable(_)) => tokio::time::sleep(POLL).await,
-            // An earlier call was agreed although its answer, or this command's note of it, was lost.
+            // An earlier call committed, but its response or our record of it was lost.
             Err(CallError::Status { status: StatusCode::CONFLICT, .. }) => return Ok(()),
-            // No quorum came together yet; the call may be repeated.
+            // No quorum yet; the call is safe to retry.
             Err(CallError::Status { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => tokio::time::sleep(POLL).await,
             Err(error) => return Err(error.into()),
         }

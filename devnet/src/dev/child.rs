@@ -1,7 +1,7 @@
-//! One node as a child process: started, watched, started again, stopped.
+//! A node as a child process.
 //!
-//! The child's standard input is a pipe that only this process holds open: when the supervisor dies, however it dies,
-//! the child reads the end of the file and stops (`consigner run --stop-with-stdin`).
+//! Only this process holds the child's stdin pipe open. If the supervisor dies for any reason, the child reads EOF and
+//! stops (`consigner run --stop-with-stdin`).
 
 use super::layout::Layout;
 use crate::faults::signal_pid;
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use tokio::process::{Child, Command};
 
-/// How much of a log is looked at to say why a node died.
+/// Bytes read from the end of a log to find why a node died.
 const LOG_TAIL_BYTES: u64 = 4096;
 
 /// A running node.
@@ -26,14 +26,11 @@ pub struct Running {
 
 impl Running {
     /// Starts the node's process; its output goes to its log only.
-    ///
-    /// # Errors
-    /// What the system said.
     pub fn start(layout: &Layout, id: u64) -> io::Result<Self> {
         let log = OpenOptions::new().create(true).append(true).open(layout.log(id))?;
         let mut command = Command::new(own_binary());
         command.arg("run").arg("--config").arg(layout.config(id)).arg("--stop-with-stdin");
-        // Variables meant for another node must not reach all of these.
+        // Do not inherit configuration variables that were set for some other node.
         for variable in KEYS.iter().map(Key::variable) {
             command.env_remove(variable);
         }
@@ -45,12 +42,9 @@ impl Running {
         Ok(Self { child, pid })
     }
 
-    /// Waits for its end. Cancel-safe.
-    ///
-    /// # Errors
-    /// What the system said.
+    /// Waits for the process to exit. Cancel-safe.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
-        // `Child::wait` of tokio closes the child's stdin first, which would stop the node; so it is kept aside.
+        // tokio's `Child::wait` closes stdin first, which would stop the node, so take it out.
         let stdin = self.child.stdin.take();
         let ended = WaitWithStdin { child: &mut self.child, stdin };
         ended.wait().await
@@ -61,7 +55,7 @@ impl Running {
         self.signal(Signal::TERM);
     }
 
-    /// Ends it now.
+    /// Kills it immediately.
     pub fn kill(&self) {
         self.signal(Signal::KILL);
     }
@@ -74,7 +68,7 @@ impl Running {
     }
 }
 
-/// Gives the stdin back when the wait is cancelled.
+/// Restores the child's stdin when the wait is cancelled.
 struct WaitWithStdin<'c> {
     child: &'c mut Child,
     stdin: Option<tokio::process::ChildStdin>,
@@ -101,7 +95,7 @@ fn own_binary() -> PathBuf {
     std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
 }
 
-/// The last line of a node's log, to say why it died.
+/// The last line of a node's log, to explain why it died.
 #[must_use]
 pub fn last_words(layout: &Layout, id: u64) -> Option<String> {
     use std::io::{Read as _, Seek as _, SeekFrom};

@@ -1,7 +1,6 @@
-//! A development cluster that grows while it runs, and whose removed nodes stop.
+//! Grows a running development cluster, and stops nodes that were removed with `consigner cluster remove --dir`.
 //!
-//! In: a directory of a smaller cluster. Out: the same cluster with more members, each taken in as an operator would do
-//! it: a join token, `cluster add`. Deliberately absent: removing nodes; `consigner cluster remove --dir` does that.
+//! New nodes join as in production, with a join token and `cluster add`.
 
 use super::layout::{Layout, Plan, node_name};
 use super::supervisor::Supervisor;
@@ -16,25 +15,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Between two tries of a call that may pass.
+/// Pause before retrying after a transient failure.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// How long a new node may take to answer.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// How long a join token of a development cluster lives: the node is started already.
+/// Lifetime of a join token. It can be short, because the node is already running.
 const TOKEN_LIFETIME_S: u64 = 600;
 
 /// How long a node may take to catch up.
 const CATCH_UP_S: u64 = 120;
 
-/// How often the membership is looked at.
+/// Interval between membership checks.
 const TEND_EVERY: Duration = Duration::from_secs(1);
 
-/// Looks in a row at which the leader does not name a node, before it is taken for removed.
+/// Consecutive checks in which the leader must omit a node before it counts as removed.
 const LOOKS: u32 = 3;
 
-/// Plans for more nodes than the directory has.
+/// Extends the plan to more nodes.
 pub(super) fn extend(plan: &mut Plan, nodes: u64) -> Result<(), DevError> {
     if !CLUSTER_SIZES.contains(&nodes) {
         return Err(DevError::Usage(format!("--nodes {nodes}: a cluster has 1, 3, 5 or 7 nodes")));
@@ -44,7 +43,7 @@ pub(super) fn extend(plan: &mut Plan, nodes: u64) -> Result<(), DevError> {
     if plan.ports_fit() { Ok(()) } else { Err(DevError::Usage("--nodes: not enough ports above the base port".into())) }
 }
 
-/// Takes in, one after the other, the nodes that have not joined yet.
+/// Adds the nodes that have not joined yet, one at a time.
 pub(super) async fn join_missing(layout: &Layout, plan: &mut Plan, admin: &ClusterClient) -> Result<(), DevError> {
     let Some(joined) = plan.joined else { return Ok(()) };
     for id in joined + 1..=plan.nodes {
@@ -62,7 +61,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     while admin.only(&url).probe("/upcheck", PROBE).await != Some(StatusCode::OK) {
         tokio::time::sleep(RETRY).await;
     }
-    // Nodes that are no members yet know nothing.
+    // Ask only members; the other nodes know nothing yet.
     let members = &members_alone(layout, plan, admin, id)?;
     loop {
         let tried = match standing(members, id).await {
@@ -120,7 +119,7 @@ enum Standing {
     Stranger,
 }
 
-/// What the leader takes a node for.
+/// A node's membership status according to the leader.
 async fn standing(members: &ClusterClient, id: u64) -> Result<Standing, CallError> {
     let (voters, learners) = leaders_view(members).await?.unwrap_or_default();
     Ok(match (voters.contains(&id), learners.contains(&id)) {
@@ -130,7 +129,7 @@ async fn standing(members: &ClusterClient, id: u64) -> Result<Standing, CallErro
     })
 }
 
-/// Voters and learners by the word of the leader, if one is known.
+/// Voters and learners according to the leader, if one is known.
 async fn leaders_view(client: &ClusterClient) -> Result<Option<(BTreeSet<u64>, BTreeSet<u64>)>, CallError> {
     let status = admin::status(client).await?;
     let leader = status.leader();
@@ -138,7 +137,7 @@ async fn leaders_view(client: &ClusterClient) -> Result<Option<(BTreeSet<u64>, B
     Ok(view.map(|view| (view.voters.into_iter().collect(), view.learners.into_iter().collect())))
 }
 
-/// For as long as the cluster runs: stops nodes that were members and are not any more.
+/// Stops nodes as they are removed from the membership, for as long as the cluster runs.
 pub(super) async fn tend(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<Ended, DevError> {
     let mut known = BTreeSet::new();
     let mut missed: BTreeMap<u64, u32> = BTreeMap::new();
@@ -165,12 +164,9 @@ pub(super) async fn tend(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
     }
 }
 
-/// Prepares another node beside those of a directory of `consigner dev`, configured as node 1: its certificate, its
-/// directory with the join token, its configuration, whose path is the answer. Who asks for it starts
-/// `consigner run --config` and adds the node.
-///
-/// # Errors
-/// See [`DevError`]; the directory must hold a cluster.
+/// Prepares an extra node, configured like node 1, in an existing `consigner dev` directory: its certificate, join
+/// token and configuration. Returns the configuration's path. The caller starts `consigner run --config` and adds the
+/// node.
 pub fn prepare_node(dir: &Path, id: u64, join_token: &str) -> Result<PathBuf, DevError> {
     let layout = Layout::open(dir).map_err(io(&format!("directory {}", dir.display())))?;
     let plan = layout.read_plan().map_err(io("dev.json"))?;

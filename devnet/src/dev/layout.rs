@@ -1,4 +1,4 @@
-//! Where a development cluster keeps what (DESIGN 11), and what it remembers from one start to the next.
+//! The directory layout of a development cluster, and the plan that persists across starts.
 
 use crate::deployment::{Deployment, NodeEntry};
 use consigner_node::certs::CertificateDir;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// Distance between the ports of one node and the next.
 const PORTS_PER_NODE: u16 = 10;
 
-/// Name of the file that remembers the plan.
+/// Name of the file that stores the plan.
 const PLAN_FILE: &str = "dev.json";
 
 /// The version of that file.
@@ -20,22 +20,22 @@ const PLAN_FORMAT: u32 = 1;
 /// Name of the file with a node's join token, in its directory.
 pub(super) const JOIN_TOKEN_FILE: &str = "join-token";
 
-/// What a cluster is; fixed at its first start.
+/// The cluster's parameters, stored at its first start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// [`PLAN_FORMAT`].
     pub format: u32,
     /// Identity of the cluster.
     pub cluster_id: ClusterId,
-    /// Nodes, from 1.
+    /// Number of nodes; ids start at 1.
     pub nodes: u64,
     /// First port.
     pub base_port: u16,
     /// Network name, or the absolute path of a file.
     pub network: String,
-    /// If given.
+    /// The genesis validators root, if given.
     pub genesis_validators_root: Option<Root>,
-    /// Whether the nodes have been made a cluster: that happens once.
+    /// Whether the cluster has been initialised, which happens only once.
     pub initialised: bool,
     /// While the cluster grows: how many of its nodes, from 1, have joined. `None`: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,10 +53,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Takes a directory, making it if needed.
-    ///
-    /// # Errors
-    /// What the system said.
+    /// Opens a directory, creating it if needed.
     pub fn open(dir: &Path) -> std::io::Result<Self> {
         std::fs::create_dir_all(dir)?;
         Ok(Self { dir: dir.canonicalize()? })
@@ -74,7 +71,7 @@ impl Layout {
         self.dir.join("sealing.key")
     }
 
-    /// Held while a supervisor runs here.
+    /// The lock file, held while a supervisor runs here.
     #[must_use]
     pub fn lock(&self) -> PathBuf {
         self.dir.join("dev.lock")
@@ -92,22 +89,19 @@ impl Layout {
         self.node(id).join("config.yaml")
     }
 
-    /// The token with which one node may join a cluster that runs.
+    /// The file with one node's join token.
     #[must_use]
     pub fn join_token(&self, id: u64) -> PathBuf {
         self.node(id).join(JOIN_TOKEN_FILE)
     }
 
-    /// What one node printed.
+    /// One node's log file.
     #[must_use]
     pub fn log(&self, id: u64) -> PathBuf {
         self.node(id).join("log")
     }
 
-    /// What was remembered, if this directory had a cluster before.
-    ///
-    /// # Errors
-    /// A file that cannot be read or is of another version.
+    /// Reads the stored plan, if any. Fails if it has another format version.
     pub fn read_plan(&self) -> std::io::Result<Option<Plan>> {
         let path = self.dir.join(PLAN_FILE);
         let text = match std::fs::read(&path) {
@@ -123,16 +117,13 @@ impl Layout {
         }
     }
 
-    /// Remembers the plan.
-    ///
-    /// # Errors
-    /// What the system said.
+    /// Stores the plan.
     pub fn write_plan(&self, plan: &Plan) -> std::io::Result<()> {
         let text = serde_json::to_vec_pretty(plan).map_err(std::io::Error::other)?;
         files::replace(&self.dir.join(PLAN_FILE), &text, files::PUBLIC)
     }
 
-    /// What `cluster.json` will say, with process ids still 0.
+    /// The content of `cluster.json`, with process ids still 0.
     #[must_use]
     pub fn deployment(&self, plan: &Plan) -> Deployment {
         let certificates = self.certificates();
@@ -158,17 +149,14 @@ impl Layout {
     }
 }
 
-/// Name of a node: of its directory, its certificate and in the membership.
+/// A node's name, used for its directory, its certificate and the membership.
 #[must_use]
 pub fn node_name(id: u64) -> String {
     format!("node{id}")
 }
 
 impl Plan {
-    /// A new plan with a random identity.
-    ///
-    /// # Errors
-    /// The system gives no random bytes.
+    /// A new plan with a random cluster id.
     pub fn new(nodes: u64, base_port: u16, network: String) -> Result<Self, getrandom::Error> {
         let mut id = [0; ClusterId::LENGTH];
         getrandom::fill(&mut id)?;
@@ -194,7 +182,7 @@ impl Plan {
         self.addr(id, 0)
     }
 
-    /// `127.0.0.1:PORT` between the nodes.
+    /// `127.0.0.1:PORT` for a node's peer traffic.
     #[must_use]
     pub fn peer_addr(&self, id: u64) -> String {
         self.addr(id, 1)
@@ -212,7 +200,7 @@ impl Plan {
         format!("127.0.0.1:{port}")
     }
 
-    /// Whether all ports exist.
+    /// Whether all ports are within the valid range.
     #[must_use]
     pub fn ports_fit(&self) -> bool {
         let last = u64::from(self.base_port) + self.nodes * u64::from(PORTS_PER_NODE);

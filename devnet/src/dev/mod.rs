@@ -1,7 +1,7 @@
-//! `consigner dev`: a whole cluster on loopback, made, started, watched and stopped by one command (DESIGN 11).
+//! `consigner dev`: creates, starts, supervises and stops a whole cluster on loopback.
 //!
-//! In: options. Out: running child processes, files in `DIR`, a line that begins with `ready`. Deliberately absent:
-//! everything that a node does; the children are ordinary `consigner run` processes with ordinary configurations.
+//! The nodes are ordinary `consigner run` child processes with ordinary configurations. Once they serve, the command
+//! prints a line that starts with `ready`.
 
 mod bootstrap;
 mod child;
@@ -37,43 +37,43 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Sizes that make sense: an even number of voters only adds a node that can fail.
 const CLUSTER_SIZES: [u64; 4] = [1, 3, 5, 7];
 
-/// A tour must end one day, also when its cluster never comes up.
+/// Ends a tour whose cluster never becomes ready.
 const TOUR_READY_PATIENCE: Duration = Duration::from_secs(180);
 
-/// What was asked for; `None` takes what the directory remembers, else the default.
+/// The command's options; `None` uses the directory's stored value, else the default.
 #[derive(Debug, Clone)]
 pub struct DevOptions {
-    /// Where everything lies.
+    /// The cluster's directory.
     pub dir: PathBuf,
     /// Nodes; default 3.
     pub nodes: Option<u64>,
     /// First port; default 9000.
     pub base_port: Option<u16>,
-    /// Interop keys.
+    /// Number of interop keys.
     pub validators: u64,
-    /// Hexadecimal secrets, absolute path.
+    /// Absolute path of a file of hexadecimal secret keys.
     pub raw_keys: Option<PathBuf>,
     /// Network name, or the absolute path of a file; default mainnet.
     pub network: Option<String>,
-    /// For a chain of one's own.
+    /// The genesis validators root of a custom chain.
     pub genesis_validators_root: Option<Root>,
     /// `auto`, `redirect` or `forward`.
     pub follower_requests: String,
-    /// YAML laid over every node's configuration.
+    /// YAML merged over every node's configuration.
     pub config_overlay: Option<PathBuf>,
-    /// Walk through what the cluster promises, then stop.
+    /// Demonstrate the cluster's guarantees, then stop.
     pub tour: bool,
 }
 
-/// Why there is no development cluster.
+/// A failure of `consigner dev`.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
-    /// A file of the directory.
+    /// A file operation in the directory failed.
     #[error("{what}")]
     File {
-        /// What was tried.
+        /// The operation.
         what: String,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// Another supervisor holds the directory.
@@ -84,12 +84,12 @@ pub enum DevError {
     OtherCluster {
         /// The directory.
         dir: PathBuf,
-        /// What it holds.
+        /// The stored setting.
         remembered: String,
-        /// What the options say.
+        /// The requested setting.
         asked: String,
     },
-    /// A size or port that cannot be.
+    /// An invalid size or port.
     #[error("{0}")]
     Usage(String),
     /// The overlay is not YAML.
@@ -97,25 +97,25 @@ pub enum DevError {
     Overlay {
         /// The file.
         file: PathBuf,
-        /// Where and what.
+        /// The error and its line.
         source: TreeError,
     },
     /// The chain is not known.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// The file of `--raw-keys`.
+    /// The `--raw-keys` file is unusable.
     #[error(transparent)]
     RawKeys(#[from] ImportError),
     /// A node would refuse its configuration.
     #[error(transparent)]
     Configuration(#[from] config::ConfigError),
-    /// Certificates.
+    /// A certificate error.
     #[error(transparent)]
     Certificate(#[from] consigner_node::certs::CertificateError),
-    /// The sealing key file.
+    /// The sealing key file cannot be created.
     #[error("the sealing key file cannot be made")]
     SealingKey(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The cluster answers, but not as it should.
+    /// A call to the cluster failed.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -123,16 +123,13 @@ pub enum DevError {
 /// How the command ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// Stopped by a signal, or a tour on which everything held.
+    /// Stopped by a signal, or the tour passed.
     Well,
-    /// A tour on which something did not hold.
+    /// The tour failed.
     Badly,
 }
 
-/// Runs until a signal, or until the tour is over.
-///
-/// # Errors
-/// See [`DevError`]; nothing is left running.
+/// Runs until a signal, or until the tour is over. Leaves nothing running on error.
 pub async fn run(options: DevOptions) -> Result<Ended, DevError> {
     let mut stop = Stop::new().map_err(|source| DevError::File { what: "signals".to_owned(), source })?;
     let prepared = prepare(&options)?;
@@ -141,7 +138,7 @@ pub async fn run(options: DevOptions) -> Result<Ended, DevError> {
     let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan)).map_err(io("the nodes"))?;
     let ended = tokio::select! {
         ended = serve(&options, &layout, &mut plan, &supervisor) => ended,
-        // A tour that was cut short has not held.
+        // An interrupted tour counts as failed.
         () = stop.asked() => Ok(if options.tour { Ended::Badly } else { Ended::Well }),
     };
     say("stopping all nodes");
@@ -172,7 +169,7 @@ async fn serve(
     Ok(if held { Ended::Well } else { Ended::Badly })
 }
 
-/// Everything on disk, before the first process.
+/// The files set up before the first process starts.
 struct Prepared {
     layout: Layout,
     plan: Plan,
@@ -200,8 +197,8 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
     Ok(Prepared { layout, plan, _lock: lock })
 }
 
-/// What a node would refuse in its own configuration (an overlay may hold anything), said here: a child that exits at
-/// once would be restarted for ever.
+/// Validates each node's configuration, since an overlay may hold anything. A child that exits immediately would
+/// otherwise be restarted forever.
 fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
     for id in 1..=plan.nodes {
         let settings = config::gather(&layout.config(id), [], &[]);
@@ -215,7 +212,7 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
     Ok(())
 }
 
-/// What every node would refuse, said once and before any of them starts.
+/// Reports errors common to all nodes once, before any of them starts.
 fn check(options: &DevOptions, plan: &Plan) -> Result<(), DevError> {
     let (name_or_file, genesis_validators_root) = (plan.network.clone(), plan.genesis_validators_root);
     network::load(&NetworkConfig::new(name_or_file, genesis_validators_root))?;
@@ -235,7 +232,7 @@ fn lock(layout: &Layout) -> Result<File, DevError> {
     }
 }
 
-/// The remembered plan, which the options must not contradict, or a new one.
+/// The stored plan, which the options must not contradict, or a new one.
 fn plan(options: &DevOptions, layout: &Layout) -> Result<Plan, DevError> {
     let remembered = layout.read_plan().map_err(io("dev.json"))?;
     let Some(mut plan) = remembered else { return new_plan(options) };
@@ -287,7 +284,7 @@ fn io(what: &str) -> impl FnOnce(std::io::Error) -> DevError {
     move |source| DevError::File { what, source }
 }
 
-/// SIGINT and SIGTERM, caught from the beginning.
+/// Catches SIGINT and SIGTERM from startup on.
 struct Stop {
     interrupt: Signal,
     terminate: Signal,

@@ -1,4 +1,4 @@
-//! The configuration of one node of a development cluster, written anew at every start.
+//! Generates each development node's configuration at every start.
 
 use super::DevOptions;
 use super::layout::{JOIN_TOKEN_FILE, Layout, Plan, node_name};
@@ -7,13 +7,10 @@ use consigner_node::config::tree::Tree;
 use consigner_node::files;
 use std::path::Path;
 
-/// What stands above the values.
+/// Header comment of the generated file.
 const HEAD: &str = "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
 /// Writes `node{i}/config.yaml`.
-///
-/// # Errors
-/// What the system or the YAML writer said.
 pub fn write(layout: &Layout, plan: &Plan, options: &DevOptions, overlay: &Tree, id: u64) -> std::io::Result<()> {
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
@@ -24,11 +21,8 @@ pub fn write(layout: &Layout, plan: &Plan, options: &DevOptions, overlay: &Tree,
     link(&dir)
 }
 
-/// Writes the configuration of another node as node 1 has it, overlays included; it may join with the token in its
+/// Writes another node's configuration as a copy of node 1's, overlays included. The node joins with the token in its
 /// directory.
-///
-/// # Errors
-/// As [`write`].
 pub fn write_like_first(layout: &Layout, plan: &Plan, id: u64) -> std::io::Result<()> {
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
@@ -82,7 +76,7 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     set("api.listen", plan.api_addr(id));
     set("api.advertise-url", format!("https://{}", plan.api_addr(id)));
     set("api.follower-requests", options.follower_requests.clone());
-    // No balancer stands before these nodes, and whoever tries something out does not want to wait.
+    // There is no load balancer to drain, and developers do not want to wait.
     set("api.drain-delay", "1ms".into());
     set("api.tls.cert", cert(&name));
     set("api.tls.key", cert(&format!("{name}-key")));
@@ -93,9 +87,9 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     set("peer.tls.key", cert(&format!("{name}-key")));
     set("peer.tls.ca", cert("ca"));
     set("metrics.listen", plan.metrics_addr(id));
-    // On the API port, to the administrator's certificate.
+    // Served on the API port, for the admin certificate.
     set("keymanager.enabled", "true".into());
-    // No rates and no pauses: tests and benchmarks ask as fast as they can (DESIGN 11).
+    // No rate limits: tests and benchmarks send as fast as they can.
     for key in ["keymanager.rate", "limits.keymanager", "limits.admin"] {
         set(&format!("{key}.per-second"), "0".into());
     }
@@ -104,7 +98,7 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     set("keys.import.interop-count", options.validators.to_string());
     if let Some(file) = &options.raw_keys {
         set("keys.import.raw-keys-file", file.display().to_string());
-        // Throw-away keys, in a file of the operator's: it works as it is, with a warning (DESIGN 11).
+        // Throw-away keys in the user's own file: accept its permissions, with a warning.
         set("keys.source.allow-loose-permissions", "true".into());
     }
     tree.set("api.clients", Tree::list([CLIENT_NAME]));

@@ -1,4 +1,4 @@
-//! Keeps the nodes running, tells in `cluster.json` who they are, and stops them all at once.
+//! Keeps the nodes running, lists them in `cluster.json`, and stops them together.
 
 use super::child::{Running, last_words};
 use super::layout::Layout;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Between a node's death and its next start (DESIGN 11: "after about 2 seconds").
+/// Delay before a dead node is restarted.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// A node has 10 s to stop by itself; the supervisor has 15 s for everything.
@@ -27,15 +27,12 @@ struct Shared {
     layout: Layout,
     deployment: Mutex<Deployment>,
     stop: CancellationToken,
-    /// By node id: ends the watch over one node.
+    /// Cancels the supervision of one node, by node id.
     dismissals: Mutex<BTreeMap<u64, CancellationToken>>,
 }
 
 impl Supervisor {
-    /// Starts every node of the deployment and writes `cluster.json`.
-    ///
-    /// # Errors
-    /// A process that cannot be started, or the file cannot be written; nothing is left running then.
+    /// Starts every node of the deployment and writes `cluster.json`. Leaves nothing running on error.
     pub fn start(layout: Layout, mut deployment: Deployment) -> std::io::Result<Self> {
         let mut started = Vec::new();
         for node in &mut deployment.nodes {
@@ -55,13 +52,13 @@ impl Supervisor {
         Ok(Self { shared, keepers })
     }
 
-    /// Who runs now.
+    /// The current nodes and their process ids.
     #[must_use]
     pub fn deployment(&self) -> Deployment {
         self.shared.deployment.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Stops one node for good; it is in `cluster.json` no more.
+    /// Stops one node permanently and removes it from `cluster.json`.
     pub fn dismiss(&self, id: u64) {
         self.shared.forget(id);
         let dismissals = self.shared.dismissals.lock().unwrap_or_else(PoisonError::into_inner);
@@ -77,7 +74,7 @@ impl Supervisor {
     }
 }
 
-/// Watches one node until the stop.
+/// Supervises one node until it is stopped.
 async fn keep(shared: Arc<Shared>, id: u64, mut running: Running) {
     let dismissed = shared.dismissal(id);
     loop {
@@ -101,7 +98,7 @@ async fn keep(shared: Arc<Shared>, id: u64, mut running: Running) {
     }
 }
 
-/// How a node ended; a node that gave up by itself said why in its log.
+/// Describes how a node exited. One that exited by itself logged the reason.
 fn obituary(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -> String {
     match ended {
         Ok(status) if status.code().is_some_and(|code| code != 0) => {

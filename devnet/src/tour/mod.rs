@@ -1,7 +1,6 @@
-//! `consigner dev --tour`: what the cluster promises, shown on the running cluster, one line per promise.
+//! `consigner dev --tour`: demonstrates the cluster's guarantees on the running cluster, one line each.
 //!
-//! In: the directory of a ready cluster. Out: printed steps, and whether every one held. Deliberately absent: any
-//! knowledge of how a node works; every signature is verified here, against a root that is computed here.
+//! It treats the nodes as black boxes and verifies every signature against a locally computed root.
 
 mod steps;
 
@@ -30,7 +29,7 @@ pub async fn run(dir: &Path, network: &NetworkConfig, follower_requests: &str) -
     report.end()
 }
 
-/// Counts what held and what did not.
+/// Counts passed and failed steps.
 #[derive(Debug, Default)]
 struct Report {
     held: usize,
@@ -38,7 +37,7 @@ struct Report {
 }
 
 impl Report {
-    /// Prints one step and remembers how it went.
+    /// Prints one step and records its result.
     fn step(&mut self, promise: &str, seen: Result<String, String>) {
         match seen {
             Ok(seen) => {
@@ -52,7 +51,7 @@ impl Report {
         }
     }
 
-    /// Prints a step that this cluster cannot show.
+    /// Prints a step that does not apply to this cluster.
     fn skip(&self, promise: &str, reason: &str) {
         tell(&format!("skipped {promise}: {reason}"));
     }

@@ -11,16 +11,16 @@ use consigner_rules::{Epoch, PublicKey, Signature};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A client that follows redirects, as Prysm names itself.
+/// Prysm's user agent, which follows redirects.
 const FOLLOWING_AGENT: &str = "Go-http-client/2.0";
 
-/// A client that nobody knows: it must be served without a redirect.
+/// An unknown user agent, which must be served without a redirect.
 const UNKNOWN_AGENT: &str = "tour";
 
-/// What a failover may take before it counts as broken: L1 asks for one second on a machine that is not overloaded.
+/// The longest acceptable failover. L1 requires one second, but only on a machine that is not overloaded.
 const GAP_MAX: Duration = Duration::from_secs(10);
 
-/// What the steps need.
+/// State shared by the steps.
 pub(super) struct Tour {
     pub dir: PathBuf,
     pub nodes: usize,
@@ -32,7 +32,7 @@ pub(super) struct Tour {
     pub first_epoch: Epoch,
 }
 
-/// What a step saw, or why it did not hold.
+/// A step's observation, or the reason it failed.
 type Seen = Result<String, String>;
 
 impl Tour {
@@ -124,7 +124,7 @@ impl Tour {
 
     async fn surround(&self) -> Seen {
         let vote = self.vote(2, 1);
-        // Its source lies before that of the newest vote, its target behind: it surrounds it.
+        // An earlier source and a later target, so it surrounds the newest vote.
         let around = Vote { source: vote.source - 1, target: vote.target + 1, ..vote };
         self.refused_everywhere(self.chain.attestation(&around), None).await
     }
@@ -136,7 +136,7 @@ impl Tour {
         self.refused_everywhere(self.chain.block(slot, 2), None).await
     }
 
-    /// By every node but a dead one.
+    /// Checks that every live node refuses the request.
     async fn refused_everywhere(&self, body: Bytes, dead: Option<u64>) -> Seen {
         let deployment = Deployment::read(&self.dir).map_err(|error| one_line(&error))?;
         let duty = self.duty(body);

@@ -99,8 +99,7 @@ impl NetworkSpec {
         for (fork, wanted) in &expected.forks {
             let found = self.forks.get(fork);
             let first = found.map_or(wanted.1, |found| found.1.min(wanted.1));
-            // Without a clock, assume that a fork scheduled on both sides has started, and one on one side only has
-            // not.
+            // Without a clock, a fork counts as started if both sides schedule it, or if it is active at genesis.
             let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
             if found != Some(wanted) && has_begun {
                 return Err(other(&format!("fork {fork}"), schedule(found), schedule(Some(wanted))));

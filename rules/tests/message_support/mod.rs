@@ -1,6 +1,6 @@
-//! What the tests of messages share: where the vectors are, and how to parse a JSON value.
+//! Shared support for the message tests: locating vectors and parsing JSON values.
 //!
-//! Vectors stand outside the project: in `$CONSIGNER_VECTORS`, else in `../shared/vectors` beside its root.
+//! The vectors are outside the repository, in `$CONSIGNER_VECTORS` or else in `../shared/vectors`.
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use consigner_rules::permit::UnslashableType;
@@ -8,7 +8,7 @@ use consigner_rules::{Network, ParseError, PublicKey, SignRequest, SigningType};
 use serde_json::Value;
 use std::path::PathBuf;
 
-/// Any key: parsing does not look at it.
+/// An arbitrary key; parsing ignores it.
 pub const PUBLIC_KEY: PublicKey = PublicKey([0xaa; 48]);
 
 /// A known-answer test.
@@ -90,7 +90,7 @@ pub fn unslashable_kind(signing_type: SigningType) -> UnslashableType {
     .expect("slashable types are not asked for")
 }
 
-/// All places below a value, as JSON pointers.
+/// JSON pointers to everything nested in a value.
 pub fn places(value: &Value) -> Vec<String> {
     fn walk(value: &Value, here: &str, found: &mut Vec<String>) {
         let inner: Vec<(String, &Value)> = match value {

@@ -1,4 +1,4 @@
-//! What the slashing tests share: tiny values, a naive oracle, and a state that checks itself after every batch.
+//! Shared support for the slashing tests: small values, a naive oracle, and a self-checking state.
 
 #![allow(dead_code, reason = "every test binary uses its own part of this module")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
@@ -45,7 +45,7 @@ pub fn batch(commands: Vec<Command>) -> CommandBatch {
     CommandBatch { proposed_at_ms: 0, checkpoint: None, commands }
 }
 
-/// Where the vectors lie, or `None` after saying plainly that the test is skipped.
+/// The path of the vectors, or `None` after printing that the test is skipped.
 pub fn vectors(name: &str) -> Option<PathBuf> {
     let beside = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors");
     let folder = std::env::var_os("CONSIGNER_VECTORS").map_or_else(beside, PathBuf::from).join(name);
@@ -56,7 +56,7 @@ pub fn vectors(name: &str) -> Option<PathBuf> {
     None
 }
 
-/// A state beside the store that a node would keep of it; checks every promise of `Applied` after every batch.
+/// A state and its simulated store. Checks every guarantee of `Applied` after each batch.
 #[derive(Clone, Default)]
 pub struct Checked {
     pub state: State,
@@ -128,7 +128,7 @@ impl Checked {
     }
 }
 
-/// S3: no command lowers or forgets a watermark or takes the policy back.
+/// S3: no command lowers or drops a watermark, or rolls back the policy.
 fn assert_watermarks_kept(before: &State, after: &State) {
     assert!(after.cluster().policy_version >= before.cluster().policy_version);
     assert!(after.rules_version() >= before.rules_version());
@@ -151,8 +151,7 @@ fn assert_watermarks_kept(before: &State, after: &State) {
     }
 }
 
-/// Whoever loses a right loses it under a new policy version, so that nobody is admitted by the old one; and no audit
-/// log goes back.
+/// Any loss of rights raises the policy version, so that old admissions become stale. Audit anchors never move back.
 fn assert_rights_kept(before: &State, after: &State) {
     let revoked = before.tokens().any(|token| after.token(&token.id) != Some(token));
     if before.policy() != after.policy() || revoked {
@@ -164,7 +163,7 @@ fn assert_rights_kept(before: &State, after: &State) {
     }
 }
 
-/// A used id stays used, by the disk that had it first; what left does not come back; positions only rise.
+/// A used id stays with its first disk, a retired node stays retired, and positions only rise.
 fn assert_ids_used_once(before: &State, after: &State) {
     for (node, old) in before.nodes() {
         let new = after.node_record(node).expect("a used id stays used");
@@ -182,7 +181,7 @@ fn assert_ids_used_once(before: &State, after: &State) {
     assert!(!after.awaiting_floor() || before.awaiting_floor(), "only a restore waits for a floor");
 }
 
-/// No key moves or goes unless a command says so, whoever holds keyrings is told, and no key lies under no data key.
+/// Keys change only by command, every change is reported for the keyrings, and every key's data key exists.
 fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, after: &State) {
     let sealed = |state: &State| -> BTreeMap<PublicKey, SealedKey> {
         state.keys().map(|sealed| (sealed.public_key, (**sealed).clone())).collect()

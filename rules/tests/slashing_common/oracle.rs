@@ -26,8 +26,8 @@ impl Message {
         }
     }
 
-    /// Whether both could prove a slashing (consensus specification: `is_slashable_attestation_data`, and two block
-    /// headers of one slot), or could be known not to only with a root that is missing.
+    /// Whether the pair is slashable (consensus specification: `is_slashable_attestation_data`, or two block headers at
+    /// one slot), or might be because a root is missing.
     pub fn slashable_with(&self, other: &Self) -> bool {
         match (*self, *other) {
             (Self::Block { slot: a, root: one }, Self::Block { slot: b, root: two }) => a == b && differ(one, two),
@@ -72,14 +72,14 @@ pub struct Oracle {
     pub imported: Vec<Message>,
 }
 
-/// What the oracle demands of the rule for one message.
+/// The ruling that the oracle requires for one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Demand {
     /// Signing would be slashable, or would repeat what this cluster never judged safe.
     Refuse,
     /// Above everything: refusing would cost a duty.
     AllowFresh,
-    /// The newest message again, and nothing imported speaks against it.
+    /// A repeat of the newest message, with no conflicting import.
     AllowRepeat,
     /// Signed before and not slashable: may be repeated or refused, but must not count as new.
     NotFresh,
