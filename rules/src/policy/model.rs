@@ -86,7 +86,7 @@ pub struct PolicyClient {
     pub rate: Option<Rate>,
 }
 
-/// Conditions on a certificate, all of which must hold. Names match exactly; there are no patterns.
+/// Conditions on a certificate, all of which must hold. Names are compared in full; there are no patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateMatch {
     /// The subject's common name, exactly.
