@@ -80,7 +80,7 @@ pub enum DevError {
     #[error("another `consigner dev` runs in {}", .0.display())]
     Busy(PathBuf),
     /// The directory holds another cluster than the one asked for.
-    #[error("{} holds a cluster with {remembered}; asked was {asked}: use another --dir", dir.display())]
+    #[error("{} holds a cluster with {remembered}, but {asked} was requested: use another --dir", dir.display())]
     OtherCluster {
         /// The directory.
         dir: PathBuf,

@@ -63,10 +63,11 @@ impl Tour {
 
     /// Signs through a follower, both ways.
     async fn followers(&self, report: &mut Report) {
-        let (redirect, forward) = ("a follower redirects a client that follows", "a follower forwards for any other");
+        let (redirect, forward) =
+            ("a follower redirects a client that follows", "a follower forwards for any other client");
         if self.nodes == 1 {
-            report.skip(redirect, "one node has no follower");
-            report.skip(forward, "one node has no follower");
+            report.skip(redirect, "a single node has no follower");
+            report.skip(forward, "a single node has no follower");
             return;
         }
         if self.follower_requests == "forward" {

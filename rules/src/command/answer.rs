@@ -124,7 +124,7 @@ pub enum Rejection {
         history: PublicKey,
     },
     /// The high watermark would be at or below something already signed.
-    #[error("the high watermark would not lie above the slots and epochs signed by {0}")]
+    #[error("the high watermark must be above the slots and epochs signed by {0}")]
     HighWatermarkBelowHistory(PublicKey),
     /// The key was deleted after the command was built.
     #[error(
@@ -141,13 +141,13 @@ pub enum Rejection {
         keys: u64,
     },
     /// The policy changed after the command was built.
-    #[error("the policy changed meanwhile, to version {version}; look at it and decide anew")]
+    #[error("the policy changed meanwhile, to version {version}; review it and try again")]
     PolicyChangedMeanwhile {
         /// The current version.
         version: u64,
     },
     /// The policy would not fit into a record.
-    #[error("the policy takes {bytes} bytes, more than the {} that are kept", crate::policy::POLICY_BYTES_MAX)]
+    #[error("the policy takes {bytes} bytes, more than the limit of {}", crate::policy::POLICY_BYTES_MAX)]
     PolicyTooLarge {
         /// Encoded size.
         bytes: u64,
@@ -165,7 +165,7 @@ pub enum Rejection {
     #[error("{0}")]
     BadToken(BadToken),
     /// The audit log is already anchored at a later line, or at the same line with another hash.
-    #[error("this audit log is anchored at line {sequence} already, which the new anchor does not continue")]
+    #[error("this audit log is already anchored at line {sequence}; the new anchor is older or conflicts with it")]
     AuditWentBack {
         /// The anchored line.
         sequence: u64,
@@ -204,7 +204,7 @@ pub enum Rejection {
     #[error("the cluster holds {} join tokens already; revoke some", super::JOIN_TOKENS_MAX)]
     TooManyJoinTokens,
     /// Node ids are used once.
-    #[error("the id {node} was used by a node before; choose one that never was")]
+    #[error("the id {node} was used by a node before; choose an unused id")]
     NodeIdUsed {
         /// The id.
         node: u64,
@@ -216,7 +216,7 @@ pub enum Rejection {
     #[error("the cluster does not wait for a floor: its keys sign")]
     NotAwaitingFloor,
     /// The floor is below something already signed. Only a leader running an older version returns this.
-    #[error("the floor lies below what is known to be signed by {0}")]
+    #[error("the floor is below the signing history of {0}")]
     FloorBelowHistory(PublicKey),
     /// The archive cursor is not where the proposer expected, or would not advance.
     #[error("the archive stands at log index {index}, which the new mark does not continue")]

@@ -57,7 +57,7 @@ pub enum Denial {
         fee_recipient: Address,
     },
     /// The message is too far ahead of the clock.
-    #[error("slot {asked} lies more than {bound} slots ahead of the clock, which is at slot {now}")]
+    #[error("slot {asked} is more than {bound} slots ahead of the clock, which is at slot {now}")]
     TooFarAhead {
         /// The slot, or the first slot of the epoch, of the message.
         asked: Slot,
@@ -67,7 +67,7 @@ pub enum Denial {
         now: Slot,
     },
     /// The policy has a bound that this node cannot apply.
-    #[error("the policy bounds future slots, but this node does not know when the chain began: set genesis-time")]
+    #[error("the policy bounds future slots, but this node does not know the genesis time: set genesis-time")]
     NoClock,
 }
 

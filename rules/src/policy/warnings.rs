@@ -34,7 +34,7 @@ impl Policy {
         let grants = |operation: Operation| role.operations.iter().any(|grant| grant.includes(operation));
         let registers = grants(Operation::Sign(SigningType::ValidatorRegistration));
         if registers && role.fee_recipients.is_none() {
-            doubts.push(format!("role {name} may register any fee recipient; fee-recipients would bound them"));
+            doubts.push(format!("role {name} may register any fee recipient; set fee-recipients to restrict them"));
         }
         if !registers && role.fee_recipients.is_some() && !grants(Operation::Sign(SigningType::ProposerPreferences)) {
             doubts.push(format!("role {name} has fee-recipients, but none of its operations names one"));

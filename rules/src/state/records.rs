@@ -71,7 +71,7 @@ pub enum CorruptRecord {
         source: DecodeError,
     },
     /// The value names another validator or data key than the record's key.
-    #[error("state record of kind '{0}' lies under another record's key")]
+    #[error("state record of kind '{0}' is stored under another record's key")]
     Misplaced(char),
     /// The state uses a rules version unknown to this binary, whose verdicts could differ from other nodes'.
     #[error("the state asks for rules version {found}, this binary knows up to {RULES_VERSION}; run a newer binary")]

@@ -74,9 +74,9 @@ fn certificate(node: &Node) -> Result<CertificateMatch, PolicyError> {
         fingerprint: fields.get("fingerprint").map(fingerprint).transpose()?,
     };
     if named == CertificateMatch::default() {
-        return Err(fields
-            .at()
-            .error("a certificate needs one of common-name, dns, uri, fingerprint: any would else do"));
+        return Err(fields.at().error(
+            "a certificate needs one of common-name, dns, uri, fingerprint; otherwise any certificate would match",
+        ));
     }
     Ok(named)
 }
@@ -91,7 +91,7 @@ fn uri(node: &Node) -> Result<String, PolicyError> {
     let text = node.exact("uri")?;
     let Some((scheme, rest)) = text.split_once(':').filter(|(scheme, rest)| is_scheme(scheme) && !rest.is_empty())
     else {
-        return Err(node.at.error(format!("{} is no URI: it has no scheme", quoted(&text))));
+        return Err(node.at.error(format!("{} is not a URI: it has no scheme", quoted(&text))));
     };
     if scheme.eq_ignore_ascii_case("spiffe") {
         let domain = rest.strip_prefix("//").map(|rest| rest.split('/').next().unwrap_or_default());
@@ -132,7 +132,7 @@ fn jwt(node: &Node) -> Result<JwtMatch, PolicyError> {
     if named.subject.is_none() && named.claims.is_empty() {
         return Err(fields
             .at()
-            .error("a jwt needs a subject or a claim: whoever has an account at the issuer would else do"));
+            .error("a jwt needs a subject or a claim; otherwise any account at the issuer would match"));
     }
     Ok(named)
 }
