@@ -12,7 +12,7 @@ use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
 use crate::limits::concurrency::ConcurrencyLimit;
 use crate::limits::{Limiter, Limits};
 use crate::reload::Reloader;
-use consigner_keys::{Custody, DecryptPool, Keyring};
+use consigner_keys::{DecryptPool, KeyLoader, Keyring};
 use consigner_net::oauth::TokenVerifier;
 use consigner_net::{Balancers, HostAllowlist, LogThrottle};
 use consigner_raft::{Cluster, Unavailable};
@@ -28,7 +28,7 @@ pub struct App {
     /// The keys that sign.
     pub keyring: Arc<Keyring>,
     /// The way of sealed keys into that keyring, and what seals new ones.
-    pub custody: Arc<Custody>,
+    pub key_loader: Arc<KeyLoader>,
     /// How keys begin that arrive without a history.
     pub key_floor: Arc<KeyFloor>,
     /// Where keystores are decrypted.

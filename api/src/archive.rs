@@ -4,7 +4,7 @@
 //! crate knows no database. Deliberately absent: the replicated mark and the outbox, which the cluster knows.
 
 use consigner_raft::Recorded;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::{HistoryImport, PublicKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 /// What a call of the archive becomes.
-pub type ArchiveCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, ArchiveFault>> + Send + 'a>>;
+pub type ArchiveCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, ArchiveAccessError>> + Send + 'a>>;
 
 /// The archive of a node that has one in a database.
 pub trait ArchiveAccess: Send + Sync {
@@ -44,7 +44,7 @@ pub trait ArchiveAccess: Send + Sync {
     ///
     /// # Errors
     /// This node does not lead, the database is away or has another content, or a member is waited for.
-    fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, Backfilled>;
+    fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport>;
 }
 
 /// What the exporter of a node does.
@@ -74,15 +74,15 @@ pub struct ExporterStatus {
     /// Whether the connection is neither encrypted nor verified (`archive.postgres.insecure-no-tls`).
     pub insecure: bool,
     /// How far the database was when this node looked last; only the leader looks.
-    pub head: Option<MarkView>,
+    pub head: Option<CursorView>,
     /// Entries of the log that wait for the archive.
     pub lag_entries: u64,
     /// How long the oldest of them has waited, by the clock of its proposer.
     pub lag_seconds: u64,
     /// What is wrong now.
-    pub trouble: Option<ArchiveTrouble>,
+    pub trouble: Option<ExportFailure>,
     /// What was wrong last, and is over.
-    pub last_trouble: Option<ArchiveTrouble>,
+    pub last_trouble: Option<ExportFailure>,
     /// Ranges of the log whose rows the database says are lost, each as (after, up to and with); only the leader looks.
     #[serde(default)]
     pub gaps: Vec<(u64, u64)>,
@@ -93,7 +93,7 @@ pub struct ExporterStatus {
 
 /// A series of failures of one class.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ArchiveTrouble {
+pub struct ExportFailure {
     /// As in `consigner_archive_errors_total`.
     pub class: String,
     /// What exactly, and what to do.
@@ -108,7 +108,7 @@ pub struct ArchiveTrouble {
 
 /// A mark, for people and programs that are not this one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MarkView {
+pub struct CursorView {
     /// All entries up to and with this log index are archived.
     pub index: u64,
     /// Rows so far.
@@ -117,19 +117,19 @@ pub struct MarkView {
     pub chain: String,
 }
 
-impl From<&ArchiveMark> for MarkView {
-    fn from(mark: &ArchiveMark) -> Self {
+impl From<&ArchiveCursor> for CursorView {
+    fn from(mark: &ArchiveCursor) -> Self {
         Self { index: mark.index, rows: mark.rows, chain: mark.chain.to_string() }
     }
 }
 
 /// What a backfill did.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Backfilled {
+pub struct BackfillReport {
     /// Where the database was before; `None`: it was empty.
-    pub before: Option<MarkView>,
+    pub before: Option<CursorView>,
     /// Where it is now; the export goes on from there.
-    pub after: Option<MarkView>,
+    pub after: Option<CursorView>,
     /// Rows that were written again.
     pub rows: u64,
     /// Ranges of the log whose rows no node has any more, each as (after, up to and with).
@@ -138,7 +138,7 @@ pub struct Backfilled {
     pub baseline: u64,
     /// Which nodes still had which rows below the mark; they are among `rows`.
     #[serde(default)]
-    pub given: Vec<GivenRows>,
+    pub given: Vec<RecoveredRange>,
     /// Nodes that were asked for such rows and gave none that could be used, by id, and why: they may still have some.
     #[serde(default)]
     pub unheard: BTreeMap<u64, String>,
@@ -146,7 +146,7 @@ pub struct Backfilled {
 
 /// Rows of a part of the log that nodes still had below the mark.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GivenRows {
+pub struct RecoveredRange {
     /// Who had them, by id, each the same. Of a single one nobody can tell whether it is right.
     pub nodes: Vec<u64>,
     /// They are those behind this log index ..
@@ -159,7 +159,7 @@ pub struct GivenRows {
 
 /// Why a call of the archive has no answer.
 #[derive(Debug, thiserror::Error)]
-pub enum ArchiveFault {
+pub enum ArchiveAccessError {
     /// The database is away, or does not let this node in.
     #[error("the archive's database gives no answer: {0}")]
     Away(String),

@@ -69,7 +69,7 @@ pub(crate) async fn healthcheck(
     let protection = app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
     let node = check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
-    let missing = app.custody.status().closed_keys() + app.reload.as_ref().map_or(0, |sources| sources.failures());
+    let missing = app.key_loader.status().closed_keys() + app.reload.as_ref().map_or(0, |sources| sources.failures());
     let bulk = app.reload.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default();
     let mut body = report(&node, &protection, ready.is_ok(), app.keyring.len(), missing, &bulk);
     let Err(reason) = ready else { return Ok(Json(body)) };
@@ -98,7 +98,7 @@ fn can_serve(app: &App, node_ready: &NodeReadiness, key_count: &Cached<usize>) -
     app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
     let known = key_count.get(Instant::now(), || app.cluster.read(|state| state.keys().count()));
     if known > 0 && app.keyring.is_empty() {
-        let why = app.custody.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
+        let why = app.key_loader.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
         return Err(format!("none of the {known} keys is open on this node: {why}"));
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
 use crate::history::{check_future, merge, rises};
 use crate::key_floor::{Candidate, KeyFloor};
-use crate::key_import::{self, Deletions, ImportResult, ImportStatus, Origin, Wish};
+use crate::key_import::{self, Deletions, ImportOrigin, ImportPolicy, ImportResult, ImportStatus};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
@@ -141,7 +141,7 @@ impl Protection {
 pub(crate) struct ImportRequest {
     pub(crate) admin: Admin,
     protection: Protection,
-    wish: Wish,
+    import_policy: ImportPolicy,
     /// Where the keys come from, for the audit.
     source: &'static str,
 }
@@ -150,15 +150,15 @@ impl ImportRequest {
     /// A key that is deleted after this call stays deleted, however long the import takes.
     pub(crate) async fn begin(admin: Admin, protection: Protection, source: &'static str) -> Result<Self, ApiError> {
         admin.recheck_authorization().await?;
-        let wish = Wish::Asked(Deletions::seen(&admin.app.cluster));
-        Ok(Self { admin, protection, wish, source })
+        let import_policy = ImportPolicy::Asked(Deletions::seen(&admin.app.cluster));
+        Ok(Self { admin, protection, import_policy, source })
     }
 
     /// Imports the keys that nothing speaks against; one result per item, in order. The caller has just rechecked the
     /// authorization.
     pub(crate) async fn import(&self, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
         let app = &self.admin.app;
-        let origin = Origin { audit: &app.audit, actor: &self.admin.actor, reason: self.source };
+        let origin = ImportOrigin { audit: &app.audit, actor: &self.admin.actor, reason: self.source };
         let held = items.iter().filter_map(|item| if let Item::Held(key) = item { Some(key) } else { None });
         origin.record_intents(held).await?;
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
@@ -188,7 +188,8 @@ impl ImportRequest {
                 }
             });
         }
-        let imported = key_import::import(&app.cluster, &app.custody, &app.key_floor, &self.wish, &origin, candidates);
+        let imported =
+            key_import::import(&app.cluster, &app.key_loader, &app.key_floor, &self.import_policy, &origin, candidates);
         let mut imported = imported.await?.into_iter().map(|result| self.result(result));
         let missing = || KeyResult::error(None, "no outcome".to_owned());
         let results = decided.into_iter().map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
@@ -267,7 +268,7 @@ impl ImportRequest {
             let event = self.admin.event(Operation::KeyImport, outcome, reason);
             Event { key: result.pubkey.as_ref(), log_index: result.log_index, ..event }
         });
-        self.admin.app.audit.conclude_all(events).await?;
+        self.admin.app.audit.record_outcomes(events).await?;
         Ok(results)
     }
 
@@ -285,7 +286,7 @@ impl ImportRequest {
                  call: {why}"
             ))
         })?;
-        let Some(trouble) = app.custody.status().trouble() else { return Ok(()) };
+        let Some(trouble) = app.key_loader.status().trouble() else { return Ok(()) };
         for result in results.iter_mut().filter(|result| result.status != Status::Error) {
             if result.pubkey.is_some_and(|key| !app.keyring.contains(&key)) {
                 result.message = Some(format!("the cluster holds it, but this node has not opened it: {trouble}"));

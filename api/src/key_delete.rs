@@ -66,7 +66,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         Ok(done) => done,
         Err(error) => {
             let failed = Event { outcome: Outcome::Failed, reason: &error.to_string(), ..begun };
-            audit.conclude_all(unique.iter().map(|key| failed.about(Some(key)))).await?;
+            audit.record_outcomes(unique.iter().map(|key| failed.about(Some(key)))).await?;
             return Err(error);
         }
     };
@@ -74,7 +74,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         let (outcome, reason) = status.for_audit();
         Event { outcome, reason, key: Some(key), log_index: Some(*log_index), ..begun }
     });
-    audit.conclude_all(outcomes).await?;
+    audit.record_outcomes(outcomes).await?;
     let has_signed = |history: &&HistoryImport| history.block.is_some() || history.attestation.is_some();
     let signed = histories.iter().filter(has_signed).map(|history| history.public_key).collect();
     let data = statuses(&keys, &disabled, &signed);

@@ -43,7 +43,7 @@ pub(crate) struct Candidate {
 
 /// The history that a key starts with when it arrives without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Beginning {
+pub struct InitialHistory {
     /// What it counts as having signed; `None`: nothing.
     pub history: Option<HistoryImport>,
     /// From when on it signs, for people.
@@ -95,7 +95,7 @@ impl KeyFloor {
     }
 
     /// The initial history of each of these keys, but for those that may sign at once.
-    pub async fn of(&self, cluster: &Cluster, keys: &[PublicKey]) -> BTreeMap<PublicKey, Beginning> {
+    pub async fn of(&self, cluster: &Cluster, keys: &[PublicKey]) -> BTreeMap<PublicKey, InitialHistory> {
         self.beginnings(keys, Vec::new(), now_ms().max(agreed_ms(cluster).await)).await
     }
 
@@ -111,7 +111,7 @@ impl KeyFloor {
         keys: &[PublicKey],
         known: Vec<HistoryImport>,
         now_ms: u64,
-    ) -> BTreeMap<PublicKey, Beginning> {
+    ) -> BTreeMap<PublicKey, InitialHistory> {
         if keys.is_empty() {
             return BTreeMap::new();
         }
@@ -126,12 +126,12 @@ impl KeyFloor {
                 add_history(&mut file, &floor.as_import(*key));
             }
         }
-        let mut beginnings: BTreeMap<PublicKey, Beginning> =
-            file.reduce().into_iter().map(|history| (history.public_key, Beginning::after(history))).collect();
+        let mut beginnings: BTreeMap<PublicKey, InitialHistory> =
+            file.reduce().into_iter().map(|history| (history.public_key, InitialHistory::after(history))).collect();
         if let Err(NoGenesisTime) = floor {
             let why = "the genesis time of the network is not known; set genesis-time in the configuration";
             tracing::warn!(keys = keys.len(), why, "keys without a history get no floor from the clock");
-            let unknown = Beginning { history: None, note: format!("signs at once, for {why}") };
+            let unknown = InitialHistory { history: None, note: format!("signs at once, for {why}") };
             for key in keys {
                 beginnings.entry(*key).or_insert_with(|| unknown.clone());
             }
@@ -169,7 +169,7 @@ impl KeyFloor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct NoGenesisTime;
 
-impl Beginning {
+impl InitialHistory {
     fn after(history: HistoryImport) -> Self {
         let note = match (&history.attestation, &history.block) {
             (Some(last), _) => format!("signs from epoch {} on", last.max_target_epoch.saturating_add(1)),

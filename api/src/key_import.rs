@@ -5,7 +5,7 @@ use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
 use crate::data_key::{current_data_key, renewed_data_key};
 use crate::key_floor::{Candidate, KeyFloor};
 use consigner_base::error::one_line;
-use consigner_keys::{Custody, CustodyError, SecretKey};
+use consigner_keys::{KeyLoader, KeyLoaderError, SecretKey};
 use consigner_raft::{Cluster, Logged};
 use consigner_rules::command::{Rejection, SealedKey, proposal};
 use consigner_rules::{HistoryImport, PublicKey};
@@ -42,7 +42,7 @@ pub enum ImportStatus {
 
 /// What happens to a key that was deleted before.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wish {
+pub enum ImportPolicy {
     /// A caller asked for it, having seen these deletions: a key that was deleted since stays deleted.
     Asked(Deletions),
     /// A source that is read again and again offers it: a key that was ever deleted stays deleted.
@@ -51,7 +51,7 @@ pub enum Wish {
 
 /// Who imports, for the audit.
 #[derive(Clone, Copy)]
-pub struct Origin<'a> {
+pub struct ImportOrigin<'a> {
     /// The audit.
     pub audit: &'a Auditor,
     /// Who.
@@ -60,7 +60,7 @@ pub struct Origin<'a> {
     pub reason: &'a str,
 }
 
-impl Origin<'_> {
+impl ImportOrigin<'_> {
     /// Records that these keys are about to be proposed.
     pub(crate) fn record_intents<'k>(&self, names: impl Iterator<Item = &'k PublicKey>) -> DurableWrite {
         let Self { audit, actor, reason } = *self;
@@ -94,14 +94,14 @@ impl Deletions {
 /// the replicated state: nodes may still be opening the keys.
 ///
 /// Each key is recorded durably in the audit before it is proposed. The caller records the outcomes
-/// ([`Auditor::conclude_all`]).
+/// ([`Auditor::record_outcomes`]).
 ///
 /// Fails if the audit cannot be written; keys of earlier batches may be imported by then.
 pub async fn import_secrets(
     cluster: &Cluster,
-    custody: &Arc<Custody>,
+    key_loader: &Arc<KeyLoader>,
     floor: &KeyFloor,
-    (wish, origin): (&Wish, &Origin<'_>),
+    (import_policy, origin): (&ImportPolicy, &ImportOrigin<'_>),
     secrets: Vec<(SecretKey, Option<HistoryImport>)>,
 ) -> Result<Vec<ImportResult>, AuditError> {
     // Deriving a public key takes 100 us.
@@ -111,7 +111,7 @@ pub async fn import_secrets(
         secrets.into_iter().map(candidate).collect::<Vec<_>>()
     });
     match candidates.await {
-        Ok(candidates) => import(cluster, custody, floor, wish, origin, candidates).await,
+        Ok(candidates) => import(cluster, key_loader, floor, import_policy, origin, candidates).await,
         Err(panic) => {
             tracing::error!(error = %panic, "deriving public keys panicked");
             Ok(Vec::new())
@@ -122,10 +122,10 @@ pub async fn import_secrets(
 /// As [`import_secrets`], with the public keys at hand.
 pub(crate) async fn import(
     cluster: &Cluster,
-    custody: &Arc<Custody>,
+    key_loader: &Arc<KeyLoader>,
     floor: &KeyFloor,
-    wish: &Wish,
-    origin: &Origin<'_>,
+    import_policy: &ImportPolicy,
+    origin: &ImportOrigin<'_>,
     candidates: Vec<Candidate>,
 ) -> Result<Vec<ImportResult>, AuditError> {
     let names: Vec<PublicKey> = candidates.iter().map(|candidate| candidate.public_key).collect();
@@ -138,7 +138,7 @@ pub(crate) async fn import(
         return Ok(Vec::new());
     }
     let mut held = held_keys(cluster, &names);
-    let mut data_key = match current_data_key(cluster, custody).await {
+    let mut data_key = match current_data_key(cluster, key_loader).await {
         Ok(data_key) => data_key,
         Err(why) => return all_failed(why),
     };
@@ -154,13 +154,13 @@ pub(crate) async fn import(
         origin.record_intents(batch.iter().map(|candidate| &candidate.public_key)).await?;
         let notes = floor.begin(cluster, &held, &mut batch).await;
         let batch = Arc::new(batch);
-        let mut answers = attempt(cluster, custody, data_key, wish, &batch).await;
+        let mut answers = attempt(cluster, key_loader, data_key, import_policy, &batch).await;
         if is_removed(&answers) {
             // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
-            match renewed_data_key(cluster, custody).await {
+            match renewed_data_key(cluster, key_loader).await {
                 Ok(current) => {
                     data_key = current;
-                    answers = attempt(cluster, custody, data_key, wish, &batch).await;
+                    answers = attempt(cluster, key_loader, data_key, import_policy, &batch).await;
                 }
                 Err(why) => tracing::warn!(error = why, "no other data key for an import"),
             }
@@ -221,16 +221,16 @@ fn is_removed(answers: &[KeyAttempt]) -> bool {
 /// Seals and proposes one batch; one answer per key, in order.
 async fn attempt(
     cluster: &Cluster,
-    custody: &Arc<Custody>,
+    key_loader: &Arc<KeyLoader>,
     data_key: [u8; 16],
-    wish: &Wish,
+    import_policy: &ImportPolicy,
     batch: &Arc<Vec<Candidate>>,
 ) -> Vec<KeyAttempt> {
-    let sealed = seal_all(custody, data_key, batch).await;
+    let sealed = seal_all(key_loader, data_key, batch).await;
     let import = |(candidate, sealed): (&Candidate, &SealedKey)| {
-        let deletions_seen = match wish {
-            Wish::Asked(deletions) => deletions.of(&sealed.public_key),
-            Wish::Offered => 0,
+        let deletions_seen = match import_policy {
+            ImportPolicy::Asked(deletions) => deletions.of(&sealed.public_key),
+            ImportPolicy::Offered => 0,
         };
         proposal::import_key(sealed.clone(), candidate.history.clone(), deletions_seen)
     };
@@ -243,18 +243,18 @@ async fn attempt(
 }
 
 async fn seal_all(
-    custody: &Arc<Custody>,
+    key_loader: &Arc<KeyLoader>,
     data_key: [u8; 16],
     batch: &Arc<Vec<Candidate>>,
 ) -> Vec<Result<SealedKey, KeyAttempt>> {
-    let custody = Arc::clone(custody);
+    let key_loader = Arc::clone(key_loader);
     let secrets = Arc::clone(batch);
     let sealing = tokio::task::spawn_blocking(move || {
-        let refused = |why: CustodyError| {
-            let is_closed = matches!(why, CustodyError::NotOpen { .. });
+        let refused = |why: KeyLoaderError| {
+            let is_closed = matches!(why, KeyLoaderError::NotOpen { .. });
             KeyAttempt::NotSealed { why: one_line(&why), is_closed }
         };
-        secrets.iter().map(|candidate| custody.seal(&data_key, &candidate.secret).map_err(refused)).collect()
+        secrets.iter().map(|candidate| key_loader.seal(&data_key, &candidate.secret).map_err(refused)).collect()
     });
     sealing.await.unwrap_or_else(|panic| {
         tracing::error!(error = %panic, "sealing keys panicked");

@@ -47,19 +47,20 @@ pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
 pub use archive::{
-    ArchiveAccess, ArchiveCall, ArchiveFault, ArchiveTrouble, Backfilled, ExporterState, ExporterStatus, GivenRows,
-    MarkView,
+    ArchiveAccess, ArchiveAccessError, ArchiveCall, BackfillReport, CursorView, ExportFailure, ExporterState,
+    ExporterStatus, RecoveredRange,
 };
 pub use data_key::{current_data_key, describe_custody};
 pub use health::{record_gauges, record_ready};
 pub use idle::IdleGauges;
-pub use key_floor::{Beginning, KeyFloor};
-pub use key_import::{Deletions, ImportResult, ImportStatus, Origin, Wish, import_secrets};
-pub use keymanager::auth::{KeyManagerDoor, KeyManagerPolicy, KeyManagerProof};
+pub use key_floor::{InitialHistory, KeyFloor};
+pub use key_import::{Deletions, ImportOrigin, ImportPolicy, ImportResult, ImportStatus, import_secrets};
+pub use keymanager::auth::{KeyManagerListener, KeyManagerPolicy, KeyManagerProof};
 pub use keymanager::token::{TOKEN_BYTES_MAX, TOKEN_CHARS_MIN, TokenError, TokenHash};
-pub use limits::{BackOff, DoorRates, Limits, RateLimit};
+pub use limits::{CredentialBackoff, Limits, ListenerRates, RateLimit};
 pub use metrics::describe as describe_metrics;
 pub use reload::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
 pub use router::{
-    AdminDoor, AdminProof, TokenDoor, admin_router, keymanager_router, router, router_with_readiness, token_router,
+    AdminListener, AdminProof, TokenListener, admin_router, keymanager_router, router, router_with_readiness,
+    token_router,
 };

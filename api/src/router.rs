@@ -6,7 +6,7 @@ use crate::admission::middleware::{self, Admission};
 use crate::app::{App, ListenerState, NodeReadiness};
 use crate::endpoints::{self, Endpoint};
 use crate::error::ApiError;
-use crate::keymanager::auth::{KeyManagerAuth, KeyManagerDoor, KeyManagerPolicy, KeyManagerProof};
+use crate::keymanager::auth::{KeyManagerAuth, KeyManagerListener, KeyManagerPolicy, KeyManagerProof};
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
@@ -36,8 +36,8 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
 
 /// The key manager API alone, to be served by a listener of its own. Beside [`App::keymanager`], which is about the API
 /// port, and with limits of its own.
-pub fn keymanager_router(app: Arc<App>, door: KeyManagerDoor) -> Router {
-    let KeyManagerDoor { hosts, proof, rate } = door;
+pub fn keymanager_router(app: Arc<App>, door: KeyManagerListener) -> Router {
+    let KeyManagerListener { hosts, proof, rate } = door;
     let listener = ListenerKind::KeyManager { certificate: proof.requires_certificate() };
     let shared =
         ListenerState { keymanager: Some(KeyManagerAuth::new(proof, rate)), ..ListenerState::new(app, listener) };
@@ -46,7 +46,7 @@ pub fn keymanager_router(app: Arc<App>, door: KeyManagerDoor) -> Router {
 
 /// The administrators' API on a listener of its own.
 #[derive(Debug, Clone)]
-pub struct AdminDoor {
+pub struct AdminListener {
     /// Which hosts a request may name there.
     pub hosts: HostAllowlist,
     /// What the handshake asks for.
@@ -63,14 +63,14 @@ pub enum AdminProof {
 }
 
 /// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with [`App::admin_on_api`] unset.
-pub fn admin_router(app: Arc<App>, door: AdminDoor) -> Router {
+pub fn admin_router(app: Arc<App>, door: AdminListener) -> Router {
     let listener = ListenerKind::Admin { certificate: door.proof == AdminProof::Certificate };
     assemble(ListenerState::new(app, listener), door.hosts, endpoints::administration())
 }
 
 /// The listener of clients that have a token instead of a certificate.
 #[derive(Debug, Clone)]
-pub struct TokenDoor {
+pub struct TokenListener {
     /// Which hosts a request may name there.
     pub hosts: HostAllowlist,
 }
@@ -78,7 +78,7 @@ pub struct TokenDoor {
 /// The endpoints of validator clients for callers with a token of the cluster (`Bearer`, or `Basic` with the token as
 /// password), to be served by a listener whose client certificate is optional. Health endpoints want a proof, too: there is
 /// none in the handshake.
-pub fn token_router(app: Arc<App>, door: TokenDoor, node_ready: NodeReadiness) -> Router {
+pub fn token_router(app: Arc<App>, door: TokenListener, node_ready: NodeReadiness) -> Router {
     let shared = ListenerState { node_ready, ..ListenerState::new(app, ListenerKind::Token) };
     assemble(shared, door.hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
 }

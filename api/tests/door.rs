@@ -5,10 +5,10 @@
 mod support;
 
 use bytes::Bytes;
-use consigner_api::{KeyManagerDoor, KeyManagerProof, RateLimit, TokenHash, keymanager_router};
+use consigner_api::{KeyManagerListener, KeyManagerProof, RateLimit, TokenHash, keymanager_router};
 use consigner_keys::development::interop_secret;
 use consigner_net::tls::{ALPN_API, ClientAuth};
-use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, HostAllowlist, ReloadableTls};
+use consigner_net::{ClientTls, HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls};
 use consigner_rules::{Network, Root};
 use http::Method;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST};
@@ -23,13 +23,13 @@ const ROOT: Root = Root([0x11; 32]);
 
 /// Opens a door for the node; its base URL.
 async fn open(node: &Node) -> String {
-    let config = DoorConfig {
+    let config = ListenerOptions {
         name: "api".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(node.site.pki.server("node1", ALPN_API)),
-        limits: DoorLimits::default(),
+        limits: ListenerLimits::default(),
     };
-    let door = Door::bind(config).await.unwrap();
+    let door = HttpListener::bind(config).await.unwrap();
     let url = format!("https://{}", door.local_addr());
     tokio::spawn(door.serve(node.router.clone(), CancellationToken::new()));
     url
@@ -143,21 +143,21 @@ async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> Option<
 async fn a_token_alone_opens_the_key_managers_own_door_and_no_other() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[interop_secret(0)]).await;
     let files = node.site.pki.server_files("node1");
-    let config = DoorConfig {
+    let config = ListenerOptions {
         name: "keymanager".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(
             ReloadableTls::load(
-                consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..files.into() },
+                consigner_net::tls::ListenerTls { client_auth: ClientAuth::Optional, ..files.into() },
                 ALPN_API,
             )
             .unwrap(),
         ),
-        limits: DoorLimits::default(),
+        limits: ListenerLimits::default(),
     };
-    let door = Door::bind(config).await.unwrap();
+    let door = HttpListener::bind(config).await.unwrap();
     let url = format!("https://{}{KEYSTORES}", door.local_addr());
-    let policy = KeyManagerDoor {
+    let policy = KeyManagerListener {
         hosts: HostAllowlist::parse(&["127.0.0.1"]).unwrap(),
         proof: KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap()),
         rate: RateLimit::default(),

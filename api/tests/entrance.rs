@@ -5,7 +5,7 @@
 mod support;
 
 use consigner_api::{
-    KeyManagerDoor, KeyManagerPolicy, KeyManagerProof, RateLimit, TokenHash, keymanager_router, router,
+    KeyManagerListener, KeyManagerPolicy, KeyManagerProof, RateLimit, TokenHash, keymanager_router, router,
 };
 use consigner_net::HostAllowlist;
 use consigner_rules::{Network, Root};
@@ -74,8 +74,8 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
     assert!(message(&put).contains("Allow"));
 }
 
-fn door(proof: KeyManagerProof) -> KeyManagerDoor {
-    KeyManagerDoor { hosts: HostAllowlist::parse(&["keys.example"]).unwrap(), proof, rate: UNHURRIED }
+fn door(proof: KeyManagerProof) -> KeyManagerListener {
+    KeyManagerListener { hosts: HostAllowlist::parse(&["keys.example"]).unwrap(), proof, rate: UNHURRIED }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +119,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     let node = node().await;
     // Slow enough that no pause of a test machine refills it.
     let rate = RateLimit { burst: 3, per_second: 1 };
-    let own = KeyManagerDoor { rate, ..door(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap())) };
+    let own = KeyManagerListener { rate, ..door(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap())) };
     let own = keymanager_router(node.app.clone(), own);
     let guess = || get(KEYSTORES).header(HOST, "keys.example").without_certificate().bearer(WRONG);
     let mut refused = None;

@@ -6,8 +6,8 @@ mod support;
 
 use consigner_api::audit::Actor;
 use consigner_api::{
-    App, ArchiveAccess, ArchiveCall, ArchiveFault, Backfilled, ExporterStatus, ImportStatus, KeyFloor, Origin, Wish,
-    import_secrets,
+    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, BackfillReport, ExporterStatus, ImportOrigin, ImportPolicy,
+    ImportStatus, KeyFloor, import_secrets,
 };
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -96,9 +96,10 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     signs_from_the_next_epoch_on(&node, &keys[1]).await;
 
     // As the watched sources of a node do.
-    let origin = Origin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
-    let (cluster, custody, secrets) = (&node.app.cluster, &node.app.custody, vec![(interop_secret(2), None)]);
-    let results = import_secrets(cluster, custody, &floor, (&Wish::Offered, &origin), secrets).await.unwrap();
+    let origin = ImportOrigin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
+    let (cluster, key_loader, secrets) = (&node.app.cluster, &node.app.key_loader, vec![(interop_secret(2), None)]);
+    let results =
+        import_secrets(cluster, key_loader, &floor, (&ImportPolicy::Offered, &origin), secrets).await.unwrap();
     assert_eq!(results[0].status, ImportStatus::Imported);
     cluster.settle(support::LONG).await.unwrap();
     signs_from_the_next_epoch_on(&node, &keys[2]).await;
@@ -156,7 +157,7 @@ impl ArchiveAccess for Archive {
         Box::pin(async {
             let target = match self {
                 Self::Knows(target) => *target,
-                Self::Away => return Err(ArchiveFault::Away("it is down".to_owned())),
+                Self::Away => return Err(ArchiveAccessError::Away("it is down".to_owned())),
                 Self::Hangs => std::future::pending().await,
             };
             let vote =
@@ -165,7 +166,7 @@ impl ArchiveAccess for Archive {
         })
     }
 
-    fn backfill(&self, _: bool) -> ArchiveCall<'_, Backfilled> {
+    fn backfill(&self, _: bool) -> ArchiveCall<'_, BackfillReport> {
         panic!("an import does not ask")
     }
 }

@@ -8,8 +8,8 @@ use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
 use consigner_api::{
-    BackOff, ClientPolicy, DoorRates, KeyManagerDoor, KeyManagerProof, Limits, RateLimit, TokenHash, keymanager_router,
-    router,
+    ClientPolicy, CredentialBackoff, KeyManagerListener, KeyManagerProof, Limits, ListenerRates, RateLimit, TokenHash,
+    keymanager_router, router,
 };
 use consigner_keys::development::interop_secret;
 use consigner_net::HostAllowlist;
@@ -87,8 +87,8 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
 #[tokio::test(flavor = "multi_thread")]
 async fn a_door_limits_all_who_come_through_it() {
     let node = node().await;
-    let per_door = DoorRates { api: Some(slow(60)), ..DoorRates::default() };
-    let router = limited(&node, Limits { per_door, ..Limits::default() });
+    let per_listener = ListenerRates { api: Some(slow(60)), ..ListenerRates::default() };
+    let router = limited(&node, Limits { per_listener, ..Limits::default() });
     for _ in 0..20 {
         assert_eq!(get(PUBLIC_KEYS).by("admin").through(&router).await.status, 200);
     }
@@ -122,9 +122,9 @@ clients:
 }
 
 /// The key manager's own door, where a token does without a certificate.
-fn token_door(node: &Node, back_off: Option<BackOff>) -> Router {
+fn token_door(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
     let app = node.app_with(|app| app.limits.failed_credentials = back_off);
-    let door = KeyManagerDoor {
+    let door = KeyManagerListener {
         hosts: HostAllowlist::parse(&["localhost"]).unwrap(),
         proof: KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap()),
         rate: UNHURRIED,
@@ -140,7 +140,7 @@ async fn by_token(router: &Router, token: &str) -> Answer {
 async fn failed_credentials_delay_an_address_and_never_a_certificate() {
     let node = node().await;
     let hour = Duration::from_secs(3600);
-    let router = token_door(&node, Some(BackOff { free: 3, first: hour, longest: hour }));
+    let router = token_door(&node, Some(CredentialBackoff { free: 3, first: hour, longest: hour }));
     for _ in 0..20 {
         let nothing = get(KEYSTORES).without_certificate().through(&router).await;
         assert_eq!(nothing.status, 401, "to show nothing is no failed credential");
@@ -165,7 +165,7 @@ async fn failed_credentials_delay_an_address_and_never_a_certificate() {
 async fn an_address_is_heard_again_after_its_wait() {
     let node = node().await;
     let short = Duration::from_millis(50);
-    let router = token_door(&node, Some(BackOff { free: 0, first: short, longest: short }));
+    let router = token_door(&node, Some(CredentialBackoff { free: 0, first: short, longest: short }));
     assert_eq!(by_token(&router, WRONG).await.status, 401);
     let deadline = Instant::now() + LONG;
     while by_token(&router, TOKEN).await.status != 200 {

@@ -81,6 +81,6 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
             count => output::line(&format!("{file}: the node would start, with {count} warning(s)")),
         }
     }
-    let is_clean = warnings.iter().all(|warning| warning.ends_with(config::Findings::NOT_STRICT));
+    let is_clean = warnings.iter().all(|warning| warning.ends_with(config::Diagnostics::NOT_STRICT));
     if starts && (is_clean || !strict) { Exit::Done } else { Exit::Usage }
 }

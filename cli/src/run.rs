@@ -115,7 +115,7 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
     } else {
         problems.for_each(|problem| output::complain(&problem));
     }
-    if error.may_pass() { Exit::Failed } else { Exit::Usage }
+    if error.is_transient() { Exit::Failed } else { Exit::Usage }
 }
 
 /// Runs the command.

@@ -8,7 +8,7 @@ mod postgres;
 
 use common::{Dev, attestation, deployment, free_base_port, mainnet, output, patiently};
 use consigner_devnet::signing::{Signed, public_keys};
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
@@ -46,7 +46,7 @@ async fn archive(postgres: &Postgres, identity: &ClusterIdentity, public_key: Pu
     let duty = AgreedDuty::Attestation { source_epoch: target_epoch - 1, target_epoch };
     let change = Change::SignedVia { public_key, duty, signing_root: Root([5; 32]), peer: "vc".to_owned(), node: 1 };
     let rows: Vec<_> = archive_rows(1 << 20, 1, vec![change]).collect();
-    let before = ArchiveMark::begin(&lineage.cluster_id);
+    let before = ArchiveCursor::begin(&lineage.cluster_id);
     let mut after = before;
     after.add(&rows[0]);
     writer.write(&lineage, &before, &rows, &after, 1).await.unwrap();

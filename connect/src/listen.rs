@@ -2,7 +2,7 @@
 
 use crate::unix;
 use consigner_base::error::{Context as _, Result};
-use consigner_net::{Door, DoorConfig, DoorLimits, HttpService};
+use consigner_net::{HttpListener, HttpService, ListenerLimits, ListenerOptions};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -48,7 +48,7 @@ impl fmt::Display for Listen {
 
 /// A bound listener without TLS.
 pub(crate) enum Bound {
-    Tcp(Box<Door>),
+    Tcp(Box<HttpListener>),
     Unix { socket: unix::Socket, drain: Duration },
 }
 
@@ -56,7 +56,7 @@ impl Bound {
     pub(crate) async fn new(name: &str, listen: Listen, deadline: Duration) -> Result<Self> {
         match listen {
             Listen::Tcp(addr) => {
-                let connections_max = DoorLimits::default().connections_max;
+                let connections_max = ListenerLimits::default().connections_max;
                 Ok(Self::Tcp(Box::new(bind_tcp(name, addr, connections_max, deadline).await?)))
             }
             Listen::Unix(ref path) => {
@@ -82,10 +82,15 @@ impl Bound {
 }
 
 /// A listener that lets a request take until its `deadline`, also at a stop.
-pub(crate) async fn bind_tcp(name: &str, addr: SocketAddr, connections_max: usize, deadline: Duration) -> Result<Door> {
-    let usual = DoorLimits::default();
+pub(crate) async fn bind_tcp(
+    name: &str,
+    addr: SocketAddr,
+    connections_max: usize,
+    deadline: Duration,
+) -> Result<HttpListener> {
+    let usual = ListenerLimits::default();
     let drain_timeout = deadline + DRAIN_MARGIN;
     let stall_timeout = usual.stall_timeout.max(drain_timeout);
-    let limits = DoorLimits { connections_max, drain_timeout, stall_timeout, ..usual };
-    Ok(Door::bind(DoorConfig { name: name.to_owned(), addr, tls: None, limits }).await?)
+    let limits = ListenerLimits { connections_max, drain_timeout, stall_timeout, ..usual };
+    Ok(HttpListener::bind(ListenerOptions { name: name.to_owned(), addr, tls: None, limits }).await?)
 }

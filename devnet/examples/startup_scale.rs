@@ -30,7 +30,7 @@ const STARTS: usize = 3;
 const POLL: Duration = Duration::from_millis(2);
 
 /// Startup timeout, far longer than any real start; reaching it aborts the measurement.
-const PATIENCE: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_secs(1800);
 
 fn main() {
     let counts: Vec<u64> = std::env::args().skip(1).map(|count| count.parse().expect("a number of keys")).collect();
@@ -86,7 +86,7 @@ fn fill(dir: &Path, keys: u64) {
 }
 
 async fn until_ready(client: &ClusterClient, node: &mut Child, log: &Path) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while client.probe("/ready", Duration::from_secs(5)).await != Some(StatusCode::OK) {
         let said = || std::fs::read_to_string(log).unwrap_or_default();
         assert!(node.try_wait().unwrap().is_none(), "the node ended: {}", said());

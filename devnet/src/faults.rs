@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(50);
 const PROBE: Duration = Duration::from_secs(2);
 
 /// Timeout for electing a leader, or for all nodes to return.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Pause between sign attempts while there is no leader; short relative to the measured gap.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
@@ -41,7 +41,7 @@ pub enum FaultError {
     #[error(transparent)]
     Deployment(#[from] crate::deployment::DeploymentError),
     /// A wait took too long.
-    #[error("{what} did not happen within {} s", PATIENCE.as_secs())]
+    #[error("{what} did not happen within {} s", TIMEOUT.as_secs())]
     Late {
         /// The awaited event.
         what: String,
@@ -50,7 +50,7 @@ pub enum FaultError {
 
 /// Waits for a leader and returns its id.
 pub async fn leader(admin: &ClusterClient) -> Result<u64, FaultError> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         if let Ok(status) = admin::status(admin).await
             && let Some(leader) = status.leader()
@@ -85,7 +85,7 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
         if let Ok(Signed::Signature(_)) = sign(other, &duty).await {
             return Ok(Kill { leader, pid, gap: killed.elapsed() });
         }
-        if killed.elapsed() > PATIENCE {
+        if killed.elapsed() > TIMEOUT {
             break;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -102,7 +102,7 @@ pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration, Fault
         if restarted && all_ready(&admin).await {
             return Ok(begun.elapsed());
         }
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             return Err(FaultError::Late { what: format!("the return of node {id}") });
         }
         tokio::time::sleep(POLL).await;
@@ -122,7 +122,7 @@ async fn all_ready(admin: &ClusterClient) -> bool {
 ///
 /// The inner error reports two nodes that differ at the same index (invariant S8).
 pub async fn equal_digests(admin: &ClusterClient) -> Result<Result<(u64, String), String>, FaultError> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let status = admin::status(admin).await?;
         let known: Vec<(u64, Option<u64>, &str)> = status

@@ -3,7 +3,7 @@
 //! Nodes are not trusted: [`Chain::verify`] computes the signing root itself.
 
 use bytes::Bytes;
-use consigner_api::client::{CallError, ClusterClient, OPERATE};
+use consigner_api::client::{CallError, ClusterClient, LONG_TIMEOUT};
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SignRequest, Signature, Slot};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
@@ -223,5 +223,5 @@ pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static
 
 /// Lists all keys that the cluster holds.
 pub async fn public_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallError> {
-    client.get_json("/api/v1/eth2/publicKeys", OPERATE).await?.json()
+    client.get_json("/api/v1/eth2/publicKeys", LONG_TIMEOUT).await?.json()
 }

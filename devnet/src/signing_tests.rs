@@ -53,7 +53,7 @@ fn votes_differ_by_head_and_only_by_head() {
 #[test]
 fn a_signature_of_another_key_or_message_does_not_verify() {
     let chain = chains().next().unwrap();
-    let yardstick = consigner_keys::development::Yardstick::new();
+    let yardstick = consigner_keys::development::ReferenceSigner::new();
     let duty = |slot| Duty { public_key: yardstick.public_key(), body: chain.selection_proof(slot) };
     let slot = chain.first_slot(chain.newest_fork_epoch());
     let request = SignRequest::parse(yardstick.public_key(), &duty(slot).body, chain.network()).unwrap();

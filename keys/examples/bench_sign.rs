@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "an example that prints its results")]
 
 use consigner_keys::bls::hash_to_curve;
-use consigner_keys::development::{Yardstick, interop_secret};
+use consigner_keys::development::{ReferenceSigner, interop_secret};
 use consigner_keys::{Keyring, KeyringOptions, LocalSealer, PlainDataKey, seal};
 use consigner_rules::command::SealedKey;
 use consigner_rules::permit::UnslashableType;
@@ -26,7 +26,7 @@ fn main() {
 }
 
 fn signatures() {
-    let yardstick = Yardstick::new();
+    let yardstick = ReferenceSigner::new();
     let root = |number: u32| Root(std::array::from_fn(|index| number.to_le_bytes()[index % 4]));
     let hashed = hash_to_curve(&root(0));
     let plain = per_round(|number| yardstick.sign_plain(&root(number)));

@@ -22,9 +22,9 @@ pub fn interop_secret(index: u64) -> SecretKey {
 
 /// Signs with interop key 0 so that a benchmark can compare itself with one plain BLS signature in the same run.
 #[derive(Debug)]
-pub struct Yardstick(SecretKey);
+pub struct ReferenceSigner(SecretKey);
 
-impl Yardstick {
+impl ReferenceSigner {
     /// A yardstick with interop key 0.
     #[must_use]
     pub fn new() -> Self {
@@ -50,7 +50,7 @@ impl Yardstick {
     }
 }
 
-impl Default for Yardstick {
+impl Default for ReferenceSigner {
     fn default() -> Self {
         Self::new()
     }

@@ -1,7 +1,7 @@
 //! Turns sealed keys into signatures, only for a permit.
 //!
 //! No public function signs a root without a [`SignPermit`](consigner_rules::SignPermit). The two exceptions sign nothing
-//! of the caller's choice with a real key: [`development::Yardstick`] uses a key that everybody knows, and [`generate`]
+//! of the caller's choice with a real key: [`development::ReferenceSigner`] uses a key that everybody knows, and [`generate`]
 //! signs the deposit of a key that it has just derived.
 //!
 //! A permit cannot be built from its parts,
@@ -34,12 +34,12 @@
 
 pub mod backup;
 pub mod bls;
-pub mod custody;
 pub mod development;
 mod file;
 pub mod generate;
 pub mod keyring;
 pub mod keystore;
+pub mod loader;
 mod locked;
 pub mod memory;
 mod random;
@@ -52,9 +52,9 @@ pub mod source;
 mod vectors;
 
 pub use bls::{BadSecret, HashedRoot, SecretKey, verify};
-pub use custody::{Custody, CustodyError, CustodyStatus, DataKeyStatus};
-pub use keyring::{Keyring, KeyringOptions, SignError, Urgency};
+pub use keyring::{Keyring, KeyringOptions, SignError, SignPriority};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
+pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
 pub use memory::harden_process;
 #[cfg(feature = "aws")]
 pub use sealing::{AwsKmsConfig, AwsKmsSealer};

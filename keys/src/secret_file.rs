@@ -62,25 +62,25 @@ impl SecretFile {
     pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
         let mut variants = Variants::default();
         if let Some(plain) = plain {
-            variants.add(Reading::Plain, plain);
+            variants.add(SecretVariant::Plain, plain);
         }
-        variants.add(Reading::Saved, saved);
+        variants.add(SecretVariant::Saved, saved);
         let Ok(text) = self.text() else { return variants };
         let line = first_line(text);
         if self.typed().is_err() {
-            variants.add(Reading::FirstLine, line.as_bytes());
+            variants.add(SecretVariant::FirstLine, line.as_bytes());
             let lines: Vec<&str> = text.trim_end_matches(['\r', '\n']).lines().collect();
-            variants.add(Reading::AllLines, Zeroizing::new(lines.join("\n")).as_bytes());
+            variants.add(SecretVariant::AllLines, Zeroizing::new(lines.join("\n")).as_bytes());
             return variants;
         }
-        variants.add(Reading::Typed, line.as_bytes());
+        variants.add(SecretVariant::Typed, line.as_bytes());
         // The file that was used may be lost, and its passphrase written down.
-        variants.add(Reading::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
+        variants.add(SecretVariant::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
         for line_end in ["\r\n", "", "\n"] {
             let mut bytes = Zeroizing::new(Vec::with_capacity(2 * line.len() + 6));
             let units = [BYTE_ORDER_MARK, line, line_end].into_iter().flat_map(str::encode_utf16);
             bytes.extend(units.flat_map(u16::to_le_bytes));
-            variants.add(Reading::Utf16, &bytes);
+            variants.add(SecretVariant::Utf16, &bytes);
         }
         variants
     }
@@ -93,7 +93,7 @@ pub(crate) fn first_line(text: &str) -> &str {
 
 /// One way to read a secret. It is shown after "opens with".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reading {
+pub enum SecretVariant {
     /// The variant that is tried first.
     Plain,
     /// The text, without what the editor added.
@@ -116,7 +116,7 @@ pub enum Reading {
     NotNormalised,
 }
 
-impl fmt::Display for Reading {
+impl fmt::Display for SecretVariant {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Plain => "the secret as given",
@@ -137,11 +137,11 @@ impl fmt::Display for Reading {
 
 /// The distinct variants of one secret, in the order in which they are tried: each costs a key derivation.
 #[derive(Default)]
-pub(crate) struct Variants(Vec<(Reading, Zeroizing<Vec<u8>>)>);
+pub(crate) struct Variants(Vec<(SecretVariant, Zeroizing<Vec<u8>>)>);
 
 impl Variants {
     /// Adds a variant, unless an earlier one has the same bytes.
-    pub(crate) fn add(&mut self, variant: Reading, bytes: &[u8]) {
+    pub(crate) fn add(&mut self, variant: SecretVariant, bytes: &[u8]) {
         if self.iter().all(|(_, known)| known != bytes) {
             self.0.push((variant, Zeroizing::new(bytes.to_vec())));
         }
@@ -151,7 +151,7 @@ impl Variants {
         self.0.first().map_or(&[], |(_, bytes)| bytes)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Reading, &[u8])> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (SecretVariant, &[u8])> {
         self.0.iter().map(|(variant, bytes)| (*variant, bytes.as_slice()))
     }
 }

@@ -1,7 +1,7 @@
 //! S7: no secret stands in what any public type says of itself, nor in any error.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use consigner_keys::development::{Yardstick, interop_secret};
+use consigner_keys::development::{ReferenceSigner, interop_secret};
 use consigner_keys::{BadSecret, Keyring, KeyringOptions, LocalSealer, SecretKey, SignError, seal, unseal};
 use consigner_rules::primitives::ClusterId;
 use std::fmt::{Debug, Display};
@@ -67,7 +67,7 @@ fn nothing_that_holds_a_secret_shows_it() {
     check_debug(&open);
     check_debug(&sealed);
     check_debug(&keyring);
-    check_debug(&Yardstick::new());
+    check_debug(&ReferenceSigner::new());
     assert_eq!(format!("{secret:?}"), "SecretKey(hidden)");
 
     check_error(&unseal(&open, &other, &sealed).unwrap_err());

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`tls`] | certificates and keys, TLS configurations without session resumption, revocation, hot reload |
 //! | [`peer`] | who is at the other end, as the TLS handshake proved it |
-//! | [`Door`] | the accept loop: address rules, PROXY headers, limits, idle and slow connections, shutdown |
+//! | [`HttpListener`] | the accept loop: address rules, PROXY headers, limits, idle and slow connections, shutdown |
 //! | [`channel`] | one HTTP/2 connection to one other node |
 //! | [`client`] | an HTTPS client for the command line, the sidecar and the bench |
 //! | [`oauth`] | verification of access tokens (JWT) |
@@ -36,8 +36,8 @@ pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;
 pub use host::HostAllowlist;
 pub use listener::{
-    AddressRules, Balancers, Counter, Door, DoorConfig, DoorCounters, DoorError, DoorLimits, Entrance, HANDSHAKE_GRACE,
-    HealthOnly, HttpService, IpAllowlist, OnRefusal, Refusal, RefusalKind,
+    AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, HealthOnly, HttpListener, HttpService, IpAllowlist,
+    ListenerCounters, ListenerLimits, ListenerOptions, OnRefusal, Refusal, RefusalKind, TunnelAcceptor,
 };
 pub use peer::{Peer, PeerCertificate};
 pub use throttle::LogThrottle;

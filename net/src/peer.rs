@@ -47,7 +47,7 @@ pub struct PeerCertificate {
     pub fingerprint_sha256: [u8; 32],
     /// End of validity, in seconds since 1970.
     pub not_after_unix: i64,
-    /// Whether the listener's CA for administrators ([`crate::tls::DoorTls::admin_ca`]) issued it. False where there is
+    /// Whether the listener's CA for administrators ([`crate::tls::ListenerTls::admin_ca`]) issued it. False where there is
     /// none. A reload judges it anew: a connection that loses the mark is cut, one that gains it has it from its next
     /// request on.
     pub from_admin_ca: bool,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consigner_net::{AddressRules, Balancers, DoorConfig, IpAllowlist, Refusal, RefusalKind};
+use consigner_net::{AddressRules, Balancers, IpAllowlist, ListenerOptions, Refusal, RefusalKind};
 use http::Method;
 use rustls::version::TLS13;
 use support::pki::{LONG, Pki};
@@ -31,7 +31,7 @@ fn rules(entries: &[&str]) -> Arc<AddressRules> {
 /// What was told about refusals: kind, address, reason.
 type Told = Arc<Mutex<Vec<(RefusalKind, SocketAddr, String)>>>;
 
-async fn open(config: DoorConfig, rules: Arc<AddressRules>, balancers: &[&str]) -> (Open, Told) {
+async fn open(config: ListenerOptions, rules: Arc<AddressRules>, balancers: &[&str]) -> (Open, Told) {
     let told = Told::default();
     let listener = {
         let told = told.clone();
@@ -40,7 +40,8 @@ async fn open(config: DoorConfig, rules: Arc<AddressRules>, balancers: &[&str]) 
         })
     };
     let balancers = (!balancers.is_empty()).then(|| Balancers::parse(balancers).unwrap());
-    let build = |door: consigner_net::Door| door.with_addresses(rules).on_refusal(listener).with_balancers(balancers);
+    let build =
+        |door: consigner_net::HttpListener| door.with_addresses(rules).on_refusal(listener).with_balancers(balancers);
     (open_built(config, build, echo).await, told)
 }
 
@@ -89,7 +90,7 @@ async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
 #[tokio::test]
 async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
     let pki = Pki::new();
-    let config = DoorConfig { addr: (Ipv6Addr::UNSPECIFIED, 0).into(), ..config("dual-stack", pki.server()) };
+    let config = ListenerOptions { addr: (Ipv6Addr::UNSPECIFIED, 0).into(), ..config("dual-stack", pki.server()) };
     if let Err(error) = std::net::TcpListener::bind(config.addr) {
         eprintln!("SKIPPED: no IPv6 here: {error}");
         return;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consigner_base::pem::PemError;
-use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientAuth, ClientTrust, DoorTls, TlsSettings as _, client_config};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientAuth, ClientTrust, ListenerTls, TlsSettings as _, client_config};
 use consigner_net::{ClientTls, HttpsClient, Peer, PeerChannel, ReloadableTls, TlsError};
 use http::{Method, Request, Response};
 use http_body_util::Full;
@@ -34,8 +34,8 @@ impl Cas {
         Self { clients: Pki::named("staking ca"), admins: Pki::named("staking ca") }
     }
 
-    fn tls(&self) -> DoorTls {
-        DoorTls { admin_ca: Some(self.admins.ca_file.clone()), ..self.clients.server_files().into() }
+    fn tls(&self) -> ListenerTls {
+        ListenerTls { admin_ca: Some(self.admins.ca_file.clone()), ..self.clients.server_files().into() }
     }
 
     /// Of one CA, for a server of the clients' CA.
@@ -49,7 +49,7 @@ impl Cas {
     }
 }
 
-fn load(tls: DoorTls) -> Arc<ReloadableTls> {
+fn load(tls: ListenerTls) -> Arc<ReloadableTls> {
     ReloadableTls::load(tls, ALPN_API).unwrap()
 }
 
@@ -88,7 +88,7 @@ async fn a_certificate_of_either_ca_gets_in_and_only_one_makes_an_administrator(
 async fn administrators_are_checked_like_everybody() {
     let cas = Cas::new();
     let crls = vec![cas.clients.crl("clients.pem", &List::of(&[1])), cas.admins.crl("admins.pem", &List::of(&[2]))];
-    let door = open_with(config("checked-admins", Some(load(DoorTls { crls, ..cas.tls() }))), who).await;
+    let door = open_with(config("checked-admins", Some(load(ListenerTls { crls, ..cas.tls() }))), who).await;
     let enter = async |identity: Identity| {
         let visited = visit(door.addr, cas.clients.raw_client(Some(&identity), &[&TLS13])).await;
         visited.map(|(answer, ..)| answer.contains("admin: true"))
@@ -124,9 +124,9 @@ async fn known_clients_and_an_admin_ca_go_together() {
     let known_clients = cas.clients.dir.path().join("known.txt");
     std::fs::write(&known_clients, line("vc", &pinned) + &line("revoked", &revoked)).unwrap();
     let crls = vec![cas.admins.crl("crl.pem", &List::of(&[7]))];
-    let tls = DoorTls { trust: ClientTrust::KnownClients(known_clients), crls, ..cas.tls() };
+    let tls = ListenerTls { trust: ClientTrust::KnownClients(known_clients), crls, ..cas.tls() };
     assert!(matches!(
-        ReloadableTls::load(DoorTls { admin_ca: None, ..tls.clone() }, ALPN_API),
+        ReloadableTls::load(ListenerTls { admin_ca: None, ..tls.clone() }, ALPN_API),
         Err(TlsError::Unusable(why)) if why.contains("but no client CA")
     ));
     let door = open_with(config("pins-and-admins", Some(load(tls))), who).await;
@@ -143,7 +143,7 @@ async fn known_clients_and_an_admin_ca_go_together() {
 #[tokio::test]
 async fn where_a_certificate_is_optional_nobody_is_no_administrator() {
     let cas = Cas::new();
-    let tls = load(DoorTls { client_auth: ClientAuth::Optional, ..cas.tls() });
+    let tls = load(ListenerTls { client_auth: ClientAuth::Optional, ..cas.tls() });
     let door = open_with(config("optional-admins", Some(tls)), who).await;
     let admin = cas.admins.issue("admin");
     for (identity, expected) in [(None, "admin: false"), (Some(&admin), "admin: true")] {
@@ -189,7 +189,7 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
 async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
     let cas = Cas::new();
     let crls = vec![cas.clients.crl("clients.pem", &List::of(&[])), cas.admins.crl("admins.pem", &List::of(&[]))];
-    let tls = load(DoorTls { crls, ..cas.tls() });
+    let tls = load(ListenerTls { crls, ..cas.tls() });
     let entered = Arc::new(Notify::new());
     let told = entered.clone();
     let door = open_with(config("cut-admin", Some(tls.clone())), move |_request| {
@@ -218,12 +218,12 @@ fn the_bundle_is_checked_watched_and_its_ends_are_known() {
     let tls = cas.tls();
     assert!(tls.files().contains(&cas.admins.ca_file), "a change of it is noticed");
     let loaded = load(tls.clone());
-    let ends = loaded.expiries().iter().filter(|end| end.what == consigner_net::tls::What::Ca).count();
+    let ends = loaded.expiries().iter().filter(|end| end.what == consigner_net::tls::ExpiryKind::Ca).count();
     assert_eq!(ends, 2);
     std::fs::write(&cas.admins.ca_file, "").unwrap();
     let error = loaded.reload().unwrap_err();
     assert!(matches!(&error, TlsError::Pem(PemError::Missing { path, .. }) if *path == cas.admins.ca_file), "{error}");
     let leaf = cas.clients.issue("leaf").cert;
-    let error = ReloadableTls::load(DoorTls { admin_ca: Some(leaf), ..tls }, ALPN_API).unwrap_err();
+    let error = ReloadableTls::load(ListenerTls { admin_ca: Some(leaf), ..tls }, ALPN_API).unwrap_err();
     assert!(error.to_string().contains("is not a CA certificate"), "{error}");
 }

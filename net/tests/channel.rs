@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ALPN_PEER;
-use consigner_net::{ChannelError, Detour, DoorConfig, DoorLimits, Peer, PeerChannel, ReloadableTls};
+use consigner_net::{ChannelError, Detour, ListenerLimits, ListenerOptions, Peer, PeerChannel, ReloadableTls};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use support::pki::{LONG, Pki};
@@ -20,9 +20,9 @@ use tokio::task::JoinSet;
 
 const LIMIT: usize = 4 << 20;
 
-fn peer_door(name: &str, pki: &Pki) -> DoorConfig {
+fn peer_door(name: &str, pki: &Pki) -> ListenerOptions {
     let tls = ReloadableTls::load(pki.server_files(), ALPN_PEER).unwrap();
-    DoorConfig { limits: DoorLimits::peer(), ..config(name, Some(tls)) }
+    ListenerOptions { limits: ListenerLimits::peer(), ..config(name, Some(tls)) }
 }
 
 async fn call(channel: &PeerChannel, body: &'static [u8]) -> Result<(StatusCode, Bytes), ChannelError> {
@@ -30,7 +30,7 @@ async fn call(channel: &PeerChannel, body: &'static [u8]) -> Result<(StatusCode,
 }
 
 /// A door where `/never` gets no answer and everything else an echo, `/far` a late one.
-async fn open_with_silence(config: DoorConfig) -> Open {
+async fn open_with_silence(config: ListenerOptions) -> Open {
     open_with(config, |request: Request<Incoming>| async move {
         match request.uri().path() {
             "/never" => std::future::pending().await,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientTls, DoorConfig, DoorLimits, HttpsClient};
+use consigner_net::{ClientTls, HttpsClient, ListenerLimits, ListenerOptions};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use support::pki::{Identity, LONG, Pki};
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 const SHORT: Duration = Duration::from_millis(200);
 
-fn limited(name: &str, pki: Option<&Pki>, change: impl FnOnce(&mut DoorLimits)) -> DoorConfig {
+fn limited(name: &str, pki: Option<&Pki>, change: impl FnOnce(&mut ListenerLimits)) -> ListenerOptions {
     let mut config = config(name, pki.and_then(Pki::server));
     change(&mut config.limits);
     config
@@ -214,7 +214,7 @@ struct Slow {
 }
 
 impl Slow {
-    async fn open(&self, config: DoorConfig) -> Open {
+    async fn open(&self, config: ListenerOptions) -> Open {
         let slow = self.clone();
         open_with(config, move |request: Request<Incoming>| {
             let slow = slow.clone();
@@ -278,7 +278,7 @@ async fn a_taken_address_is_an_error_that_names_it() {
     let door = open(config("first-here", None)).await;
     let mut second = config("second", None);
     second.addr = door.addr;
-    let error = consigner_net::Door::bind(second).await.err().expect("the address is taken");
+    let error = consigner_net::HttpListener::bind(second).await.err().expect("the address is taken");
     assert_eq!(error.to_string(), format!("the second listener cannot listen on {}", door.addr));
 }
 

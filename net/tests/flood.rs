@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use consigner_net::DoorLimits;
+use consigner_net::ListenerLimits;
 use http::{Method, StatusCode};
 use support::pki::{LONG, Pki};
 use support::{Open, config, logs, open, until};
@@ -70,7 +70,7 @@ async fn serves(door: &Open, pki: &Pki) {
 }
 
 /// From one source, so that the honest share its part.
-async fn silent_flood(name: &str, limits: DoorLimits) {
+async fn silent_flood(name: &str, limits: ListenerLimits) {
     let pki = Pki::new();
     let mut config = config(name, pki.server());
     let callers = limits.waiting_max / 4 + 30;
@@ -90,12 +90,12 @@ async fn silent_flood(name: &str, limits: DoorLimits) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_callers_do_not_stop_the_door_between_nodes() {
-    silent_flood("silent-peer", DoorLimits::peer()).await;
+    silent_flood("silent-peer", ListenerLimits::peer()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_callers_do_not_stop_the_door_of_clients() {
-    silent_flood("silent-api", DoorLimits::default()).await;
+    silent_flood("silent-api", ListenerLimits::default()).await;
 }
 
 #[tokio::test]

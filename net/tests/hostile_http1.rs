@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use consigner_net::{DoorConfig, DoorLimits, HttpsClient};
+use consigner_net::{HttpsClient, ListenerLimits, ListenerOptions};
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use support::pki::{LONG, Pki};
@@ -27,7 +27,7 @@ struct Counting {
 }
 
 impl Counting {
-    async fn open(config: DoorConfig) -> Self {
+    async fn open(config: ListenerOptions) -> Self {
         let served = Arc::new(AtomicUsize::new(0));
         let count = served.clone();
         let door = open_with(config, move |request| {
@@ -70,7 +70,7 @@ impl Counting {
     }
 }
 
-fn limited(name: &str, change: impl FnOnce(&mut DoorLimits)) -> DoorConfig {
+fn limited(name: &str, change: impl FnOnce(&mut ListenerLimits)) -> ListenerOptions {
     let mut config = config(name, None);
     change(&mut config.limits);
     config
@@ -211,7 +211,7 @@ async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there
 #[tokio::test]
 async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut() {
     let two_seconds = Duration::from_secs(2);
-    let limits = |limits: &mut DoorLimits| (limits.stall_timeout, limits.idle_timeout) = (two_seconds, two_seconds);
+    let limits = |limits: &mut ListenerLimits| (limits.stall_timeout, limits.idle_timeout) = (two_seconds, two_seconds);
     let door = Counting::open(limited("never-reads", limits)).await;
     let before = resident_mib();
     let body = "x".repeat(64 << 10);

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consigner_net::{DoorLimits, HttpsClient};
+use consigner_net::{HttpsClient, ListenerLimits};
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use support::h2::{
@@ -51,7 +51,7 @@ impl Drop for Running {
 
 impl Counting {
     /// `GET` never ends for a hostile caller; everybody else is answered with 1 KiB.
-    async fn open(name: &str, change: impl FnOnce(&mut DoorLimits)) -> Self {
+    async fn open(name: &str, change: impl FnOnce(&mut ListenerLimits)) -> Self {
         let pki = Pki::new();
         let mut config = config(name, pki.server());
         change(&mut config.limits);
@@ -105,7 +105,7 @@ async fn rapid_resets_never_run_more_than_the_streams_allowed() {
         .await;
     door.is_unaffected().await;
     let most = door.running_max.load(Ordering::SeqCst);
-    assert!(most <= DoorLimits::default().http2_streams_max as usize + 1, "{most} at one time ({end:?})");
+    assert!(most <= ListenerLimits::default().http2_streams_max as usize + 1, "{most} at one time ({end:?})");
     drop(hostile);
     until("all of them to be dropped", || door.running.load(Ordering::SeqCst) == 0).await;
     until("the connection to be gone", || door.door.counters.open() == 0).await;
@@ -118,7 +118,7 @@ async fn streams_beyond_the_limit_are_refused() {
     hostile.flood(5000, |number| frame(HEADERS, END_HEADERS | END_STREAM, 2 * number + 1, GET)).await;
     door.is_unaffected().await;
     let most = door.running_max.load(Ordering::SeqCst);
-    assert!(most <= DoorLimits::default().http2_streams_max as usize + 1, "{most} at one time");
+    assert!(most <= ListenerLimits::default().http2_streams_max as usize + 1, "{most} at one time");
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ impl Server {
     async fn open(name: &str, pki: Option<&Pki>, says: Says) -> Self {
         let tls = pki.map(|pki| {
             ReloadableTls::load(
-                consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
+                consigner_net::tls::ListenerTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
                 ALPN_API,
             )
             .unwrap()

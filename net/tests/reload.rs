@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use consigner_net::tls::{ALPN_API, ALPN_PEER, DoorTls, TlsHandle, client_config};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, ListenerTls, TlsHandle, client_config};
 use consigner_net::{ClientTls, HttpsClient, PeerChannel, ReloadableClientTls, ReloadableTls, ServerTls, TlsWatcher};
 use http::Method;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
@@ -172,7 +172,7 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
 async fn a_revoked_client_is_out_by_itself() {
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[]));
-    let settings = DoorTls { crls: vec![crl], ..pki.server_files().into() };
+    let settings = ListenerTls { crls: vec![crl], ..pki.server_files().into() };
     let tls = ReloadableTls::load(settings, ALPN_PEER).unwrap();
     let door = open(config("self-revoking", Some(tls.clone()))).await;
     let _watching = watch(vec![("self-revoking", tls.into())]);
@@ -263,7 +263,7 @@ async fn the_ends_of_everything_are_metrics_and_log_lines() {
     let identity = pki.issue_with("short", |params| params.not_after = day);
     let crl = pki.crl("crl.pem", &List::of(&[]).until(2021));
     let files = ServerTls { cert: identity.cert, key: identity.key, client_ca: pki.ca_file.clone() };
-    let tls = ReloadableTls::load(DoorTls { crls: vec![crl], ..files.into() }, ALPN_API).unwrap();
+    let tls = ReloadableTls::load(ListenerTls { crls: vec![crl], ..files.into() }, ALPN_API).unwrap();
     logs::capture();
     let _watching = watch(vec![("ends", tls.into())]);
     let value = |what: &str, unix: i64| {

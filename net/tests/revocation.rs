@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consigner_net::tls::{ALPN_API, ClientAuth, DoorTls, StaleCrl};
+use consigner_net::tls::{ALPN_API, ClientAuth, ListenerTls, StaleCrl};
 use consigner_net::tls::{ALPN_PEER, OutgoingTls};
 use consigner_net::{ClientTls, HttpsClient, PeerChannel, ReloadableClientTls, ReloadableTls, TlsError};
 use http::{Method, Request, Response, StatusCode};
@@ -23,11 +23,11 @@ use tokio::sync::Notify;
 
 const REVOKED: u64 = 4711;
 
-fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> DoorTls {
-    DoorTls { crls, ..pki.server_files().into() }
+fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
+    ListenerTls { crls, ..pki.server_files().into() }
 }
 
-fn load(tls: DoorTls) -> Result<Arc<ReloadableTls>, TlsError> {
+fn load(tls: ListenerTls) -> Result<Arc<ReloadableTls>, TlsError> {
     ReloadableTls::load(tls, ALPN_API)
 }
 
@@ -67,7 +67,7 @@ async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_hands
 async fn an_optional_certificate_that_is_revoked_is_refused_and_none_is_not() {
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[REVOKED]));
-    let tls = load(DoorTls { client_auth: ClientAuth::Optional, ..door_tls(&pki, vec![crl]) }).unwrap();
+    let tls = load(ListenerTls { client_auth: ClientAuth::Optional, ..door_tls(&pki, vec![crl]) }).unwrap();
     let door = open(config("optional-revoked", Some(tls))).await;
     visit(door.addr, pki.raw_client(None, &[&TLS13])).await.expect("nobody in particular");
     let revoked = pki.issue_numbered("revoked", REVOKED);
@@ -91,7 +91,7 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
         .chain([(two.issue_numbered("c", 1), true), (two.issue_numbered("d", 2), false)])
         .collect::<Vec<_>>();
     for crls in [vec![joined], split] {
-        let door = open(config("lists", Some(load(DoorTls { crls, ..tls.clone() }).unwrap()))).await;
+        let door = open(config("lists", Some(load(ListenerTls { crls, ..tls.clone() }).unwrap()))).await;
         for (identity, is_good) in &identities {
             let visited = visit(door.addr, one.raw_client(Some(identity), &[&TLS13])).await;
             assert_eq!(visited.is_ok(), *is_good, "{:?}", identity.cert);
@@ -108,8 +108,8 @@ async fn an_expired_list_still_refuses_whom_it_names_or_everybody_as_chosen() {
     let (revoked, good) = (pki.issue_numbered("revoked", REVOKED), pki.issue("good"));
     visit(door.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
     visit(door.addr, pki.raw_client(Some(&good), &[&TLS13])).await.expect("tolerated");
-    let error = load(DoorTls { stale_crl: StaleCrl::Refuse, ..tls }).unwrap_err();
-    assert!(error.is_about_time() && error.to_string().contains("the revocation list of"), "{error}");
+    let error = load(ListenerTls { stale_crl: StaleCrl::Refuse, ..tls }).unwrap_err();
+    assert!(error.is_outside_validity() && error.to_string().contains("the revocation list of"), "{error}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientTrust, DoorTls, OutgoingTls, StaleCrl};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientTrust, ListenerTls, OutgoingTls, StaleCrl};
 use consigner_net::{ClientTls, HttpsClient, Peer, ReloadableClientTls, ReloadableTls, ServerTls};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -23,11 +23,11 @@ use support::crl::List;
 use support::pki::{Identity, LONG, Pki};
 use support::{Open, config, open_with, status, visit};
 
-fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> DoorTls {
-    DoorTls { crls, ..pki.server_files().into() }
+fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
+    ListenerTls { crls, ..pki.server_files().into() }
 }
 
-async fn open(tls: DoorTls) -> Open {
+async fn open(tls: ListenerTls) -> Open {
     let tls = ReloadableTls::load(tls, ALPN_API).unwrap();
     open_with(config("lists", Some(tls)), for_admins).await
 }
@@ -71,7 +71,7 @@ async fn of_two_lists_of_one_ca_the_newer_counts_wherever_it_stands() {
         std::fs::write(&newer_first, pki.crl_pem(&newer) + &pki.crl_pem(&older)).unwrap();
         let in_two_files = vec![older_file.clone(), newer_file.clone()];
         for crls in [in_two_files, vec![newer_file, older_file], vec![older_first], vec![newer_first]] {
-            let door = open(DoorTls { stale_crl: StaleCrl::Refuse, ..door_tls(&pki, crls.clone()) }).await;
+            let door = open(ListenerTls { stale_crl: StaleCrl::Refuse, ..door_tls(&pki, crls.clone()) }).await;
             assert!(enter(&door, &pki, &one).await.is_some(), "{crls:?}: only the older list names it");
             assert_eq!(enter(&door, &pki, &two).await, None, "{crls:?}: the newer list names it");
         }
@@ -157,7 +157,7 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
         let tls = door_tls(&old, crls.clone());
         let door = open(tls.clone()).await;
         let trust = ClientTrust::KnownClients(nobody.clone());
-        let admin_door = open(DoorTls { trust, admin_ca: Some(old.ca_file.clone()), ..tls }).await;
+        let admin_door = open(ListenerTls { trust, admin_ca: Some(old.ca_file.clone()), ..tls }).await;
         let Identity { cert, key } = old.issue("outgoing");
         let outgoing = OutgoingTls { crls, ..ClientTls { cert, key, ca: old.ca_file.clone() }.into() };
         let outgoing = ReloadableClientTls::load(outgoing, ALPN_PEER).unwrap();
@@ -235,7 +235,7 @@ async fn a_pin_is_judged_by_the_newest_list() {
     let older = elsewhere.crl("older.pem", &List::of(&[1]));
     let trust = ClientTrust::Both { ca: pki.ca_file.clone(), known_clients };
     let crls = vec![newer, older, pki.crl("crl.pem", &List::of(&[]))];
-    let door = open(DoorTls { trust, ..door_tls(&pki, crls) }).await;
+    let door = open(ListenerTls { trust, ..door_tls(&pki, crls) }).await;
     assert!(enter(&door, &pki, &one).await.is_some(), "only the older list names it");
     assert_eq!(enter(&door, &pki, &two).await, None, "the newer list names it");
 }

@@ -245,7 +245,7 @@ fn bad_files_are_named_with_the_reason() {
 async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_refused() {
     let (pki, foreign) = (Pki::new(), Pki::named("foreign ca"));
     let tls = ReloadableTls::load(
-        consigner_net::tls::DoorTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
+        consigner_net::tls::ListenerTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
         ALPN_API,
     )
     .unwrap();

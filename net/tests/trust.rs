@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use consigner_net::tls::{
-    ALPN_API, CipherSuites, ClientTrust, DoorTls, ServerIdentity, TlsVersion, TlsVersions, client_config,
+    ALPN_API, CipherSuites, ClientTrust, ListenerTls, ServerIdentity, TlsVersion, TlsVersions, client_config,
 };
 use consigner_net::{ClientTls, HttpsClient, OnRefusal, ReloadableTls, TlsError};
 use http::Method;
@@ -39,8 +39,8 @@ fn write(pki: &Pki, name: &str, text: &str) -> PathBuf {
     path
 }
 
-fn load(pki: &Pki, change: impl FnOnce(&mut DoorTls)) -> Result<Arc<ReloadableTls>, TlsError> {
-    let mut tls = DoorTls::from(pki.server_files());
+fn load(pki: &Pki, change: impl FnOnce(&mut ListenerTls)) -> Result<Arc<ReloadableTls>, TlsError> {
+    let mut tls = ListenerTls::from(pki.server_files());
     change(&mut tls);
     ReloadableTls::load(tls, ALPN_API)
 }
@@ -288,7 +288,7 @@ async fn versions_and_suites_are_what_was_chosen() {
     assert!(matches!(error, TlsError::Protocol(_)), "{error}");
 }
 
-fn pkcs12(file: &Path, password_file: &Path) -> impl FnOnce(&mut DoorTls) {
+fn pkcs12(file: &Path, password_file: &Path) -> impl FnOnce(&mut ListenerTls) {
     let (file, password_file) = (file.to_owned(), password_file.to_owned());
     move |tls| tls.identity = ServerIdentity::Pkcs12 { file, password_file }
 }

@@ -1,7 +1,7 @@
 //! Writing small files so that a reader sees the old content or the new one, never half of either; opening those that
 //! are their owner's alone.
 
-use consigner_keys::source::{LooseFiles, Reader, Warning};
+use consigner_keys::source::{FileUser, LoosePermissions, Warning};
 use rustix::fs::OFlags;
 use std::fs::{File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -44,28 +44,28 @@ pub enum PrivateFileError {
     },
 }
 
-/// Opens a file that nobody but this process's user may read or change, by the rule of [`Reader::foreign_bits`]. The
+/// Opens a file that nobody but this process's user may read or change, by the rule of [`FileUser::foreign_bits`]. The
 /// checks are made on the open file, so nobody can exchange it between check and use.
 pub fn open_private(path: &Path) -> Result<File, PrivateFileError> {
-    open_secret(path, LooseFiles::Refuse).map(|(file, _)| file)
+    open_secret(path, LoosePermissions::Refuse).map(|(file, _)| file)
 }
 
 /// As [`open_private`]; what others may read is opened, too, with a warning, if `loose` says so.
-pub fn open_secret(path: &Path, loose: LooseFiles) -> Result<(File, Option<Warning>), PrivateFileError> {
-    open_secret_for(&Reader::this_process(), path, loose)
+pub fn open_secret(path: &Path, loose: LoosePermissions) -> Result<(File, Option<Warning>), PrivateFileError> {
+    open_secret_for(&FileUser::this_process(), path, loose)
 }
 
 /// As [`open_secret`], by the rule for another user: root may look at a file for the user of a node.
 pub fn open_secret_for(
-    reader: &Reader,
+    reader: &FileUser,
     path: &Path,
-    loose: LooseFiles,
+    loose: LoosePermissions,
 ) -> Result<(File, Option<Warning>), PrivateFileError> {
     let (file, metadata) = open(path)?;
     match (loose_mode(Some(reader), &metadata), loose) {
         (None, _) => Ok((file, None)),
-        (Some(mode), LooseFiles::Warn) => Ok((file, Some(Warning::OpenToOthers { path: path.to_owned(), mode }))),
-        (Some(mode), LooseFiles::Refuse) => Err(PrivateFileError::Mode { path: path.to_owned(), mode }),
+        (Some(mode), LoosePermissions::Warn) => Ok((file, Some(Warning::OpenToOthers { path: path.to_owned(), mode }))),
+        (Some(mode), LoosePermissions::Refuse) => Err(PrivateFileError::Mode { path: path.to_owned(), mode }),
     }
 }
 
@@ -77,7 +77,7 @@ pub fn open_owners_alone(path: &Path) -> Result<File, PrivateFileError> {
 
 /// The permission bits of a secret, if they give access to others than `reader`; without one, others than the owner.
 #[must_use]
-pub fn loose_mode(reader: Option<&Reader>, metadata: &Metadata) -> Option<u32> {
+pub fn loose_mode(reader: Option<&FileUser>, metadata: &Metadata) -> Option<u32> {
     let mode = metadata.mode() & MODE_BITS;
     let foreign =
         reader.map_or(mode & FOREIGN_MODE_BITS, |reader| reader.foreign_bits(mode, metadata.uid(), metadata.gid()));

@@ -2,7 +2,7 @@
 
 use crate::config::SourceConfig;
 use consigner_base::error::one_line;
-use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LooseFiles, Material, SourceError};
+use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LoosePermissions, Material, SourceError};
 
 /// What the sources offer.
 #[derive(Default)]
@@ -55,11 +55,11 @@ impl SourceFailure {
 
 /// Reads all sources, with a warning for files that other users can read: for an operator's own machine.
 pub async fn gather(config: &SourceConfig) -> Gathered {
-    gather_with(config, LooseFiles::Warn).await
+    gather_with(config, LoosePermissions::Warn).await
 }
 
 /// Reads all sources; `loose` says what becomes of files that other users can read.
-pub async fn gather_with(config: &SourceConfig, loose: LooseFiles) -> Gathered {
+pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gathered {
     let mut gathered = Gathered::default();
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();

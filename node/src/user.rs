@@ -1,7 +1,7 @@
 //! The user that a node runs as, and what that user may read and write: root checks a configuration on its behalf.
 
 use crate::config::settings::Settings;
-use consigner_keys::source::Reader;
+use consigner_keys::source::FileUser;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -24,7 +24,7 @@ const ENTER: u32 = 0o1;
 #[derive(Debug, Clone)]
 pub struct User {
     /// Its id and groups.
-    pub reader: Reader,
+    pub reader: FileUser,
     /// How it was found; `None` for the user of this process.
     pub found_by: Option<String>,
 }
@@ -33,7 +33,7 @@ impl User {
     /// Whoever runs this command.
     #[must_use]
     pub fn this_process() -> Self {
-        Self { reader: Reader::this_process(), found_by: None }
+        Self { reader: FileUser::this_process(), found_by: None }
     }
 
     /// Reads `--user`: a name, `UID` or `UID:GID`.
@@ -126,11 +126,11 @@ fn name_in(file: &str, id: u32) -> String {
 }
 
 /// A user with the groups that a login would give it.
-fn account(uid: u32) -> Reader {
-    let Some(user) = entry_of(USERS, uid) else { return Reader { uid, groups: Vec::new() } };
+fn account(uid: u32) -> FileUser {
+    let Some(user) = entry_of(USERS, uid) else { return FileUser { uid, groups: Vec::new() } };
     let listed = entries(GROUPS).into_iter().filter(|group| group[3].split(',').any(|member| member == user[0]));
     let groups = std::iter::once(user[3].parse()).chain(listed.map(|group| group[2].parse()));
-    Reader { uid, groups: groups.flatten().collect() }
+    FileUser { uid, groups: groups.flatten().collect() }
 }
 
 /// The user of a process, if it is a node.
@@ -140,7 +140,7 @@ fn running(pid: u32) -> Option<User> {
     field("Name:")?.next().filter(|name| name.starts_with("consigner"))?;
     // The second of each line is the effective id.
     let groups = field("Gid:")?.nth(1).into_iter().chain(field("Groups:")?).filter_map(|id| id.parse().ok());
-    let reader = Reader { uid: field("Uid:")?.nth(1)?.parse().ok()?, groups: groups.collect() };
+    let reader = FileUser { uid: field("Uid:")?.nth(1)?.parse().ok()?, groups: groups.collect() };
     Some(User { reader, found_by: Some(format!("who runs process {pid}")) })
 }
 
@@ -177,7 +177,7 @@ fn acl(path: &Path) -> Vec<AclEntry> {
 }
 
 /// The access check of acl(5). With a list, the group's bits of the mode are its mask.
-fn allows(reader: &Reader, (mode, owner, group): (u32, u32, u32), acl: &[AclEntry], needed: u32) -> bool {
+fn allows(reader: &FileUser, (mode, owner, group): (u32, u32, u32), acl: &[AclEntry], needed: u32) -> bool {
     let has = |bits: u32| bits & needed == needed;
     if reader.uid == owner {
         return has(mode >> 6);
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn modes_groups_and_access_lists_decide_as_the_kernel_does() {
-        let reader = Reader { uid: 1000, groups: vec![1000, 2000] };
+        let reader = FileUser { uid: 1000, groups: vec![1000, 2000] };
         let cases: [(u32, u32, u32, &[AclEntry], bool); 9] = [
             (0o600, 1000, 0, &[], true),
             (0o044, 1000, 1000, &[], false),
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn users_are_named_or_numbered() {
         assert_eq!(User::parse("root").unwrap().reader.uid, 0);
-        assert_eq!(User::parse("54321:54322").unwrap().reader, Reader { uid: 54321, groups: vec![54322] });
+        assert_eq!(User::parse("54321:54322").unwrap().reader, FileUser { uid: 54321, groups: vec![54322] });
         assert!(User::parse("no-such-user").unwrap_err().contains("/etc/passwd has no \"no-such-user\""));
     }
 }

@@ -46,15 +46,15 @@ mod tests;
 mod types;
 
 pub use archive::{
-    AdvanceError, Healing, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, PeerAnswers, PeerRows,
-    Retention, SpillLimits,
+    AdvanceError, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, PeerAnswers, PeerRows,
+    RepairStatus, Retention, SpillLimits,
 };
 pub use cluster::Cluster;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use due_floor::FloorAt;
-pub use election::transfer::HandOverError;
+pub use election::transfer::TransferError;
 pub use keyring::OnSettle;
-pub use keyring::updates::{KeyFeed, OnKeys};
+pub use keyring::updates::{KeyringUpdate, OnKeys};
 pub use keyring::wait::Settlement;
 pub use membership::{
     AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal, NewJoinToken,
@@ -65,7 +65,7 @@ pub use outbox::{Recorded, RecordedError};
 pub use peer::service::PeerService;
 pub use proposals::authorization::{Admit, AuthorizeError, Release, Routing};
 pub use proposals::propose::ProposeError;
-pub use rejoin::guard::{AcceptRestartError, Claim};
+pub use rejoin::guard::{AcceptRestartError, MembershipClaim};
 pub use restore::backup::{BackupMember, BackupSummary, Maxima, read_backup};
 pub use restore::old_members::ask_old_members;
 pub use restore::take_backup::BackupError;

@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
 use crate::types::Unavailable;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::{Arc, PoisonError};
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// This node's own chain over the rows that it has removed. Blocking.
-    pub fn recorded_base(&self) -> Result<ArchiveMark, RecordedError> {
+    pub fn recorded_base(&self) -> Result<ArchiveCursor, RecordedError> {
         Ok(self.outbox()?.base())
     }
 

@@ -53,7 +53,7 @@ pub enum Election {
 impl Timing {
     /// How long after a leader's last append a voter refuses other candidates: openraft's lease, its upper election timeout.
     #[must_use]
-    pub fn voters_faith(&self) -> Duration {
+    pub fn voter_lease(&self) -> Duration {
         match self.election {
             // Longer than openraft's ticks (1.5 heartbeats) are apart, and no longer: it bounds every failover.
             Election::Driver => self.heartbeat * 8 / 5,

@@ -4,7 +4,7 @@
 
 mod support;
 
-use consigner_raft::{AuthorizeError, Election, HandOverError, Leadership, Role, Timing};
+use consigner_raft::{AuthorizeError, Election, Leadership, Role, Timing, TransferError};
 use consigner_rules::Root;
 use std::time::Duration;
 use support::{DEADLINE, Lab, attestation, sign, try_sign, until};
@@ -18,10 +18,10 @@ async fn moved(lab: &Lab, to: u64) -> bool {
             return true;
         }
         match lab.cluster(from).hand_over(Some(to), DEADLINE).await {
-            Ok(_) | Err(HandOverError::NotLeader | HandOverError::InProgress) => {}
+            Ok(_) | Err(TransferError::NotLeader | TransferError::InProgress) => {}
             // The connection between the two has just dropped.
-            Err(HandOverError::Refused) => tokio::time::sleep(Duration::from_millis(100)).await,
-            Err(error @ (HandOverError::NotAVoter(_) | HandOverError::NobodyElse | HandOverError::Late)) => {
+            Err(TransferError::Refused) => tokio::time::sleep(Duration::from_millis(100)).await,
+            Err(error @ (TransferError::NotAVoter(_) | TransferError::NobodyElse | TransferError::Late)) => {
                 panic!("{error:?}")
             }
         }
@@ -30,11 +30,11 @@ async fn moved(lab: &Lab, to: u64) -> bool {
 }
 
 /// What whoever leads answers to this wish.
-async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, HandOverError) {
+async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, TransferError) {
     loop {
         let leader = lab.leader().await;
         let refusal = lab.cluster(leader).hand_over(to(leader), DEADLINE).await.unwrap_err();
-        if refusal != HandOverError::NotLeader {
+        if refusal != TransferError::NotLeader {
             return (leader, refusal);
         }
     }
@@ -80,12 +80,12 @@ async fn moves_without_a_failed_request(lab: &Lab) {
 async fn leadership_moves_to_the_wanted_node_and_back() {
     let lab = patient_lab(3, Election::Driver).await;
     moves_without_a_failed_request(&lab).await;
-    assert_eq!(refused(&lab, |_| Some(9)).await.1, HandOverError::NotAVoter(9));
+    assert_eq!(refused(&lab, |_| Some(9)).await.1, TransferError::NotAVoter(9));
     let (leader, refusal) = refused(&lab, Some).await;
-    assert_eq!(refusal, HandOverError::NotAVoter(leader));
+    assert_eq!(refusal, TransferError::NotAVoter(leader));
     // Whoever can hand over was elected meanwhile.
     let mut answers = Vec::new();
-    while !answers.contains(&Err(HandOverError::NotLeader)) {
+    while !answers.contains(&Err(TransferError::NotLeader)) {
         assert!(answers.len() < 20, "{answers:?}");
         let follower = lab.follower().await;
         answers.push(lab.cluster(follower).hand_over(None, DEADLINE).await);
@@ -111,7 +111,7 @@ async fn openrafts_own_timers_do_it_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_voter_has_nobody_to_hand_over_to() {
     let lab = Lab::up(1, 1_000).await;
-    assert_eq!(lab.cluster(1).hand_over(None, DEADLINE).await, Err(HandOverError::NobodyElse));
+    assert_eq!(lab.cluster(1).hand_over(None, DEADLINE).await, Err(TransferError::NobodyElse));
     assert_eq!(sign(lab.cluster(1), &attestation(1, 2, 1)).await, Ok(Root([1; 32])));
 }
 

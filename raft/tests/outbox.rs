@@ -8,7 +8,7 @@ use consigner_raft::{
     SpillLimits,
 };
 use consigner_rules::Command;
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::DiskSpace;
 use std::collections::BTreeSet;
@@ -70,8 +70,8 @@ async fn all_level(lab: &Lab) {
 }
 
 /// The mark over these rows, from the beginning of the log on.
-fn mark_over(cluster: &Cluster, recorded: &[Recorded]) -> ArchiveMark {
-    let mut mark = ArchiveMark::begin(&cluster.lineage());
+fn mark_over(cluster: &Cluster, recorded: &[Recorded]) -> ArchiveCursor {
+    let mut mark = ArchiveCursor::begin(&cluster.cluster_id());
     for entry in recorded {
         for row in archive_rows(entry.index, entry.proposed_at_ms, entry.changes.clone()) {
             mark.add(&row);
@@ -106,11 +106,11 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
         assert_eq!(lab.cluster(id).recorded_range(0).unwrap(), Some((mark.index, u64::MAX)));
         assert_eq!(rows(lab.cluster(id), mark.index), rest);
         assert_eq!(lab.cluster(id).recorded_since().unwrap(), mark.index);
-        assert_eq!(lab.cluster(id).archive_mark(), Some(mark));
+        assert_eq!(lab.cluster(id).archive_cursor(), Some(mark));
         until("the count of it", || lab.cluster(id).status().outbox_rows == rest.len() as u64).await;
     }
     lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    assert_eq!(lab.cluster(3).archive_mark(), Some(mark));
+    assert_eq!(lab.cluster(3).archive_cursor(), Some(mark));
     assert_eq!(rows(lab.cluster(3), 0), all, "where the rows are the archive, no mark removes them");
 
     // The same again is the same; another start, or more than is applied, is not.
@@ -118,7 +118,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     let later = mark_over(lab.cluster(3), &all);
     let moved = lab.cluster(1).advance_archive(0, later).await.unwrap_err();
     assert!(matches!(moved, AdvanceError::Moved { index } if index == mark.index), "{moved}");
-    let beyond = ArchiveMark { index: lab.cluster(1).applied_index() + 1_000, ..later };
+    let beyond = ArchiveCursor { index: lab.cluster(1).applied_index() + 1_000, ..later };
     let ahead = lab.cluster(1).advance_archive(mark.index, beyond).await.unwrap_err();
     assert!(matches!(ahead, AdvanceError::NotApplied { .. }), "{ahead}");
     lab.cluster(1).advance_archive(mark.index, later).await.unwrap();

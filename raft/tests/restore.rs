@@ -4,7 +4,7 @@
 mod support;
 
 use consigner_net::tls::{ALPN_PEER, client_config};
-use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
+use consigner_net::{ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
 use consigner_raft::restore::{NewNode, Source, combine, write};
 use consigner_raft::{
     AuthorizeError, Cluster, ClusterOptions, Leadership, Member, PeerService, Timing, ask_old_members, read_backup,
@@ -109,7 +109,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
     let cluster = open(&lab, &node).await;
     until("leadership of the new cluster", || cluster.leadership() == Leadership::This).await;
     // A lineage of its own: entries before its first do not exist, so nothing of it is missing, and no mark is older.
-    assert_eq!((cluster.lineage(), cluster.archive_mark(), cluster.recorded_since().unwrap()), (NEW, None, 0));
+    assert_eq!((cluster.cluster_id(), cluster.archive_cursor(), cluster.recorded_since().unwrap()), (NEW, None, 0));
     signs_only_above_a_floor(&cluster).await;
     // And so it is after a restart.
     cluster.shutdown(Duration::from_secs(5)).await;
@@ -172,13 +172,13 @@ fn now_ms() -> u64 {
 /// The new cluster's node takes calls at an address.
 async fn serve(lab: &Lab, service: PeerService, addr: &str) {
     let ClientTls { cert, key, ca } = tls(lab);
-    let config = DoorConfig {
+    let config = ListenerOptions {
         name: "peer".to_owned(),
         addr: addr.parse().unwrap(),
         tls: Some(ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap()),
-        limits: DoorLimits::peer(),
+        limits: ListenerLimits::peer(),
     };
-    let door = Door::bind(config).await.unwrap();
+    let door = HttpListener::bind(config).await.unwrap();
     tokio::spawn(door.serve(service, Default::default()));
 }
 

@@ -1,11 +1,11 @@
 //! Archive rows and the hash chain over them.
 //!
 //! An [`ArchiveRow`] is identified by its log index and its position in the entry. The chain in the cursor
-//! ([`ArchiveMark`]) proves that no row is missing, altered, duplicated or out of order. The hashed bytes are part of
+//! ([`ArchiveCursor`]) proves that no row is missing, altered, duplicated or out of order. The hashed bytes are part of
 //! format 1 and must never change, or old archives could no longer be verified.
 
 use crate::codec;
-pub use crate::command::ArchiveMark;
+pub use crate::command::ArchiveCursor;
 use crate::command::Change;
 use crate::primitives::{ClusterId, Root};
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,7 @@ pub fn archive_rows(index: u64, proposed_at_ms: u64, changes: Vec<Change>) -> im
     (0_u32..).zip(changes).map(move |(ordinal, change)| ArchiveRow { index, ordinal, proposed_at_ms, change })
 }
 
-impl ArchiveMark {
+impl ArchiveCursor {
     /// The cursor of an empty archive.
     #[must_use]
     pub fn begin(lineage: &ClusterId) -> Self {

@@ -12,8 +12,8 @@ fn row(index: u64, ordinal: u32, proposed_at_ms: u64, version: u64) -> ArchiveRo
     ArchiveRow { index, ordinal, proposed_at_ms, change: Change::PolicyRenewed(version) }
 }
 
-fn mark_of(rows: &[ArchiveRow]) -> ArchiveMark {
-    let mut mark = ArchiveMark::begin(&LINEAGE);
+fn mark_of(rows: &[ArchiveRow]) -> ArchiveCursor {
+    let mut mark = ArchiveCursor::begin(&LINEAGE);
     rows.iter().for_each(|row| mark.add(row));
     mark
 }
@@ -21,7 +21,7 @@ fn mark_of(rows: &[ArchiveRow]) -> ArchiveMark {
 /// The values were computed by another program (Python's hashlib), from the description in the module alone.
 #[test]
 fn the_chain_is_pinned() {
-    let mut mark = ArchiveMark::begin(&LINEAGE);
+    let mut mark = ArchiveCursor::begin(&LINEAGE);
     assert_eq!(hex::encode(mark.chain.0), CHAIN_AT_BEGIN);
     mark.add(&row(3, 1, 300, 7));
     assert_eq!((mark.index, mark.rows, hex::encode(mark.chain.0)), (3, 1, CHAIN_AFTER_ROW.to_owned()));
@@ -42,7 +42,7 @@ fn the_mark_never_falls() {
     mark.skip(2);
     assert_eq!(mark, before);
     mark.pass(8);
-    assert_eq!(mark, ArchiveMark { index: 8, ..before });
+    assert_eq!(mark, ArchiveCursor { index: 8, ..before });
     // A late row does not move the cursor back, but it shows in the chain.
     mark.add(&row(6, 0, 1, 1));
     assert_eq!((mark.index, mark.rows), (8, 2));
@@ -50,7 +50,7 @@ fn the_mark_never_falls() {
 
 #[test]
 fn another_lineage_has_another_chain() {
-    assert_ne!(ArchiveMark::begin(&LINEAGE), ArchiveMark::begin(&ClusterId([8; 16])));
+    assert_ne!(ArchiveCursor::begin(&LINEAGE), ArchiveCursor::begin(&ClusterId([8; 16])));
 }
 
 #[test]

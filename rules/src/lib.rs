@@ -15,7 +15,7 @@ pub mod primitives;
 pub mod slashing;
 pub mod state;
 
-pub use archive::{ArchiveMark, ArchiveRow, archive_rows};
+pub use archive::{ArchiveCursor, ArchiveRow, archive_rows};
 pub use command::{Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict};
 pub use message::{Moment, ParseError, Particulars, SignRequest, SigningType};
 pub use network::Network;

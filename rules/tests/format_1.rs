@@ -15,7 +15,7 @@ use consigner_rules::policy::{Policy, TokenRecord};
 use consigner_rules::primitives::{ClusterId, InstanceId, RequestId};
 use consigner_rules::slashing::Violation;
 use consigner_rules::state::{Rebirth, State};
-use consigner_rules::{AgreedDuty, ArchiveMark, Change, Command, CommandBatch, SealedKey, SignIntent, codec};
+use consigner_rules::{AgreedDuty, ArchiveCursor, Change, Command, CommandBatch, SealedKey, SignIntent, codec};
 use serde::{Serialize, de::DeserializeOwned};
 use slashing_common::{batch, key, root};
 use std::collections::BTreeMap;
@@ -189,8 +189,8 @@ fn commands_of_version_2() -> Vec<(Command, String)> {
     ]
 }
 
-fn mark() -> (ArchiveMark, String) {
-    (ArchiveMark { index: 300, rows: 7, chain: root(6) }, fields(&["cd012c", "07", &bytes(6, 32)]))
+fn mark() -> (ArchiveCursor, String) {
+    (ArchiveCursor { index: 300, rows: 7, chain: root(6) }, fields(&["cd012c", "07", &bytes(6, 32)]))
 }
 
 /// The commands of rules version 3.

@@ -18,7 +18,7 @@ use consigner_rules::primitives::{ClusterId, InstanceId};
 use consigner_rules::slashing::History;
 use consigner_rules::state::{Cluster, Rebirth, State};
 use consigner_rules::{
-    AgreedDuty, ArchiveMark, Command, CommandBatch, Outcome, PublicKey, Root, Ruling, SealedKey, codec,
+    AgreedDuty, ArchiveCursor, Command, CommandBatch, Outcome, PublicKey, Root, Ruling, SealedKey, codec,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -127,7 +127,7 @@ fn lifecycle() -> impl Strategy<Value = Command> {
         1 => floors().prop_map(Command::Resume),
         3 => (0_u64..4, 0_u64..6, 0_u64..4, roots()).prop_map(|(after, index, rows, chain)| Command::AdvanceArchive {
             after,
-            mark: ArchiveMark { index, rows, chain },
+            mark: ArchiveCursor { index, rows, chain },
         }),
         1 => (1_u8..3).prop_map(|instance| Command::SetInstance(InstanceId([instance; 16]))),
     ]

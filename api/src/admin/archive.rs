@@ -5,7 +5,7 @@
 //! any deed on a look, and the database itself ([`crate::ArchiveAccess`]).
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
-use crate::archive::{ArchiveFault, Backfilled, ExporterStatus, MarkView};
+use crate::archive::{ArchiveAccessError, BackfillReport, CursorView, ExporterStatus};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
@@ -30,7 +30,7 @@ pub struct ArchiveView {
     /// `postgres`, or `embedded`: the segments of each node are the archive.
     pub mode: String,
     /// How far the cluster has agreed that the archive is.
-    pub mark: Option<MarkView>,
+    pub mark: Option<CursorView>,
     /// The last log index that this node has applied.
     pub applied_index: u64,
     /// What waits here, or with `embedded` lies here.
@@ -41,7 +41,7 @@ pub struct ArchiveView {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wish {
+struct BackfillRequest {
     #[serde(default)]
     accept_gap: bool,
 }
@@ -51,19 +51,19 @@ pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
     let exporter = admin.app.archive.as_ref().map(|archive| archive.status());
     Json(ArchiveView {
         node: cluster.node_id(),
-        cluster_id: Some(cluster.lineage().to_string()),
+        cluster_id: Some(cluster.cluster_id().to_string()),
         leader: matches!(cluster.leadership(), Leadership::This),
         mode: if exporter.is_some() { "postgres" } else { "embedded" }.to_owned(),
-        mark: cluster.archive_mark().as_ref().map(MarkView::from),
+        mark: cluster.archive_cursor().as_ref().map(CursorView::from),
         applied_index: cluster.applied_index(),
         outbox: cluster.outbox_status(),
         exporter,
     })
 }
 
-pub(crate) async fn backfill(admin: Admin, request: Request) -> Result<Json<Backfilled>, ApiError> {
+pub(crate) async fn backfill(admin: Admin, request: Request) -> Result<Json<BackfillReport>, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let Wish { accept_gap } = serde_json::from_slice(&body)
+    let BackfillRequest { accept_gap } = serde_json::from_slice(&body)
         .map_err(|why| ApiError::BadRequest(format!("expected {{\"accept_gap\": true or false}}: {why}")))?;
     admin.recheck_authorization().await?;
     let archive = admin.app.archive.clone();
@@ -83,11 +83,11 @@ pub(crate) async fn backfill(admin: Admin, request: Request) -> Result<Json<Back
     done.await.map(Json)
 }
 
-impl From<ArchiveFault> for ApiError {
-    fn from(fault: ArchiveFault) -> Self {
+impl From<ArchiveAccessError> for ApiError {
+    fn from(fault: ArchiveAccessError) -> Self {
         match fault {
-            ArchiveFault::Away(_) | ArchiveFault::NotLeader(_) => Self::Unavailable(fault.to_string()),
-            ArchiveFault::Refused(_) => Self::Conflict(fault.to_string()),
+            ArchiveAccessError::Away(_) | ArchiveAccessError::NotLeader(_) => Self::Unavailable(fault.to_string()),
+            ArchiveAccessError::Refused(_) => Self::Conflict(fault.to_string()),
         }
     }
 }

@@ -33,7 +33,7 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 /// Asks the sealers whose master key lies elsewhere which one is current: an alias may have been moved, a key rotated.
 /// Why it is not known, by kind; what was known before counts on then.
 async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
-    let elsewhere = app.custody.sealers().iter().filter(|sealer| sealer.kind() != LOCAL_SEALER);
+    let elsewhere = app.key_loader.sealers().iter().filter(|sealer| sealer.kind() != LOCAL_SEALER);
     let asked = elsewhere.map(|sealer| async move {
         let why = match tokio::time::timeout(REFRESH_DEADLINE, sealer.refresh(&app.identity.cluster_id)).await {
             Ok(Ok(())) => return None,
@@ -48,7 +48,7 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
     // Whoever asks is about to decide something: a trial of 20 s ago will not do.
-    let trials = join_all(app.custody.sealers().iter().map(|sealer| app.custody.try_sealer(sealer)));
+    let trials = join_all(app.key_loader.sealers().iter().map(|sealer| app.key_loader.probe_sealer(sealer)));
     let (unknown, _late) = futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
     app.barrier().await?;
     let mut keys: BTreeMap<[u8; 16], u64> = BTreeMap::new();
@@ -62,7 +62,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     });
     admin.recheck_locally()?;
     // One that was made here but is not in the state (any more) counts for nothing.
-    let known = app.custody.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));
+    let known = app.key_loader.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));
     let data = known.map(|data_key| DataKeyEntry {
         id: hex::encode(data_key.id),
         sealer: data_key.sealer,
@@ -72,12 +72,12 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         waiting_keys: data_key.waiting_keys as u64,
         error: data_key.error,
     });
-    let sealers = app.custody.sealers().iter().map(|sealer| SealerEntry {
+    let sealers = app.key_loader.sealers().iter().map(|sealer| SealerEntry {
         kind: sealer.kind().to_owned(),
         master: sealer.master().to_string(),
         error: unknown.get(sealer.kind()).cloned(),
     });
-    let in_use = app.custody.sealers().in_use().kind().to_owned();
+    let in_use = app.key_loader.sealers().in_use().kind().to_owned();
     Ok(Json(DataKeys { in_use, sealers: sealers.collect(), data: data.collect() }).into_response())
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
     let asked =
         if body.is_empty() { CreateDataKey::default() } else { secrets::parse(&body, "{\"sealer\": kind or absent}")? };
     let app = &admin.app;
-    let configured: Vec<&str> = app.custody.sealers().iter().map(|sealer| sealer.kind()).collect();
+    let configured: Vec<&str> = app.key_loader.sealers().iter().map(|sealer| sealer.kind()).collect();
     if let Some(kind) = asked.sealer.as_deref().filter(|kind| !configured.contains(kind)) {
         let kinds = configured.join(", ");
         return Err(ApiError::BadRequest(format!("sealer: {kind:?} is not configured on this node, only {kinds}")));
@@ -98,7 +98,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
     admin.recheck_authorization().await?;
     let intent = asked.sealer.as_deref().unwrap_or("by the sealer in use").to_owned();
     let id = admin.audited(Operation::DataKeyAdd, intent, |admin| async move {
-        let added = add_data_key(&admin.app.cluster, &admin.app.custody, asked.sealer.as_deref()).await;
+        let added = add_data_key(&admin.app.cluster, &admin.app.key_loader, asked.sealer.as_deref()).await;
         let id = hex::encode(added.map_err(|why| ApiError::Unavailable(format!("no data key could be made: {why}")))?);
         let reason = format!("data key {id}");
         Ok(Audited::done(id).reason(reason))
@@ -151,7 +151,7 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
         records.push((outcome, format!("{name}: {}", message.as_deref().unwrap_or(status))));
         results.push(RemovedDataKey { id: hex::encode(id), status: status.to_owned(), message });
     }
-    audit.conclude_all(records.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
+    audit.record_outcomes(records.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
     Ok(results)
 }
 

@@ -11,7 +11,7 @@ use crate::error::ApiError;
 use crate::history::{Merged, check_future, future_warning, merge, tally};
 use crate::json::Json;
 use crate::offload::compute;
-use crate::wire::{Data, ImportLine};
+use crate::wire::{Data, ImportedHistory};
 use axum::extract::{RawQuery, Request};
 use consigner_rules::interchange::{Interchange, InterchangeError, ValidatorReport};
 use consigner_rules::{HistoryImport, Root};
@@ -29,7 +29,7 @@ pub(crate) async fn post(
     mut admin: Admin,
     RawQuery(query): RawQuery,
     request: Request,
-) -> Result<Json<Data<ImportLine>>, ApiError> {
+) -> Result<Json<Data<ImportedHistory>>, ApiError> {
     let allow_future = history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
     admin.take_history_permit()?;
     let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
@@ -50,7 +50,7 @@ pub(crate) async fn post(
         let line = |report: &ValidatorReport| {
             line(&admin.app, report, maxima.get(&report.public_key), merged.remove(&report.public_key))
         };
-        let lines: Vec<ImportLine> = reports.iter().map(line).collect();
+        let lines: Vec<ImportedHistory> = reports.iter().map(line).collect();
         let (outcome, reason) = tally("merged", lines.iter().map(|line| line.status.as_str()));
         Ok(Audited::done(lines).outcome(outcome).reason(reason))
     });
@@ -63,7 +63,12 @@ fn parse_file(text: &[u8], root: &Root) -> Result<(Vec<HistoryImport>, Vec<Valid
     Ok((file.reduce(), file.report()))
 }
 
-fn line(app: &App, report: &ValidatorReport, maxima: Option<&HistoryImport>, result: Option<Merged>) -> ImportLine {
+fn line(
+    app: &App,
+    report: &ValidatorReport,
+    maxima: Option<&HistoryImport>,
+    result: Option<Merged>,
+) -> ImportedHistory {
     let (status, mut message) = match result {
         Some(Ok(true)) => ("merged", counts(report)),
         Some(Ok(false)) => ("unchanged", format!("{}: nothing newer than what is known", counts(report))),
@@ -85,7 +90,7 @@ fn line(app: &App, report: &ValidatorReport, maxima: Option<&HistoryImport>, res
         message.push_str("; two signers ran with this key: stop one of them");
     }
     let votes = maxima.and_then(|maxima| maxima.attestation);
-    ImportLine {
+    ImportedHistory {
         pubkey: report.public_key.to_string(),
         status: status.to_owned(),
         slot: maxima.and_then(|maxima| maxima.block).map(|block| block.slot.to_string()),

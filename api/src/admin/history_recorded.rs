@@ -146,7 +146,7 @@ impl Page {
     /// Asked for last: what was purged while the page was read is not claimed.
     async fn complete_after(&self, app: &App, used_archive: bool) -> Result<u64, ApiError> {
         let since = since(&app.cluster).await?;
-        let mark = app.cluster.archive_mark().map_or(0, |mark| mark.index);
+        let mark = app.cluster.archive_cursor().map_or(0, |mark| mark.index);
         match &app.archive {
             // What this node lacks lies in the database, but for the gaps there.
             Some(archive) if since <= mark => match archive.complete_after().await {
@@ -175,7 +175,7 @@ impl Page {
 /// The database and its mark, if what comes after `after` is not here any more, but there.
 fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u64)> {
     let archive = app.archive.as_deref().filter(|_| after < since)?;
-    let mark = app.cluster.archive_mark()?.index;
+    let mark = app.cluster.archive_cursor()?.index;
     (after < mark).then_some((archive, mark))
 }
 

@@ -81,7 +81,7 @@ async fn import_all(request: ImportRequest, items: Vec<Item>) -> Result<Vec<KeyR
 /// Those of `keys` that an import would refuse.
 async fn check(admin: &Admin, protection: &Protection, keys: Vec<PublicKey>) -> Result<Vec<KeyResult>, ApiError> {
     admin.recheck_authorization().await?;
-    if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.custody).await {
+    if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
         return Err(ApiError::Conflict(why));
     }
     let objections = protection.objections(admin, &keys)?;

@@ -14,7 +14,7 @@ use crate::secrets;
 use crate::wire::{Rewrap, Rewrapped};
 use axum::extract::Request;
 use consigner_base::error::one_line;
-use consigner_keys::{Custody, CustodyError};
+use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_rules::command::{DataKey, ResealedKey, proposal};
 use consigner_rules::{SealedKey, State as Agreed};
 use std::collections::BTreeSet;
@@ -56,7 +56,7 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
     app.barrier().await?;
     open(app, to).await?;
     let mut report = Rewrapped::default();
-    let (movable, blocked) = app.cluster.read(|state| candidates(state, &app.custody, &to));
+    let (movable, blocked) = app.cluster.read(|state| candidates(state, &app.key_loader, &to));
     for (data_key, keys) in blocked {
         report.skipped += keys;
         report.why.insert(format!("data key {} is not open on this node: {keys} keys", hex::encode(data_key)));
@@ -83,7 +83,7 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
     let Some(data_key) = data_key else {
         return Err(ApiError::Conflict(format!("the cluster holds no data key {}", hex::encode(to))));
     };
-    app.custody.open_data_key(&data_key).await.map_err(|why| {
+    app.key_loader.open_data_key(&data_key).await.map_err(|why| {
         ApiError::Conflict(format!("data key {} is not open on this node: {}", hex::encode(to), one_line(&why)))
     })
 }
@@ -91,9 +91,9 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
 type Blocked = std::collections::BTreeMap<[u8; 16], usize>;
 
 /// Keys that can be moved from here, and the number of those that cannot by the data key that is not open.
-fn candidates(state: &Agreed, custody: &Custody, to: &[u8; 16]) -> (Vec<Arc<SealedKey>>, Blocked) {
+fn candidates(state: &Agreed, key_loader: &KeyLoader, to: &[u8; 16]) -> (Vec<Arc<SealedKey>>, Blocked) {
     let open: BTreeSet<[u8; 16]> =
-        state.data_keys().map(|data_key| data_key.id).filter(|id| custody.is_open(id)).collect();
+        state.data_keys().map(|data_key| data_key.id).filter(|id| key_loader.is_open(id)).collect();
     let mut movable = Vec::new();
     let mut blocked = Blocked::new();
     for sealed in state.keys().filter(|sealed| sealed.data_key != *to) {
@@ -117,11 +117,12 @@ async fn reseal(
     batch: Vec<Arc<SealedKey>>,
     to: [u8; 16],
 ) -> Result<(Vec<ResealedKey>, Vec<String>), ApiError> {
-    let custody = Arc::clone(&app.custody);
+    let key_loader = Arc::clone(&app.key_loader);
     compute(move || {
-        let mut whole = custody.reseal(&batch, &to).unwrap_or_default().into_iter();
-        let alone =
-            |key| custody.reseal(std::slice::from_ref(key), &to)?.pop().ok_or(CustodyError::NotOpen { data_key: to });
+        let mut whole = key_loader.reseal(&batch, &to).unwrap_or_default().into_iter();
+        let alone = |key| {
+            key_loader.reseal(std::slice::from_ref(key), &to)?.pop().ok_or(KeyLoaderError::NotOpen { data_key: to })
+        };
         let mut moved = Vec::new();
         let mut why = Vec::new();
         for key in &batch {

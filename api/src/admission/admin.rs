@@ -6,7 +6,7 @@ use super::key_access::KeyAccess;
 use super::listener::ListenerKind;
 use super::permission::Authorizer;
 use crate::app::{App, ListenerState};
-use crate::audit::{Actor, Event, Flood, Operation, Outcome};
+use crate::audit::{Actor, AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::keymanager::auth::KeyManagerProof;
 use crate::metrics;
@@ -89,7 +89,12 @@ impl Admin {
         let by_policy = || authorize_locally(&self.shared, &self.caller, self.needs).map(drop);
         by_token_file(&self.shared, &self.caller).unwrap_or_else(by_policy).inspect_err(|error| {
             let access = Operation::access_to(self.needs.operation());
-            self.app.audit.record_refusal(Flood::Denied, &self.actor, access, &format!("not any more: {error}"));
+            self.app.audit.record_refusal(
+                AuditRateLimit::Denied,
+                &self.actor,
+                access,
+                &format!("not any more: {error}"),
+            );
         })
     }
 

@@ -4,7 +4,7 @@ use super::authenticate::authenticate;
 use super::caller::{Caller, unauthenticated};
 use super::permission::Authorizer;
 use crate::app::ListenerState;
-use crate::audit::{self, Actor, Flood};
+use crate::audit::{self, Actor, AuditRateLimit};
 use crate::error::ApiError;
 use crate::limits::RateLimit;
 use consigner_rules::policy::{AdminVerb, Operation, Permission, Rate};
@@ -136,10 +136,10 @@ pub(super) fn record_refusal(
     error: &ApiError,
 ) {
     let limit = match (error, access) {
-        (ApiError::Unauthorized(_) | ApiError::BadRequest(_), _) => Flood::Credentials,
-        (ApiError::Forbidden(_), audit::Operation::Access) => Flood::Denied,
-        (ApiError::Forbidden(_), _) => Flood::Administration,
-        (ApiError::TooMany { .. }, _) => Flood::TooMany,
+        (ApiError::Unauthorized(_) | ApiError::BadRequest(_), _) => AuditRateLimit::Credentials,
+        (ApiError::Forbidden(_), audit::Operation::Access) => AuditRateLimit::Denied,
+        (ApiError::Forbidden(_), _) => AuditRateLimit::Administration,
+        (ApiError::TooMany { .. }, _) => AuditRateLimit::TooMany,
         _ => return,
     };
     let reason = format!("{} {}: {error}", parts.method, parts.uri.path());

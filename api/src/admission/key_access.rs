@@ -1,7 +1,7 @@
 //! The keys that a caller may use an operation on: `keys` of a role binds every call about keys.
 
 use super::permission::Authorizer;
-use crate::audit::{self, Flood};
+use crate::audit::{self, AuditRateLimit};
 use crate::error::ApiError;
 use consigner_rules::policy::{Operation, Policy};
 use consigner_rules::{PublicKey, State};
@@ -72,7 +72,7 @@ impl<'a> KeyAccess<'a> {
     fn refuse(&self, why: String) -> ApiError {
         let Authorizer { shared, caller } = self.authorizer;
         let access = audit::Operation::access_to(Some(self.operation));
-        shared.app.audit.record_refusal(Flood::Administration, &caller.actor(), access, &why);
+        shared.app.audit.record_refusal(AuditRateLimit::Administration, &caller.actor(), access, &why);
         ApiError::Forbidden(why)
     }
 }

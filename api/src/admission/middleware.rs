@@ -10,7 +10,7 @@ use super::listener::ListenerKind;
 use super::path::{OriginalTarget, normalised};
 use super::recent::Purpose;
 use crate::app::ListenerState;
-use crate::audit::{Auditor, Flood, Operation};
+use crate::audit::{AuditRateLimit, Auditor, Operation};
 use crate::error::ApiError;
 use crate::health;
 use axum::extract::{Request, State};
@@ -66,7 +66,7 @@ impl Admission {
     /// Checks the host and the source address, and normalises the path.
     fn check(&self, parts: &mut Parts) -> Result<(), ApiError> {
         if let Err(problem) = self.check_host(parts) {
-            self.record_refusal(parts, Flood::Hosts, Operation::Host, &problem.to_string());
+            self.record_refusal(parts, AuditRateLimit::Hosts, Operation::Host, &problem.to_string());
             let error = ApiError::Host(problem);
             if parts.uri.path().contains(SIGN) {
                 crate::metrics::sign_not_admitted(&error);
@@ -79,13 +79,13 @@ impl Admission {
         if parts.extensions.get::<HealthOnly>().is_some() && !is_health_check(parts) {
             let why = "the balancer's own address may check health only: ip-allowlist or the policy's addresses do not \
                        hold it";
-            self.record_refusal(parts, Flood::Denied, Operation::Access, why);
+            self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, why);
             return Err(ApiError::Forbidden(why.to_owned()));
         }
         Ok(())
     }
 
-    fn record_refusal(&self, parts: &Parts, limit: Flood, operation: Operation, why: &str) {
+    fn record_refusal(&self, parts: &Parts, limit: AuditRateLimit, operation: Operation, why: &str) {
         let reason = format!("{} {}: {why}", parts.method, parts.uri.path());
         self.audit.record_refusal(limit, &unauthenticated(parts, self.listener), operation, &reason);
     }

@@ -1,8 +1,8 @@
 //! Counts and logs each event, and hands it to the sink.
 
 use super::event::{Actor, Event, Operation, Outcome};
-use super::flood::{Budgets, Flood};
 use super::line::{self, AuditError, AuditLine, AuditSink};
+use super::rate_limit::{AuditRateLimit, Budgets};
 use crate::metrics;
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, ready, try_join_all};
@@ -70,21 +70,21 @@ impl Auditor {
     }
 
     /// Records what a caller can cause at will: always counted, written within a rate limit.
-    pub fn record_within(&self, limit: Flood, event: &Event<'_>) {
+    pub fn record_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
         if self.may_write(limit) { self.record(event) } else { count(event) }
     }
 
-    /// [`Self::record_within`] without a line in the log, for events that have one already.
-    pub(crate) fn record_unlogged_within(&self, limit: Flood, event: &Event<'_>) {
+    /// [`Self::record_rate_limited`] without a line in the log, for events that have one already.
+    pub(crate) fn record_unlogged_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
         count(event);
         if self.may_write(limit) {
             self.0.sink.note(AuditLine::of(event));
         }
     }
 
-    /// [`Self::record_within`] for a refused call.
-    pub(crate) fn record_refusal(&self, limit: Flood, actor: &Actor, operation: Operation, reason: &str) {
-        self.record_within(limit, &Event::new(actor, operation, Outcome::Refused, reason));
+    /// [`Self::record_rate_limited`] for a refused call.
+    pub(crate) fn record_refusal(&self, limit: AuditRateLimit, actor: &Actor, operation: Operation, reason: &str) {
+        self.record_rate_limited(limit, &Event::new(actor, operation, Outcome::Refused, reason));
     }
 
     /// Records that a change is about to be tried, whatever `event.outcome` says. Nothing may be proposed before this
@@ -96,18 +96,18 @@ impl Auditor {
     /// [`Self::record_intent`] for a change of many keys. Events are logged at once, not when the result is awaited.
     pub fn record_intents<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
         let lines = events.into_iter().map(|event| count_and_log(&Event { outcome: Outcome::Begun, ..event }));
-        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::NotBegun))
+        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::IntentNotRecorded))
     }
 
     /// Records the outcome of a change; to be awaited before the change is answered.
     pub fn record_outcome(&self, event: &Event<'_>) -> DurableWrite {
-        self.conclude_all([*event])
+        self.record_outcomes([*event])
     }
 
     /// [`Self::record_outcome`] for a change of many keys.
-    pub fn conclude_all<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
+    pub fn record_outcomes<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
         let lines = events.into_iter().map(|event| count_and_log(&event));
-        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::NotConcluded))
+        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::OutcomeNotRecorded))
     }
 
     /// Whether this signature of a duty is one of those that are recorded.
@@ -116,7 +116,7 @@ impl Auditor {
         one_in > 0 && self.0.duties.fetch_add(1, Ordering::Relaxed).is_multiple_of(one_in)
     }
 
-    fn may_write(&self, limit: Flood) -> bool {
+    fn may_write(&self, limit: AuditRateLimit) -> bool {
         self.0.budgets.take(limit, Instant::now(), || {
             // Outside a runtime the number waits for a later report.
             let runtime = tokio::runtime::Handle::try_current();
@@ -124,7 +124,7 @@ impl Auditor {
         })
     }
 
-    async fn report_left_out(self, limit: Flood) {
+    async fn report_left_out(self, limit: AuditRateLimit) {
         tokio::time::sleep(REPORT_AFTER).await;
         let reason = format!("{} further lines: {}", self.0.budgets.take_left_out(limit), limit.what());
         self.record(&Event::new(&Actor::node(), Operation::LeftOut, Outcome::Done, &reason));

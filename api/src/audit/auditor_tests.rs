@@ -73,9 +73,9 @@ async fn a_change_that_cannot_be_recorded_is_not_begun() {
         let (_, auditor) = auditor(disk, 0);
         let actor = Actor::node();
         let change = Event::new(&actor, Operation::Rewrap, Outcome::Done, "");
-        assert_eq!(auditor.record_intent(&change).await, Err(AuditError::NotBegun(why.to_owned())));
-        assert_eq!(auditor.record_intents([change]).await, Err(AuditError::NotBegun(why.to_owned())));
-        assert_eq!(auditor.record_outcome(&change).await, Err(AuditError::NotConcluded(why.to_owned())));
+        assert_eq!(auditor.record_intent(&change).await, Err(AuditError::IntentNotRecorded(why.to_owned())));
+        assert_eq!(auditor.record_intents([change]).await, Err(AuditError::IntentNotRecorded(why.to_owned())));
+        assert_eq!(auditor.record_outcome(&change).await, Err(AuditError::OutcomeNotRecorded(why.to_owned())));
     }
 }
 
@@ -84,9 +84,9 @@ async fn a_flood_is_told_in_part_and_then_by_its_number() {
     let (sink, auditor) = auditor(Disk::Sound, 0);
     let actor = Actor::stranger(None);
     for _ in 0..1000 {
-        auditor.record_within(Flood::Hosts, &Event::new(&actor, Operation::Host, Outcome::Refused, ""));
+        auditor.record_rate_limited(AuditRateLimit::Hosts, &Event::new(&actor, Operation::Host, Outcome::Refused, ""));
     }
-    auditor.record_within(Flood::Denied, &Event::new(&actor, Operation::Access, Outcome::Refused, ""));
+    auditor.record_rate_limited(AuditRateLimit::Denied, &Event::new(&actor, Operation::Access, Outcome::Refused, ""));
     let count = |word: &str| told(&sink).iter().filter(|(operation, _)| operation == word).count();
     let (hosts, denied) = (count("host"), count("access"));
     assert!((100..1000).contains(&hosts), "{hosts}");

@@ -38,13 +38,13 @@ pub struct AuditLine {
 pub enum AuditError {
     /// The intent was not recorded, so nothing was tried.
     #[error("nothing was changed, because the audit of this node cannot be written: {0}")]
-    NotBegun(String),
+    IntentNotRecorded(String),
     /// What was begun was done (or not), and the audit has its beginning only.
     #[error(
         "what was asked for was tried, but the audit of this node could not be completed; repeat the call to learn \
          what became of it: {0}"
     )]
-    NotConcluded(String),
+    OutcomeNotRecorded(String),
 }
 
 /// Stores records.

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | a change (keys, policy, history, members) | [`Auditor::record_intent`], then [`Auditor::record_outcome`] | yes |
 //! | a decision or an observation | [`Auditor::record`] | no |
-//! | what a caller can cause at will (a foreign host, a wrong token) | [`Auditor::record_within`] | no |
+//! | what a caller can cause at will (a foreign host, a wrong token) | [`Auditor::record_rate_limited`] | no |
 //!
 //! No change goes unrecorded: its record `begun` is on disk before anything is proposed, or the change is refused with
 //! 503. If the outcome cannot be written, or the process dies first, `begun` stands alone and the outcome must be looked
@@ -12,10 +12,10 @@
 
 mod auditor;
 mod event;
-mod flood;
 pub(crate) mod line;
+mod rate_limit;
 
 pub use auditor::{Auditor, DurableWrite};
 pub use event::{Actor, Event, Operation, Outcome, Proof};
-pub use flood::Flood;
 pub use line::{AuditError, AuditLine, AuditSink, TARGET};
+pub use rate_limit::AuditRateLimit;

@@ -1,8 +1,8 @@
 //! Calls about the cluster as a whole, and about whole histories.
 
-use super::{CallError, ClusterClient, LOOK, OPERATE};
+use super::{CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER};
-use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportLine, InitCluster, InitMember, path};
+use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, path};
 use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
@@ -36,7 +36,7 @@ impl Endpoint {
 
 /// Whether all can be nodes of one cluster. A node that names no id fits any cluster.
 #[must_use]
-pub fn are_one(endpoints: &[Endpoint]) -> bool {
+pub fn are_one_cluster(endpoints: &[Endpoint]) -> bool {
     let one = |ids: BTreeSet<&String>| ids.len() < 2;
     one(endpoints.iter().filter_map(|endpoint| endpoint.cluster.as_ref()).collect())
         && one(endpoints.iter().filter_map(|endpoint| endpoint.instance.as_ref()).collect())
@@ -44,7 +44,7 @@ pub fn are_one(endpoints: &[Endpoint]) -> bool {
 
 /// Asks for the status of all members.
 pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> {
-    client.get_json(path::CLUSTER_STATUS, LOOK).await?.json()
+    client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?.json()
 }
 
 /// Asks every endpoint for its cluster, all at once; those that do not answer are left out.
@@ -67,14 +67,18 @@ pub async fn initialise(client: &ClusterClient, members: &[InitMember]) -> Resul
 
 /// The history of all validators, EIP-3076, as text.
 pub async fn export(client: &ClusterClient) -> Result<Bytes, CallError> {
-    Ok(client.get_json(path::HISTORY_EXPORT, OPERATE).await?.response.body)
+    Ok(client.get_json(path::HISTORY_EXPORT, LONG_TIMEOUT).await?.response.body)
 }
 
 /// Merges a history file. One that ends far ahead of the clock is refused, unless that is allowed.
 ///
 /// # Errors
 /// [`CallError::Status`] when the file as a whole is refused; single validators are in the report.
-pub async fn import(client: &ClusterClient, file: Bytes, allow_future: bool) -> Result<Data<ImportLine>, CallError> {
+pub async fn import(
+    client: &ClusterClient,
+    file: Bytes,
+    allow_future: bool,
+) -> Result<Data<ImportedHistory>, CallError> {
     let query = if allow_future { "?allow-future=true" } else { "" };
-    client.post_json(&format!("{}{query}", path::HISTORY_IMPORT), file, OPERATE).await?.ok()?.json()
+    client.post_json(&format!("{}{query}", path::HISTORY_IMPORT), file, LONG_TIMEOUT).await?.ok()?.json()
 }

@@ -2,7 +2,7 @@
 
 use super::{CallError, ClusterClient, retry};
 use crate::wire::path;
-use crate::{ArchiveView, Backfilled, MarkView};
+use crate::{ArchiveView, BackfillReport, CursorView};
 use serde_json::json;
 use std::time::Duration;
 
@@ -30,13 +30,13 @@ pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
 }
 
 /// The furthest mark that any node knows; `None`: nothing was archived yet.
-pub async fn mark(client: &ClusterClient) -> Result<Option<MarkView>, CallError> {
-    let (mut furthest, mut answered, mut failure): (Option<MarkView>, bool, _) = (None, false, CallError::NoEndpoint);
+pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
+    let (mut furthest, mut answered, mut failure): (Option<CursorView>, bool, _) = (None, false, CallError::NoEndpoint);
     for look in looks(client).await {
         match look.view {
             Ok(view) => {
                 answered = true;
-                let further = |mark: &MarkView| furthest.as_ref().is_none_or(|known| known.index < mark.index);
+                let further = |mark: &CursorView| furthest.as_ref().is_none_or(|known| known.index < mark.index);
                 if view.mark.as_ref().is_some_and(further) {
                     furthest = view.mark;
                 }
@@ -51,7 +51,7 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<MarkView>, CallError>
 ///
 /// # Errors
 /// [`CallError::Status`] 409 when a gap would have to be accepted, or there is no database.
-pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<Backfilled, CallError> {
+pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<BackfillReport, CallError> {
     let request = json!({ "accept_gap": accept_gap });
     retry(ELECTION, CallError::may_pass, || client.post(path::ARCHIVE_BACKFILL, &request)).await
 }

@@ -1,6 +1,6 @@
 //! The operator's calls about keys, below `/admin/v1/keys`.
 
-use super::{Answer, CallError, ClusterClient, LOOK, OPERATE};
+use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::wire::{
     CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, IdleReport, ImportKeys, KeyEntry, KeyStatus, NewDataKey,
     PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap, Rewrapped, path,
@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 /// All keys, with whether the first node that answers has each open.
 pub async fn list(client: &ClusterClient) -> Result<Vec<KeyEntry>, CallError> {
-    Ok(client.get_json(path::KEYS, OPERATE).await?.json::<Data<KeyEntry>>()?.data)
+    Ok(client.get_json(path::KEYS, LONG_TIMEOUT).await?.json::<Data<KeyEntry>>()?.data)
 }
 
 /// How long a validator must have been without an attestation to count as idle.
@@ -31,7 +31,7 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
         IdleFor::Epochs(epochs) => format!("{}?epochs={epochs}", path::KEYS_IDLE),
         IdleFor::Seconds(seconds) => format!("{}?seconds={seconds}", path::KEYS_IDLE),
     };
-    client.get_json(&path, LOOK).await?.json()
+    client.get_json(&path, QUICK_TIMEOUT).await?.json()
 }
 
 /// Imports secrets, each with what `history` (EIP-3076, as text) says of it; an answer per secret, in order. A key that was
@@ -48,7 +48,8 @@ pub async fn import(
     history: Option<&str>,
     accept: &[PublicKey],
 ) -> Result<Vec<KeyStatus>, CallError> {
-    let answer = client.post_json(path::KEYS_IMPORT, import_body(secrets, history, accept), OPERATE).await?.ok()?;
+    let answer =
+        client.post_json(path::KEYS_IMPORT, import_body(secrets, history, accept), LONG_TIMEOUT).await?.ok()?;
     let report: Data<KeyStatus> = answer.json()?;
     complete(&answer, &report.data, secrets.len())?;
     Ok(report.data)
@@ -103,7 +104,7 @@ fn import_body(secrets: &[&SecretKey], history: Option<&str>, accept: &[PublicKe
 /// See [`CallError`]; the same call may be repeated and returns the history again.
 pub async fn delete(client: &ClusterClient, public_keys: &[PublicKey]) -> Result<Deletion, CallError> {
     let request = DeleteKeys { pubkeys: public_keys.iter().map(ToString::to_string).collect() };
-    let answer = client.post_json(path::KEYS_DELETE, json!(request).to_string(), OPERATE).await?.ok()?;
+    let answer = client.post_json(path::KEYS_DELETE, json!(request).to_string(), LONG_TIMEOUT).await?.ok()?;
     let deletion: Deletion = answer.json()?;
     complete(&answer, &deletion.data, public_keys.len())?;
     Ok(deletion)
@@ -111,7 +112,7 @@ pub async fn delete(client: &ClusterClient, public_keys: &[PublicKey]) -> Result
 
 /// Sealers and data keys as the first node that answers sees them.
 pub async fn data_keys(client: &ClusterClient) -> Result<DataKeys, CallError> {
-    client.get_json(path::DATA_KEYS, LOOK).await?.json()
+    client.get_json(path::DATA_KEYS, QUICK_TIMEOUT).await?.json()
 }
 
 /// Makes a data key by the sealer of a kind; its id.

@@ -23,10 +23,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Deadline of a call that only reads.
-pub const LOOK: Duration = Duration::from_secs(10);
+pub const QUICK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Deadline of a call that moves a whole history.
-pub const OPERATE: Duration = Duration::from_secs(300);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long a cluster may be without a leader, or unreachable, before a command gives up.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -185,12 +185,12 @@ impl ClusterClient {
 
     /// Parses the answer to a quick `GET`. Every status but 200 is an error.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        self.get_json(path, LOOK).await?.json()
+        self.get_json(path, QUICK_TIMEOUT).await?.json()
     }
 
     /// Posts a request and parses the answer. Every status but 200 is an error.
     pub async fn post<T: DeserializeOwned>(&self, path: &str, request: &impl Serialize) -> Result<T, CallError> {
-        self.post_within(path, request, OPERATE).await
+        self.post_within(path, request, LONG_TIMEOUT).await
     }
 
     /// [`Self::post`] with another deadline.

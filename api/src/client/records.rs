@@ -1,9 +1,9 @@
 //! Calls about histories: the interchange, pages of records, and watermarks.
 
-use super::{CallError, ClusterClient, OPERATE, retry};
+use super::{CallError, ClusterClient, LONG_TIMEOUT, retry};
 use crate::wire::{
-    ClearHighWatermark, File, HighChanged, HighMark, Marks, Number, Page, RaiseWatermarks, Raised, SetHighWatermark,
-    Watermarks, path,
+    ClearHighWatermark, File, HighMark, HighWatermarkChanged, Marks, Number, Page, RaiseWatermarks, Raised,
+    SetHighWatermark, Watermarks, path,
 };
 use consigner_rules::PublicKey;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const BUSY: Duration = Duration::from_secs(30);
 
 /// Which validators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Which {
+pub enum KeySelection {
     /// All that the cluster knows.
     #[default]
     All,
@@ -24,7 +24,7 @@ pub enum Which {
     These(Vec<PublicKey>),
 }
 
-impl Which {
+impl KeySelection {
     /// The query parameter; empty if the client filters.
     fn query(&self) -> String {
         match self {
@@ -46,7 +46,7 @@ impl Which {
 }
 
 /// The minimal interchange.
-pub async fn minimal(client: &ClusterClient, which: &Which) -> Result<File, CallError> {
+pub async fn minimal(client: &ClusterClient, which: &KeySelection) -> Result<File, CallError> {
     let mut file: File = get_when_free(client, &format!("{}?{}", path::HISTORY_EXPORT, which.query())).await?;
     let wanted = which.wanted();
     file.data.retain(|validator| wanted(&validator.pubkey));
@@ -58,7 +58,7 @@ pub async fn recorded(
     client: &ClusterClient,
     after: &str,
     upto: Option<&str>,
-    which: &Which,
+    which: &KeySelection,
 ) -> Result<Page, CallError> {
     let upto = upto.map(|upto| format!("&upto={upto}")).unwrap_or_default();
     let query = which.query();
@@ -73,11 +73,11 @@ pub async fn recorded(
 /// Asks again while the node is busy.
 async fn get_when_free<T: serde::de::DeserializeOwned>(client: &ClusterClient, path: &str) -> Result<T, CallError> {
     let is_busy = |error: &CallError| matches!(error, CallError::Status { .. }) && error.may_pass();
-    retry(BUSY, is_busy, || client.get_json(path, OPERATE)).await?.json()
+    retry(BUSY, is_busy, || client.get_json(path, LONG_TIMEOUT)).await?.json()
 }
 
 /// All watermarks, or those of some validators.
-pub async fn watermarks(client: &ClusterClient, which: &Which) -> Result<Watermarks, CallError> {
+pub async fn watermarks(client: &ClusterClient, which: &KeySelection) -> Result<Watermarks, CallError> {
     let mut found: Watermarks = get_when_free(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
     let wanted = which.wanted();
     found.data.retain(|line| wanted(&line.pubkey));
@@ -91,13 +91,13 @@ pub async fn watermarks(client: &ClusterClient, which: &Which) -> Result<Waterma
 pub async fn raise(
     client: &ClusterClient,
     to: &Marks,
-    which: &Which,
+    which: &KeySelection,
     dry_run: bool,
     allow_future: bool,
 ) -> Result<Raised, CallError> {
     let pubkeys = match which {
-        Which::All => None,
-        Which::These(keys) => Some(keys.iter().copied().collect()),
+        KeySelection::All => None,
+        KeySelection::These(keys) => Some(keys.iter().copied().collect()),
     };
     let request = RaiseWatermarks {
         slot: to.slot.clone().map(Number::Text),
@@ -115,7 +115,11 @@ pub async fn raise(
 ///
 /// # Errors
 /// [`CallError::Status`] 409 when it would not lie above everything that was signed.
-pub async fn set_high(client: &ClusterClient, to: Option<&HighMark>, dry_run: bool) -> Result<HighChanged, CallError> {
+pub async fn set_high(
+    client: &ClusterClient,
+    to: Option<&HighMark>,
+    dry_run: bool,
+) -> Result<HighWatermarkChanged, CallError> {
     let Some(to) = to else { return client.post(path::HIGH_WATERMARK_CLEAR, &ClearHighWatermark { dry_run }).await };
     let request =
         SetHighWatermark { epoch: Number::Text(to.epoch.clone()), slot: Number::Text(to.slot.clone()), dry_run };

@@ -5,7 +5,7 @@ mod choice;
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use choice::{BEING_OPENED, DataKeyUsage, MemberViews};
 use consigner_base::error::one_line;
-use consigner_keys::{Custody, DataKeyStatus};
+use consigner_keys::{DataKeyStatus, KeyLoader};
 use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
 use consigner_rules::State;
 use consigner_rules::command::{DataKey, proposal};
@@ -24,9 +24,9 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// What a node tells the others about its sealers and keys.
 #[must_use]
-pub fn describe_custody(custody: &Custody) -> Description {
-    let status = custody.status();
-    let in_use = custody.sealers().in_use();
+pub fn describe_custody(key_loader: &KeyLoader) -> Description {
+    let status = key_loader.status();
+    let in_use = key_loader.sealers().in_use();
     let sealer = |(kind, error): (&String, &Option<String>)| {
         let is_opening = status.data_keys.iter().any(|data_key| data_key.sealer == *kind && !data_key.open);
         SealerHealth {
@@ -39,14 +39,14 @@ pub fn describe_custody(custody: &Custody) -> Description {
         (hex::encode(known.id), DataKeyHealth { open: known.open, current, error: known.error.clone() })
     };
     Description {
-        not_ready: custody.not_ready(),
+        not_ready: key_loader.not_ready(),
         sealers: status.sealers.iter().map(sealer).collect(),
-        keys_open: custody.keyring().len() as u64,
+        keys_open: key_loader.keyring().len() as u64,
         keys_waiting: status.closed_keys() as u64,
         sealing: Some(Sealing {
             in_use: in_use.kind().to_owned(),
             master: in_use.master_id(),
-            error: custody.fault_in_use(),
+            error: key_loader.sealer_error(),
             data_keys: status.data_keys.iter().map(data_key).collect(),
         }),
         ..Description::default()
@@ -54,22 +54,22 @@ pub fn describe_custody(custody: &Custody) -> Description {
 }
 
 /// [`current_data_key`] behind a barrier, so that the removal of the last one is seen.
-pub(crate) async fn renewed_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
+pub(crate) async fn renewed_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoader>) -> Result<[u8; 16], String> {
     cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
-    current_data_key(cluster, custody).await
+    current_data_key(cluster, key_loader).await
 }
 
 /// The data key to seal new keys under: the old one while members are moving to another master key. The error says
 /// which members cannot open what, and what to do.
-pub async fn current_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Result<[u8; 16], String> {
-    let mut seen = survey(cluster, custody).await;
+pub async fn current_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoader>) -> Result<[u8; 16], String> {
+    let mut seen = survey(cluster, key_loader).await;
     let mut failure = None;
     if seen.wants_new() {
-        match add_data_key(cluster, custody, None).await {
+        match add_data_key(cluster, key_loader, None).await {
             Ok(id) => {
                 // This node, too, must have applied it.
                 cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
-                seen = survey(cluster, custody).await;
+                seen = survey(cluster, key_loader).await;
                 if seen.held.iter().any(|held| held.id == id && !seen.is_usable(held)) {
                     let _left_to_rewrap = cluster.commit(proposal::remove_data_key(id), COMMIT_DEADLINE).await;
                 }
@@ -90,13 +90,13 @@ pub async fn current_data_key(cluster: &Cluster, custody: &Arc<Custody>) -> Resu
 }
 
 /// Why [`current_data_key`] would fail, as far as can be told without changing anything.
-pub(crate) async fn objection(cluster: &Cluster, custody: &Custody) -> Option<String> {
-    let seen = survey(cluster, custody).await;
+pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
+    let seen = survey(cluster, key_loader).await;
     (seen.best().is_none() && !seen.wants_new()).then(|| seen.refusal(None))
 }
 
 /// Asks all members, and again while one of them is opening a better data key.
-async fn survey(cluster: &Cluster, custody: &Custody) -> MemberViews {
+async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
     let until = Instant::now() + OPENING_DEADLINE;
     loop {
         let held = cluster.read(held);
@@ -108,7 +108,7 @@ async fn survey(cluster: &Cluster, custody: &Custody) -> MemberViews {
         let described = |(id, status): (u64, Result<NodeStatus, String>)| {
             let is_behind = settled.as_ref().is_some_and(|settled| !settled.contains(&id));
             let described = match status {
-                _ if id == cluster.node_id() => Ok(describe_custody(custody)),
+                _ if id == cluster.node_id() => Ok(describe_custody(key_loader)),
                 Ok(status) if is_behind && status.description.sealing.is_none() => Err("it is behind".to_owned()),
                 other => other.map(|status| status.description),
             };
@@ -136,15 +136,15 @@ fn held(state: &State) -> Vec<DataKeyUsage> {
 /// Generates a data key with the sealer of `kind` (or the one in use), adds it to the state, and returns its id.
 pub(crate) async fn add_data_key(
     cluster: &Cluster,
-    custody: &Arc<Custody>,
+    key_loader: &Arc<KeyLoader>,
     kind: Option<&str>,
 ) -> Result<[u8; 16], String> {
-    let data_key = custody.generate_data_key(kind).await.map_err(|why| one_line(&why))?;
+    let data_key = key_loader.generate_data_key(kind).await.map_err(|why| one_line(&why))?;
     let id = data_key.id;
-    let added = match custody.try_data_key(&data_key).await {
+    let added = match key_loader.probe_data_key(&data_key).await {
         Ok(()) => cluster.commit(proposal::add_data_key(data_key), COMMIT_DEADLINE).await.map_err(|why| one_line(&why)),
         Err(why) => Err(one_line(&why)),
     };
     // If the state gets it after all, it is opened again from there.
-    added.map(|_| id).inspect_err(|_| custody.discard_data_key(&id))
+    added.map(|_| id).inspect_err(|_| key_loader.discard_data_key(&id))
 }

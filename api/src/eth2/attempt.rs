@@ -5,7 +5,7 @@
 
 use crate::admission::Client;
 use crate::app::ListenerState;
-use crate::audit::{Event, Flood, Operation, Outcome};
+use crate::audit::{AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
@@ -72,10 +72,14 @@ impl<'a> SignAttempt<'a> {
         let limit = self.signing_type.and_then(limit_if_always_recorded);
         let (outcome, limit) = match error {
             None if limit.is_some() || audit.is_sampled() => (Outcome::Done, limit),
-            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => (Outcome::Refused, Some(Flood::Slashable)),
-            Some(ApiError::Forbidden(_) | ApiError::Unauthorized(_)) => (Outcome::Refused, Some(Flood::Denied)),
+            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
+                (Outcome::Refused, Some(AuditRateLimit::Slashable))
+            }
+            Some(ApiError::Forbidden(_) | ApiError::Unauthorized(_)) => {
+                (Outcome::Refused, Some(AuditRateLimit::Denied))
+            }
             Some(ApiError::NotLeader { .. }) => return,
-            Some(_) if limit.is_some() => (Outcome::Failed, Some(Flood::Failed)),
+            Some(_) if limit.is_some() => (Outcome::Failed, Some(AuditRateLimit::Failed)),
             None | Some(_) => return,
         };
         let actor = self.client.caller.actor();
@@ -84,8 +88,8 @@ impl<'a> SignAttempt<'a> {
         let event = Event { key: Some(&self.key), log_index: self.log_index, ..event };
         match limit {
             // The log has a line of its own for these.
-            Some(Flood::Slashable) => audit.record_unlogged_within(Flood::Slashable, &event),
-            Some(limit) => audit.record_within(limit, &event),
+            Some(AuditRateLimit::Slashable) => audit.record_unlogged_rate_limited(AuditRateLimit::Slashable, &event),
+            Some(limit) => audit.record_rate_limited(limit, &event),
             None => audit.record(&event),
         }
     }
@@ -135,11 +139,11 @@ pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
 }
 
 /// Signatures that propose, exit or move value are recorded each time, under this limit. Duties come by the thousand.
-const fn limit_if_always_recorded(signing_type: SigningType) -> Option<Flood> {
+const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
     if matches!(signing_type, SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit) {
-        Some(Flood::Signed)
+        Some(AuditRateLimit::Signed)
     } else if matches!(signing_type, SigningType::Deposit | SigningType::ValidatorRegistration) {
-        Some(Flood::Registered)
+        Some(AuditRateLimit::Registered)
     } else {
         None
     }

@@ -15,7 +15,7 @@ pub struct KeyManagerPolicy {
 
 /// The key manager API on a listener of its own.
 #[derive(Debug, Clone)]
-pub struct KeyManagerDoor {
+pub struct KeyManagerListener {
     /// Which hosts a request may name there.
     pub hosts: HostAllowlist,
     /// What a caller must show.

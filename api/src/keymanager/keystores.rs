@@ -17,7 +17,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_keys::keystore::{Keystore, Password};
-use consigner_keys::secret_file::Reading;
+use consigner_keys::secret_file::SecretVariant;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
 use serde::Deserialize;
@@ -139,7 +139,7 @@ async fn decrypt(app: &App, (text, password): Locked) -> Item {
     }
     match app.decrypt.decrypt(keystore, password).await {
         Ok((secret, reading)) => {
-            if reading != Reading::Plain {
+            if reading != SecretVariant::Plain {
                 tracing::warn!(validator = name.map(tracing::field::display), "a keystore opens with {reading}");
             }
             let derived = compute(move || Item::Secret(secret.public_key(), secret)).await;

@@ -17,7 +17,7 @@ const SITE_BITS: u32 = 64;
 
 /// How failed credentials are answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BackOff {
+pub struct CredentialBackoff {
     /// Failures of one address that cost nothing: a token mistyped, one rotated.
     pub free: u32,
     /// The wait after the first failure beyond those.
@@ -26,7 +26,7 @@ pub struct BackOff {
     pub longest: Duration,
 }
 
-impl Default for BackOff {
+impl Default for CredentialBackoff {
     /// Five attempts, then 1 s, 2 s, 4 s .. up to a minute: about a thousand guesses a day.
     fn default() -> Self {
         Self { free: 5, first: Duration::from_secs(1), longest: Duration::from_secs(60) }
@@ -36,7 +36,7 @@ impl Default for BackOff {
 /// What is remembered of all addresses.
 #[derive(Debug)]
 pub(super) struct FailedCredentialTracker {
-    rules: BackOff,
+    rules: CredentialBackoff,
     addresses: Mutex<HashMap<IpAddr, Failed>>,
 }
 
@@ -47,7 +47,7 @@ struct Failed {
 }
 
 impl FailedCredentialTracker {
-    pub(super) fn new(rules: BackOff) -> Self {
+    pub(super) fn new(rules: CredentialBackoff) -> Self {
         Self { rules, addresses: Mutex::default() }
     }
 
@@ -123,7 +123,8 @@ mod tests {
     use super::*;
     use std::net::Ipv4Addr;
 
-    const RULES: BackOff = BackOff { free: 2, first: Duration::from_secs(1), longest: Duration::from_secs(10) };
+    const RULES: CredentialBackoff =
+        CredentialBackoff { free: 2, first: Duration::from_secs(1), longest: Duration::from_secs(10) };
 
     fn address(text: &str) -> IpAddr {
         text.parse().unwrap()
@@ -194,10 +195,10 @@ mod tests {
 
     #[test]
     fn numbers_without_sense_do_no_harm() {
-        let rules = BackOff { free: u32::MAX, first: Duration::MAX, longest: Duration::from_secs(1) };
+        let rules = CredentialBackoff { free: u32::MAX, first: Duration::MAX, longest: Duration::from_secs(1) };
         let failures = FailedCredentialTracker::new(rules);
         failures.failed(address("192.0.2.1"), Instant::now());
-        let failures = FailedCredentialTracker { rules: BackOff { free: 0, ..rules }, ..failures };
+        let failures = FailedCredentialTracker { rules: CredentialBackoff { free: 0, ..rules }, ..failures };
         let now = Instant::now();
         failures.failed(address("192.0.2.1"), now);
         assert_eq!(failures.check(address("192.0.2.1"), now), Err(Duration::from_secs(1)));

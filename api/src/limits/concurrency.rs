@@ -3,7 +3,7 @@
 //! All priorities share the slots, and each may take one only while less than its share is taken. So attestations find
 //! the slots that other duties must leave free, and blocks those that attestations must leave free. Nobody waits.
 
-use consigner_keys::Urgency;
+use consigner_keys::SignPriority;
 use consigner_rules::SigningType;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -57,11 +57,11 @@ impl Priority {
     }
 
     /// When its signature is made, beside others that wait for a processor.
-    pub(crate) const fn urgency(self) -> Urgency {
+    pub(crate) const fn urgency(self) -> SignPriority {
         match self {
-            Self::Blocks | Self::Proposals => Urgency::High,
-            Self::Attestations => Urgency::Middle,
-            Self::Others => Urgency::Low,
+            Self::Blocks | Self::Proposals => SignPriority::High,
+            Self::Attestations => SignPriority::Middle,
+            Self::Others => SignPriority::Low,
         }
     }
 

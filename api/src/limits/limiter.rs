@@ -1,6 +1,6 @@
 //! The rate limits of one listener.
 
-use super::back_off::{BackOff, FailedCredentialTracker};
+use super::back_off::{CredentialBackoff, FailedCredentialTracker};
 use super::bucket::{Buckets, RateLimit};
 use crate::admission::listener::ListenerKind;
 use crate::error::{ApiError, Exhausted};
@@ -20,14 +20,14 @@ pub struct Limits {
     /// certificate's name. `None`: no limit.
     pub per_identity: Option<RateLimit>,
     /// Calls of everybody together, by listener.
-    pub per_door: DoorRates,
+    pub per_listener: ListenerRates,
     /// Failed credentials of callers without a certificate, by address. `None`: no back-off.
-    pub failed_credentials: Option<BackOff>,
+    pub failed_credentials: Option<CredentialBackoff>,
 }
 
 /// Calls of everybody together through each listener; `None`: no limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct DoorRates {
+pub struct ListenerRates {
     /// `api.listen`.
     pub api: Option<RateLimit>,
     /// `keymanager.listen`.
@@ -47,7 +47,7 @@ impl Default for Limits {
             // Sixteen bodies of the greatest size, or every one of the sign requests with 64 KiB.
             body_bytes_in_flight_max: 256 << 20,
             per_identity: None,
-            per_door: DoorRates::default(),
+            per_listener: ListenerRates::default(),
             failed_credentials: None,
         }
     }
@@ -67,10 +67,10 @@ pub(crate) struct Limiter {
 impl Limiter {
     pub(crate) fn new(limits: &Limits, listener: ListenerKind) -> Self {
         let total = match listener {
-            ListenerKind::Api => limits.per_door.api,
-            ListenerKind::KeyManager { .. } => limits.per_door.keymanager,
-            ListenerKind::Admin { .. } => limits.per_door.admin,
-            ListenerKind::Token => limits.per_door.token_door,
+            ListenerKind::Api => limits.per_listener.api,
+            ListenerKind::KeyManager { .. } => limits.per_listener.keymanager,
+            ListenerKind::Admin { .. } => limits.per_listener.admin,
+            ListenerKind::Token => limits.per_listener.token_door,
         };
         Self {
             per_identity: limits.per_identity,

@@ -54,7 +54,8 @@ fn an_identity_has_its_own_rate_else_the_nodes() {
 #[test]
 fn a_door_has_one_rate_for_all_and_others_have_theirs() {
     let rate = Some(RateLimit { burst: 3, per_second: 1 });
-    let limits = Limits { per_door: DoorRates { admin: rate, ..DoorRates::default() }, ..Limits::default() };
+    let limits =
+        Limits { per_listener: ListenerRates { admin: rate, ..ListenerRates::default() }, ..Limits::default() };
     let admin = limiter(&limits, ListenerKind::Admin { certificate: true });
     let passed = (0..100).filter(|number| admitted(&admin, &number.to_string(), None)).count();
     assert!((3..50).contains(&passed), "{passed}");
@@ -66,7 +67,7 @@ fn a_door_has_one_rate_for_all_and_others_have_theirs() {
 fn who_asks_too_often_takes_nothing_from_the_others() {
     let limits = Limits {
         per_identity: Some(RateLimit { burst: 2, per_second: 1 }),
-        per_door: DoorRates { api: Some(RateLimit { burst: 50, per_second: 1 }), ..DoorRates::default() },
+        per_listener: ListenerRates { api: Some(RateLimit { burst: 50, per_second: 1 }), ..ListenerRates::default() },
         ..Limits::default()
     };
     let limiter = limiter(&limits, ListenerKind::Api);
@@ -78,7 +79,7 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
 
 #[test]
 fn failed_credentials_delay_an_address_and_never_a_certificate() {
-    let rules = BackOff { free: 2, first: Duration::from_secs(100), longest: Duration::from_secs(100) };
+    let rules = CredentialBackoff { free: 2, first: Duration::from_secs(100), longest: Duration::from_secs(100) };
     let limits = Limits { failed_credentials: Some(rules), ..Limits::default() };
     let limiter = limiter(&limits, ListenerKind::Token);
     for _ in 0..50 {

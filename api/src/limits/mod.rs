@@ -14,7 +14,7 @@ pub(crate) mod bucket;
 pub(crate) mod concurrency;
 mod limiter;
 
-pub use back_off::BackOff;
+pub use back_off::CredentialBackoff;
 pub use bucket::RateLimit;
-pub use limiter::{DoorRates, Limits};
 pub(crate) use limiter::{Limiter, too_many};
+pub use limiter::{Limits, ListenerRates};

@@ -64,7 +64,7 @@ pub struct Page {
 
 /// What an import did with one validator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImportLine {
+pub struct ImportedHistory {
     /// The validator.
     pub pubkey: String,
     /// `merged`, `unchanged` or `error`.
@@ -107,7 +107,7 @@ pub struct HighMark {
 
 /// One validator and its watermarks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MarkLine {
+pub struct ValidatorWatermarks {
     /// The validator.
     pub pubkey: String,
     /// Whether the cluster holds its key.
@@ -123,12 +123,12 @@ pub struct Watermarks {
     /// The limit, if there is one.
     pub high_watermark: Option<HighMark>,
     /// By public key.
-    pub data: Vec<MarkLine>,
+    pub data: Vec<ValidatorWatermarks>,
 }
 
 /// What became of one validator's watermarks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RaisedLine {
+pub struct RaisedValidator {
     /// The validator.
     pub pubkey: String,
     /// `raised`, `unchanged` or `error`.
@@ -147,12 +147,12 @@ pub struct Raised {
     /// Whether nothing was changed.
     pub dry_run: bool,
     /// By public key.
-    pub data: Vec<RaisedLine>,
+    pub data: Vec<RaisedValidator>,
 }
 
 /// The answer to a change of the high watermark.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HighChanged {
+pub struct HighWatermarkChanged {
     /// Whether nothing was changed.
     pub dry_run: bool,
     /// Before.

@@ -28,7 +28,7 @@ pub const BACKUP: &str = "/admin/v1/cluster/backup";
 pub const RESUME: &str = "/admin/v1/cluster/resume";
 /// `GET`: an EIP-3076 interchange.
 pub const HISTORY_EXPORT: &str = "/admin/v1/history/export";
-/// `POST` an EIP-3076 interchange: a list of `ImportLine`.
+/// `POST` an EIP-3076 interchange: a list of `ImportedHistory`.
 pub const HISTORY_IMPORT: &str = "/admin/v1/history/import";
 /// `GET`: `Page`.
 pub const HISTORY_RECORDED: &str = "/admin/v1/history/recorded";
@@ -36,9 +36,9 @@ pub const HISTORY_RECORDED: &str = "/admin/v1/history/recorded";
 pub const WATERMARKS: &str = "/admin/v1/history/watermarks";
 /// `POST` `RaiseWatermarks`: `Raised`.
 pub const WATERMARKS_RAISE: &str = "/admin/v1/history/watermarks/raise";
-/// `POST` `SetHighWatermark`: `HighChanged`.
+/// `POST` `SetHighWatermark`: `HighWatermarkChanged`.
 pub const HIGH_WATERMARK: &str = "/admin/v1/history/watermarks/high";
-/// `POST` `ClearHighWatermark`: `HighChanged`.
+/// `POST` `ClearHighWatermark`: `HighWatermarkChanged`.
 pub const HIGH_WATERMARK_CLEAR: &str = "/admin/v1/history/watermarks/high/clear";
 /// `GET`: a list of `KeyEntry`.
 pub const KEYS: &str = "/admin/v1/keys";

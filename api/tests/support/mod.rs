@@ -12,10 +12,10 @@ pub mod policy;
 use axum::body::Body;
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ClientPolicy, FollowerRequests, KeyFloor, Limits, router};
-use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal};
+use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal};
 use consigner_net::tls::{ALPN_PEER, client_config};
-use consigner_net::{Door, DoorConfig, DoorLimits, HostAllowlist, Peer, PeerCertificate};
-use consigner_raft::{Cluster, ClusterOptions, DiskOptions, KeyFeed, Member, Timing};
+use consigner_net::{HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate};
+use consigner_raft::{Cluster, ClusterOptions, DiskOptions, KeyringUpdate, Member, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Network, Outcome, PublicKey, Root, SealedKey};
@@ -232,22 +232,22 @@ impl Site {
     /// Starts a node that belongs to no cluster yet.
     pub async fn node(self: &Arc<Self>, id: u64) -> Node {
         let name = format!("node{id}");
-        let config = DoorConfig {
+        let config = ListenerOptions {
             name: format!("peer of {name}"),
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(self.pki.server(&name, ALPN_PEER)),
-            limits: DoorLimits::peer(),
+            limits: ListenerLimits::peer(),
         };
-        let door = Door::bind(config).await.unwrap();
+        let door = HttpListener::bind(config).await.unwrap();
         let api_url = format!("https://127.0.0.1:{}", 9000 + 10 * (id - 1));
         let member =
             Member { name: name.clone(), peer_addr: door.local_addr().to_string(), api_url, ..Member::default() };
         let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).unwrap());
-        let custody = Custody::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
+        let key_loader = KeyLoader::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
         let stop = CancellationToken::new();
-        tokio::spawn(stop.clone().run_until_cancelled_owned(custody.clone().run()));
-        let settling = custody.clone();
-        let described = custody.clone();
+        tokio::spawn(stop.clone().run_until_cancelled_owned(key_loader.clone().run()));
+        let settling = key_loader.clone();
+        let described = key_loader.clone();
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER_ID,
@@ -259,10 +259,10 @@ impl Site {
             snapshot_every: 10_000,
             disk: any_disk(),
             outbox: consigner_raft::OutboxOptions::default(),
-            on_keys: feed(custody.clone()),
+            on_keys: feed(key_loader.clone()),
             on_settle: Arc::new(move || {
-                let custody = settling.clone();
-                Box::pin(async move { custody.settled().await })
+                let key_loader = settling.clone();
+                Box::pin(async move { key_loader.settled().await })
             }),
             on_policy: Arc::new(|_| {}),
             describe: Arc::new(move || consigner_api::describe_custody(&described)),
@@ -274,11 +274,11 @@ impl Site {
         };
         let (cluster, peers) = Cluster::open(options).await.unwrap();
         tokio::spawn(door.serve(peers, stop.clone()));
-        let app = Arc::new(self.app(cluster, custody));
+        let app = Arc::new(self.app(cluster, key_loader));
         Node { router: router(app.clone()), app, member, site: self.clone(), _peer_door: stop.drop_guard() }
     }
 
-    fn app(&self, cluster: Cluster, custody: Arc<Custody>) -> App {
+    fn app(&self, cluster: Cluster, key_loader: Arc<KeyLoader>) -> App {
         let identity = ClusterIdentity {
             cluster_id: CLUSTER_ID,
             network: self.network.name().to_owned(),
@@ -286,8 +286,8 @@ impl Site {
         };
         App {
             cluster,
-            keyring: custody.keyring().clone(),
-            custody,
+            keyring: key_loader.keyring().clone(),
+            key_loader,
             // The keys of these tests sign epochs of the past.
             key_floor: Arc::new(KeyFloor { clock: None, is_development: true, archive: None }),
             decrypt: Arc::new(DecryptPool::new(NonZeroUsize::MIN, 512 << 20)),
@@ -346,7 +346,7 @@ impl Node {
 
     /// The same node, otherwise configured.
     pub fn app_with(&self, change: impl FnOnce(&mut App)) -> Arc<App> {
-        let mut app = self.site.app(self.app.cluster.clone(), self.app.custody.clone());
+        let mut app = self.site.app(self.app.cluster.clone(), self.app.key_loader.clone());
         change(&mut app);
         Arc::new(app)
     }
@@ -390,14 +390,14 @@ fn local_sealer(dir: &TempDir, name: &str) -> LocalSealer {
 }
 
 /// Brings the keys of the state into the keyring, as the node does.
-fn feed(custody: Arc<Custody>) -> consigner_raft::OnKeys {
+fn feed(key_loader: Arc<KeyLoader>) -> consigner_raft::OnKeys {
     Arc::new(move |fed| match fed {
-        KeyFeed::Added { sealed, data_key } => custody.add(sealed, data_key),
-        KeyFeed::Removed(public_key) => custody.remove(public_key),
-        KeyFeed::DataKeyAdded(data_key) => custody.add_data_key(data_key),
-        KeyFeed::DataKeyRemoved(id) => custody.remove_data_key(id),
-        KeyFeed::Replaced(state) => {
-            custody.replace(state.data_keys().cloned().collect(), state.keys().cloned().collect())
+        KeyringUpdate::Added { sealed, data_key } => key_loader.add(sealed, data_key),
+        KeyringUpdate::Removed(public_key) => key_loader.remove(public_key),
+        KeyringUpdate::DataKeyAdded(data_key) => key_loader.add_data_key(data_key),
+        KeyringUpdate::DataKeyRemoved(id) => key_loader.remove_data_key(id),
+        KeyringUpdate::Replaced(state) => {
+            key_loader.replace(state.data_keys().cloned().collect(), state.keys().cloned().collect())
         }
     })
 }

@@ -3,11 +3,11 @@
 use super::*;
 use crate::oracle::{Message, Phase, Reply};
 use bytes::Bytes;
-use consigner_keys::development::Yardstick;
+use consigner_keys::development::ReferenceSigner;
 use std::sync::Arc;
 
 fn exchange(status: u16, body: String) -> Exchange {
-    let validator = Yardstick::new().public_key();
+    let validator = ReferenceSigner::new().public_key();
     let message = Message { validator, content: Content::Block { slot: 5 }, root: Root([7; 32]), body: Bytes::new() };
     let reply = Reply::Answer { status, location: None, body: body.into() };
     Exchange {
@@ -22,8 +22,8 @@ fn exchange(status: u16, body: String) -> Exchange {
 
 #[test]
 fn signatures_are_found_in_any_answer_and_verified() {
-    let signature = Yardstick::new().sign_plain(&Root([7; 32]));
-    let other = Yardstick::new().sign_plain(&Root([8; 32]));
+    let signature = ReferenceSigner::new().sign_plain(&Root([7; 32]));
+    let other = ReferenceSigner::new().sign_plain(&Root([8; 32]));
     let answers = [
         exchange(200, format!("{{\"signature\":\"{signature}\"}}")),
         exchange(200, signature.to_string()),

@@ -5,7 +5,7 @@ use crate::exit::CommandResult;
 use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::Backfilled;
+use consigner_api::BackfillReport;
 use consigner_api::client::archive;
 use serde_json::json;
 
@@ -39,8 +39,8 @@ pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
     Ok(if done.gaps.is_empty() { Exit::Done } else { Exit::Partly })
 }
 
-fn print(done: &Backfilled) {
-    let index = |mark: Option<&consigner_api::MarkView>| {
+fn print(done: &BackfillReport) {
+    let index = |mark: Option<&consigner_api::CursorView>| {
         mark.map_or_else(|| "nothing".to_owned(), |mark| format!("log index {} ({} rows)", mark.index, mark.rows))
     };
     output::line(&format!(

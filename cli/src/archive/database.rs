@@ -6,7 +6,7 @@ use consigner_base::error::Result;
 use consigner_node::config::PostgresConfig;
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::archive::{Archive, Gap, Lineage};
+use consigner_storage::archive::{Archive, ArchivedCluster, Gap};
 
 /// The name in `pg_stat_activity`.
 pub(super) const APPLICATION: &str = "consigner archive";
@@ -17,7 +17,7 @@ const PAGE_ROWS: usize = 5_000;
 pub(super) struct Database {
     pub(super) archive: Archive,
     /// The clusters to read, oldest first; never empty.
-    pub(super) lineages: Vec<Lineage>,
+    pub(super) lineages: Vec<ArchivedCluster>,
 }
 
 impl Database {
@@ -38,7 +38,7 @@ impl Database {
 /// Passes every row of a cluster to `take`, in log order, and returns its gaps.
 pub(super) async fn read_rows(
     archive: &mut Archive,
-    lineage: &Lineage,
+    lineage: &ArchivedCluster,
     mut take: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<Vec<Gap>> {
     let Some(head) = archive.head(lineage).await? else { return Ok(Vec::new()) };

@@ -11,7 +11,7 @@ use crate::history::{KeysArgs, Sink};
 use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::client::records::Which;
+use consigner_api::client::records::KeySelection;
 use consigner_api::wire::File;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
@@ -81,8 +81,8 @@ struct Export {
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let source = args.source.find()?;
     let only = match args.keys.which().map_err(usage)? {
-        Which::All => None,
-        Which::These(keys) => Some(keys.into_iter().collect()),
+        KeySelection::All => None,
+        KeySelection::These(keys) => Some(keys.into_iter().collect()),
     };
     let mut export = match source {
         #[cfg(feature = "postgres")]

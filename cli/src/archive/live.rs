@@ -5,11 +5,11 @@
 //! ```
 
 use super::maxima::{Maxima, parse};
-use consigner_api::client::records::{self, Which};
+use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{CallError, ClusterClient, archive};
 use consigner_api::wire::File;
 use consigner_base::error::{Context as _, Result};
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use serde::Serialize;
 
 /// At most this many differences are listed.
@@ -23,7 +23,7 @@ pub(super) struct Live {
     client: ClusterClient,
     before: Maxima,
     /// The end of the archive that the cluster agreed on.
-    pub(super) mark: Option<ArchiveMark>,
+    pub(super) mark: Option<ArchiveCursor>,
     /// Which cluster it is; nodes of older versions do not say.
     #[cfg(feature = "postgres")]
     pub(super) cluster_id: Option<String>,
@@ -55,7 +55,7 @@ impl Live {
     /// Call it before the archive is read.
     pub(super) async fn before(client: ClusterClient) -> Result<Self> {
         let mark = match archive::mark(&client).await.context(UNREACHABLE)? {
-            Some(mark) => Some(ArchiveMark { index: mark.index, rows: mark.rows, chain: parse(&mark.chain)? }),
+            Some(mark) => Some(ArchiveCursor { index: mark.index, rows: mark.rows, chain: parse(&mark.chain)? }),
             None => None,
         };
         let before = watermarks(&client).await?;
@@ -125,7 +125,7 @@ async fn recorded_after(
     let mut next = Some(after.to_string());
     let mut upto = None;
     while let Some(after) = next {
-        let page = records::recorded(client, &after, upto.as_deref(), &Which::All).await?;
+        let page = records::recorded(client, &after, upto.as_deref(), &KeySelection::All).await?;
         starts.push(page.complete_from_log_index);
         files.push(page.interchange);
         upto = Some(page.upto);
@@ -135,5 +135,5 @@ async fn recorded_after(
 }
 
 async fn watermarks(client: &ClusterClient) -> Result<Maxima> {
-    Maxima::of_lines(&records::watermarks(client, &Which::All).await.context(UNREACHABLE)?.data)
+    Maxima::of_lines(&records::watermarks(client, &KeySelection::All).await.context(UNREACHABLE)?.data)
 }

@@ -1,6 +1,6 @@
 //! The highest slot and epochs that each validator has signed, gathered from rows, histories and files.
 
-use consigner_api::wire::{File, MarkLine};
+use consigner_api::wire::{File, ValidatorWatermarks};
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::command::{Floor, HistoryImport};
 use consigner_rules::{AgreedDuty, Change, PublicKey};
@@ -59,7 +59,7 @@ impl Maxima {
     }
 
     /// The watermarks of a live cluster.
-    pub(super) fn of_lines(lines: &[MarkLine]) -> Result<Self> {
+    pub(super) fn of_lines(lines: &[ValidatorWatermarks]) -> Result<Self> {
         let mut maxima = Self::default();
         for line in lines {
             let key = parse(&line.pubkey)?;
@@ -154,7 +154,7 @@ mod tests {
         let (mut archive, mut live) = (Maxima::default(), Maxima::default());
         archive.add_change(&Change::KeyAdded(PublicKey([1; 48])));
         archive.add_change(&Change::Resumed(Floor { slot: 64, source: 1, target: 2 }));
-        let lines = [MarkLine {
+        let lines = [ValidatorWatermarks {
             pubkey: PublicKey([1; 48]).to_string(),
             held: true,
             marks: consigner_api::wire::Marks {

@@ -7,7 +7,7 @@ use crate::records::{print_line, printed_json};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive::{self, Look};
-use consigner_api::{ArchiveTrouble, ArchiveView, ExporterState};
+use consigner_api::{ArchiveView, ExportFailure, ExporterState};
 use consigner_base::error::one_line;
 use consigner_raft::OutboxLevel;
 use serde_json::json;
@@ -147,8 +147,8 @@ const fn state_text(state: ExporterState) -> &'static str {
     }
 }
 
-fn trouble_text(when: &str, trouble: &ArchiveTrouble) -> String {
-    let ArchiveTrouble { class, reason, since_ms, last_ms, times } = trouble;
+fn trouble_text(when: &str, trouble: &ExportFailure) -> String {
+    let ExportFailure { class, reason, since_ms, last_ms, times } = trouble;
     let time = consigner_base::time::format_with_millis;
     format!("{when} [{class}] {reason} ({times} times, {} to {})", time(*since_ms), time(*last_ms))
 }
@@ -167,7 +167,7 @@ fn size(bytes: u64) -> String {
 mod tests {
     use super::*;
     use consigner_api::client::CallError;
-    use consigner_api::{ExporterStatus, MarkView};
+    use consigner_api::{CursorView, ExporterStatus};
     use consigner_raft::OutboxStatus;
 
     fn view(state: ExporterState) -> ArchiveView {
@@ -189,7 +189,7 @@ mod tests {
             cluster_id: None,
             leader: true,
             mode: "postgres".to_owned(),
-            mark: Some(MarkView { index: 7, rows: 5, chain: "0x00".to_owned() }),
+            mark: Some(CursorView { index: 7, rows: 5, chain: "0x00".to_owned() }),
             applied_index: 10,
             outbox: OutboxStatus { rows: 3, bytes: 2048, limit_bytes: 3 << 30, ..OutboxStatus::default() },
             exporter: Some(exporter),

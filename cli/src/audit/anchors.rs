@@ -1,6 +1,6 @@
 //! What the nodes of a cluster remember of each other's audit.
 
-use consigner_api::client::{CallError, ClusterClient, LOOK};
+use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_api::wire::{AnchorEntry, Data, path};
 use consigner_storage::audit::Anchor;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
 }
 
 async fn ask(client: &ClusterClient) -> Result<Vec<Anchor>, CallError> {
-    let answer = client.get_json(path::AUDIT_ANCHORS, LOOK).await?;
+    let answer = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
     let list: Data<AnchorEntry> = answer.json()?;
     let understood = |line: AnchorEntry| {
         let (public_key, hash) = (bytes(&line.public_key)?, bytes(&line.hash)?);

@@ -7,13 +7,13 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use consigner_api::client::{ClusterClient, OPERATE};
+use consigner_api::client::{ClusterClient, LONG_TIMEOUT};
 use consigner_api::wire::path;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
-use consigner_keys::secret_file::{Reading, SecretFile};
+use consigner_keys::secret_file::{SecretFile, SecretVariant};
 use consigner_node::files;
 use consigner_raft::{BackupSummary, Maxima, read_backup};
 use http::Method;
@@ -88,7 +88,7 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
     if to.exists() {
         bail!("{} exists; a backup never overwrites a file", to.display());
     }
-    let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), OPERATE).await?.ok()?;
+    let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT).await?.ok()?;
     let content = answer.response.body;
     let (summary, _) = read_backup(&content).context(&answer.url)?;
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
@@ -115,7 +115,7 @@ fn verify(args: &VerifyArgs) -> Result<BackupSummary> {
 /// The content of the file of a backup.
 pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>> {
     let (content, reading) = decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
-    if reading != Reading::Plain {
+    if reading != SecretVariant::Plain {
         output::complain(&format!("warning: {} opens with {reading}", file.display()));
     }
     Ok(content)

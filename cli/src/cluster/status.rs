@@ -63,7 +63,7 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     }
     let is_ready = |status: &NodeStatus| status.ready && status.description.not_ready.is_none();
     let all_ready = status.cluster.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
-    Ok(if all_ready && admin::are_one(&status.endpoints) { Exit::Done } else { Exit::Partly })
+    Ok(if all_ready && admin::are_one_cluster(&status.endpoints) { Exit::Done } else { Exit::Partly })
 }
 
 async fn fetch(client: &ClusterClient) -> Result<Overview, CallError> {
@@ -125,7 +125,7 @@ fn rendered(status: &Overview, now: i64) -> String {
 
 /// The ids, for which health checks may ask; or every endpoint with its own where they are not one cluster.
 fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
-    if admin::are_one(endpoints) {
+    if admin::are_one_cluster(endpoints) {
         return endpoints
             .iter()
             .max_by_key(|endpoint| endpoint.instance.is_some())

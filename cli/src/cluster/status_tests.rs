@@ -99,5 +99,5 @@ fn endpoints_of_different_clusters_are_named() {
     let lines = clusters(&[one, other]);
     assert!(lines[0].contains("DIFFERENT CLUSTERS"), "{lines:?}");
     assert_eq!(lines[1..], ["  one: cluster 0xc, instance 0xa", "  other: cluster 0xc, instance 0xb"]);
-    assert!(!admin::are_one(&[at("a", Some("0xc"), None), at("b", Some("0xd"), None)]));
+    assert!(!admin::are_one_cluster(&[at("a", Some("0xc"), None), at("b", Some("0xd"), None)]));
 }

@@ -6,7 +6,7 @@ use super::checks::cluster::{self, ClockOffset};
 use super::checks::{archive, certificates, keys};
 use super::probe::{self, judge};
 use super::report::{Finding, Verdict};
-use consigner_api::client::{CallError, ClusterClient, LOOK, admin};
+use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
 use consigner_api::wire::{ClusterStatus, DataKeys, SealerEntry};
 use consigner_base::error::one_line;
 use http::header::DATE;
@@ -107,13 +107,13 @@ struct PolicyAnswer {
 }
 
 async fn policy(client: &ClusterClient) -> Result<u64, String> {
-    let asked = async { client.get_json(POLICY, LOOK).await?.json::<PolicyAnswer>() };
+    let asked = async { client.get_json(POLICY, QUICK_TIMEOUT).await?.json::<PolicyAnswer>() };
     let applied = |answer: PolicyAnswer| if answer.policy.is_some() { answer.version } else { 0 };
     asked.await.map(applied).map_err(|error| refusal("policy", &error))
 }
 
 async fn tokens(client: &ClusterClient) -> Verdict {
-    let asked = async { client.get_json(TOKENS, LOOK).await?.json::<consigner_api::wire::Data<Token>>() };
+    let asked = async { client.get_json(TOKENS, QUICK_TIMEOUT).await?.json::<consigner_api::wire::Data<Token>>() };
     match asked.await {
         Ok(list) => access::tokens(&list.data, SystemTime::now()),
         Err(error) => Verdict::skip(refusal("tokens", &error)),
@@ -121,7 +121,7 @@ async fn tokens(client: &ClusterClient) -> Verdict {
 }
 
 async fn data_keys(client: &ClusterClient) -> Verdict {
-    let asked = async { client.get_json(DATA_KEYS, LOOK).await?.json::<DataKeys>() };
+    let asked = async { client.get_json(DATA_KEYS, QUICK_TIMEOUT).await?.json::<DataKeys>() };
     match asked.await {
         Ok(DataKeys { in_use, sealers, data }) => match sealers.iter().find(|sealer| sealer.kind == in_use) {
             Some(SealerEntry { error: Some(why), .. }) => {
@@ -161,7 +161,8 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
         // The second question goes over the connection of the first: no handshake lies between the two times.
         for _ in 0..2 {
             let asked = seconds(SystemTime::now());
-            let Ok(answer) = node_client.call(Method::GET, UPCHECK, &[], bytes::Bytes::new(), LOOK).await else {
+            let Ok(answer) = node_client.call(Method::GET, UPCHECK, &[], bytes::Bytes::new(), QUICK_TIMEOUT).await
+            else {
                 continue;
             };
             let date =

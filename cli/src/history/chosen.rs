@@ -1,7 +1,7 @@
 //! Which validators a command is about.
 
 use clap::Args;
-use consigner_api::client::records::Which;
+use consigner_api::client::records::KeySelection;
 use consigner_base::text;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ impl KeysArgs {
     ///
     /// # Errors
     /// What is wrong with the file, in words. An empty list is an error: it must not mean all.
-    pub(crate) fn which(&self) -> Result<Which, String> {
+    pub(crate) fn which(&self) -> Result<KeySelection, String> {
         let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
         if let Some(file) = &self.keys_file {
             named.extend(listed(file)?);
@@ -39,7 +39,7 @@ impl KeysArgs {
                 return Err(format!("{} names no public key", file.display()));
             }
         }
-        Ok(if named.is_empty() { Which::All } else { Which::These(named.into_iter().collect()) })
+        Ok(if named.is_empty() { KeySelection::All } else { KeySelection::These(named.into_iter().collect()) })
     }
 }
 
@@ -71,13 +71,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("keys");
         let args = KeysArgs { keys: Vec::new(), keys_file: Some(file.clone()) };
-        assert_eq!(KeysArgs::default().which(), Ok(Which::All));
+        assert_eq!(KeysArgs::default().which(), Ok(KeySelection::All));
         assert!(args.which().unwrap_err().contains("cannot be read"));
         std::fs::write(&file, "# none\n").unwrap();
         assert!(args.which().unwrap_err().contains("no public key"));
         let key = PublicKey([7; 48]);
         std::fs::write(&file, format!("\u{feff}{key} # one\r\n{key}\r\n")).unwrap();
-        assert_eq!(args.which(), Ok(Which::These(vec![key])));
+        assert_eq!(args.which(), Ok(KeySelection::These(vec![key])));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use super::sink::Sink;
 use consigner_api::client::ClusterClient;
-use consigner_api::client::records::{self, Which};
+use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::{File, Validator};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
@@ -62,7 +62,7 @@ struct Gathered {
 }
 
 /// Writes everything that one node has, and what covers the rest.
-pub(super) async fn export(client: &ClusterClient, which: &Which, to: Option<&Path>) -> Result<Exported> {
+pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Option<&Path>) -> Result<Exported> {
     // One node gives all pages, because each has its own outbox.
     let (client, first) = client.first_to_answer(async |node| records::recorded(node, "0", None, which).await).await?;
     let mut sink = Sink::new(to, &first.interchange.metadata).context(CANNOT_WRITE)?;

@@ -8,7 +8,7 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
 use consigner_api::client::ClusterClient;
-use consigner_api::client::records::{self, Which};
+use consigner_api::client::records::{self, KeySelection};
 use consigner_base::error::{Context as _, Result};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     Ok(report(args, &exported?))
 }
 
-async fn minimal(client: &ClusterClient, which: &Which, to: Option<&Path>) -> Result<Exported> {
+async fn minimal(client: &ClusterClient, which: &KeySelection, to: Option<&Path>) -> Result<Exported> {
     let file = records::minimal(client, which).await?;
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {

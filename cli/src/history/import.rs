@@ -9,7 +9,7 @@ use crate::exit::CommandResult;
 use crate::output;
 use clap::Args;
 use consigner_api::client::admin;
-use consigner_api::wire::{Data, ImportLine};
+use consigner_api::wire::{Data, ImportedHistory};
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use std::path::PathBuf;
 
@@ -95,7 +95,7 @@ fn to_send(file: &Interchange) -> String {
 }
 
 /// The node cannot warn of these itself: it receives their records without a root.
-fn warn_of_unusable_roots(report: &mut Data<ImportLine>, file: &Interchange) {
+fn warn_of_unusable_roots(report: &mut Data<ImportedHistory>, file: &Interchange) {
     for line in &mut report.data {
         let records = line.pubkey.parse().ok().and_then(|key| file.validators().get(&key));
         if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {

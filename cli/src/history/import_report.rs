@@ -2,10 +2,10 @@
 
 use crate::exit::Exit;
 use crate::output::{self, cell};
-use consigner_api::wire::{Data, ImportLine};
+use consigner_api::wire::{Data, ImportedHistory};
 
-pub(super) fn print(report: &Data<ImportLine>) {
-    let row = |line: &ImportLine| {
+pub(super) fn print(report: &Data<ImportedHistory>) {
+    let row = |line: &ImportedHistory| {
         vec![
             line.pubkey.clone(),
             line.status.clone(),
@@ -21,15 +21,15 @@ pub(super) fn print(report: &Data<ImportLine>) {
 }
 
 /// Counts the validators that came without any record.
-pub(super) fn unrecorded(report: &Data<ImportLine>) -> usize {
-    let is_bare = |line: &&ImportLine| {
+pub(super) fn unrecorded(report: &Data<ImportedHistory>) -> usize {
+    let is_bare = |line: &&ImportedHistory| {
         line.status == "unchanged" && line.slot.is_none() && line.source_epoch.is_none() && line.target_epoch.is_none()
     };
     report.data.iter().filter(is_bare).count()
 }
 
 /// An import without any record, or with proof of two signers, does not count as a full success.
-pub(super) fn exit_code(report: &Data<ImportLine>) -> Exit {
+pub(super) fn exit_code(report: &Data<ImportedHistory>) -> Exit {
     let failed = report.data.iter().filter(|line| line.status == "error").count();
     match failed {
         0 if unrecorded(report) == report.data.len() => Exit::Partly,
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
-        let line = |status: &&str| ImportLine { status: (*status).to_owned(), ..ImportLine::default() };
+        let line = |status: &&str| ImportedHistory { status: (*status).to_owned(), ..ImportedHistory::default() };
         let report = |statuses: &[&str]| Data { data: statuses.iter().map(line).collect() };
         assert_eq!(exit_code(&report(&[])), Exit::Partly, "no validator");
         assert_eq!(exit_code(&report(&["merged", "unchanged"])), Exit::Done);

@@ -7,7 +7,9 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::{Args, Subcommand};
 use consigner_api::client::records;
-use consigner_api::wire::{HighChanged, HighMark, MarkLine, Marks, Raised, RaisedLine, Watermarks};
+use consigner_api::wire::{
+    HighMark, HighWatermarkChanged, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
+};
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir ./consigner-dev
@@ -132,7 +134,7 @@ async fn show(args: &ShowArgs) -> CommandResult {
 }
 
 fn print_marks(found: &Watermarks) {
-    let row = |line: &MarkLine| {
+    let row = |line: &ValidatorWatermarks| {
         let [slot, source, target] = cells(&line.marks);
         vec![line.pubkey.clone(), slot, source, target, if line.held { "yes" } else { "no" }.to_owned()]
     };
@@ -184,7 +186,7 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
 }
 
 fn print_raised(done: &Raised) {
-    let row = |line: &RaisedLine| {
+    let row = |line: &RaisedValidator| {
         let mut row = vec![line.pubkey.clone(), line.status.clone()];
         for (before, after) in cells(&line.before).into_iter().zip(cells(&line.after)) {
             row.push(if before == after { after } else { format!("{before}->{after}") });
@@ -206,7 +208,7 @@ fn exit_code(done: &Raised) -> Exit {
 async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) -> CommandResult {
     let client = access.admin()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
-    let mut done: HighChanged = records::set_high(&client, to, true).await?;
+    let mut done: HighWatermarkChanged = records::set_high(&client, to, true).await?;
     if !guard.dry_run {
         let before = high_text(done.before.as_ref());
         let question = match to {
@@ -233,7 +235,7 @@ mod tests {
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
-        let line = |status: &&str| RaisedLine {
+        let line = |status: &&str| RaisedValidator {
             pubkey: String::new(),
             status: (*status).to_owned(),
             before: Marks::default(),

@@ -11,8 +11,8 @@ use crate::output;
 use clap::Args;
 use consigner_api::client::ClusterClient;
 use consigner_api::client::admin;
-use consigner_api::client::records::{self, Which};
-use consigner_api::wire::{Data, HighMark, ImportLine};
+use consigner_api::client::records::{self, KeySelection};
+use consigner_api::wire::{Data, HighMark, ImportedHistory};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, text, time};
 use consigner_node::archive::first_few;
@@ -181,7 +181,7 @@ pub(crate) fn validators(keys: &[PublicKey]) -> String {
 }
 
 /// The same call as for a file, so that rights, audit and the check of the chain are the same.
-async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportLine>> {
+async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportedHistory>> {
     let mut report = match &found.genesis_validators_root {
         Some(root) => {
             let histories = found.validators.iter().filter_map(|validator| validator.history.clone());
@@ -190,11 +190,11 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
         }
         None => Data::default(),
     };
-    let line = |pubkey: String, status: &str, message: &str| ImportLine {
+    let line = |pubkey: String, status: &str, message: &str| ImportedHistory {
         pubkey,
         status: status.to_owned(),
         message: message.to_owned(),
-        ..ImportLine::default()
+        ..ImportedHistory::default()
     };
     let rows: std::collections::HashMap<String, (i64, i64)> = found
         .validators
@@ -213,7 +213,7 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
 
 /// Adopts Web3Signer's high watermark; epoch and slot each count only if lower than the cluster's own.
 async fn adopt_high_watermark(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Result<HighMark> {
-    let now = records::watermarks(client, &Which::All).await?;
+    let now = records::watermarks(client, &KeySelection::All).await?;
     let ours = now.high_watermark;
     let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
     let lower = |ours: Option<&String>, theirs: u64| ours.map_or(theirs, |ours| number(ours).min(theirs)).to_string();
@@ -234,7 +234,12 @@ async fn adopt_high_watermark(client: &ClusterClient, theirs: HighWatermark, ask
     Ok(wanted)
 }
 
-fn print_all(access: &AccessArgs, report: &Data<ImportLine>, high: Option<&Result<HighMark>>, warnings: &[String]) {
+fn print_all(
+    access: &AccessArgs,
+    report: &Data<ImportedHistory>,
+    high: Option<&Result<HighMark>>,
+    warnings: &[String],
+) {
     let of_high = match high {
         Some(Ok(limit)) => json!({"status": "set", "epoch": limit.epoch, "slot": limit.slot}),
         Some(Err(why)) => json!({"status": "error", "message": why.to_string()}),

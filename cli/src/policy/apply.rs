@@ -4,7 +4,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::LOOK;
+use consigner_api::client::QUICK_TIMEOUT;
 use consigner_api::wire::{ApplyPolicy, PolicyApplied, path};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
@@ -46,8 +46,9 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     let client = args.access.admin()?;
     let dry_run = ApplyPolicy { policy, dry_run: true, replaces: None };
     // Both requests go to one node: after a lost answer, another would take the change for somebody else's.
-    let (node, planned) =
-        client.first_to_answer(async |node| node.post_within(path::POLICY_APPLY, &dry_run, LOOK).await).await?;
+    let (node, planned) = client
+        .first_to_answer(async |node| node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT).await)
+        .await?;
     if !args.access.json {
         print_changes(&planned);
     }

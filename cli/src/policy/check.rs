@@ -4,7 +4,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::LOOK;
+use consigner_api::client::QUICK_TIMEOUT;
 use consigner_api::wire::{CheckPolicy, PolicyChecked, path};
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
@@ -76,7 +76,7 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
     let (access, public_key) = args.keys().map_err(usage)?;
     let key = public_key.map(|key| key.to_string());
     let request = CheckPolicy { r#as: args.proofs, key, operation: args.operation.name().to_owned() };
-    let checked = access.admin()?.post_within(path::POLICY_CHECK, &request, LOOK).await?;
+    let checked = access.admin()?.post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT).await?;
     if !access.printed_json(&checked) {
         output::line(&sentence(&checked));
     }

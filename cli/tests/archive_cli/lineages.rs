@@ -3,7 +3,7 @@
 use crate::archive_db::archive_db;
 use crate::postgres::{OWNER, Postgres, READER, WRITER};
 use crate::{DEADLINE, archive, archive_json, interchange, targets};
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
@@ -49,7 +49,7 @@ async fn write(postgres: &Postgres, database: &str, cluster: &ClusterIdentity, c
     let entries = (1..).zip(changes);
     let rows: Vec<_> =
         entries.flat_map(|(index, change)| archive_rows(index, 1_790_000_000_000, vec![change])).collect();
-    let before = ArchiveMark::begin(&lineage.cluster_id);
+    let before = ArchiveCursor::begin(&lineage.cluster_id);
     let mut after = before;
     rows.iter().for_each(|row| after.add(row));
     writer.write(&lineage, &before, &rows, &after, 1).await.unwrap();

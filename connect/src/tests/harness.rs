@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls};
-use consigner_net::{Door, DoorConfig, DoorLimits};
+use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -78,11 +78,11 @@ impl FakeNode {
             key: world.certs.key("node1"),
             client_ca: world.certs.cert("ca"),
         };
-        let door = Door::bind(DoorConfig {
+        let door = HttpListener::bind(ListenerOptions {
             name: "fake".to_owned(),
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
-            limits: DoorLimits { drain_timeout: Duration::ZERO, ..DoorLimits::default() },
+            limits: ListenerLimits { drain_timeout: Duration::ZERO, ..ListenerLimits::default() },
         });
         let door = door.await.unwrap();
         let node = Self {

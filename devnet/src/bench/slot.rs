@@ -6,7 +6,7 @@ use super::{BenchError, BenchOptions};
 use crate::deployment::Deployment;
 use crate::signing::{Chain, Duty, Vote};
 use consigner_api::client::ClusterClient;
-use consigner_keys::development::Yardstick;
+use consigner_keys::development::ReferenceSigner;
 use consigner_rules::{Epoch, PublicKey, Root, Signature, Slot};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ impl<'b> Bench<'b> {
     /// Runs all slots.
     pub async fn play(&self) -> Result<Measured, BenchError> {
         let mut measured = Measured { pids: self.pids.clone(), ..Measured::default() };
-        let yardstick = Yardstick::new();
+        let yardstick = ReferenceSigner::new();
         self.warm_up().await;
         for number in 0..self.options.slots {
             let before = self.usage()?;
@@ -184,7 +184,7 @@ impl Measured {
 }
 
 /// The cluster is idle meanwhile, so wall time equals CPU time; the median discards interrupted samples.
-fn measure_plain(yardstick: &Yardstick, slot: u64, into: &mut Vec<f64>) {
+fn measure_plain(yardstick: &ReferenceSigner, slot: u64, into: &mut Vec<f64>) {
     for number in 0..YARDSTICKS_PER_SLOT {
         let mut root = Root([0; 32]);
         root.0[..8].copy_from_slice(&slot.to_le_bytes());

@@ -97,7 +97,7 @@ fn own_binary() -> PathBuf {
 
 /// The last line of a node's log, to explain why it died.
 #[must_use]
-pub fn last_words(layout: &Layout, id: u64) -> Option<String> {
+pub fn last_log_line(layout: &Layout, id: u64) -> Option<String> {
     use std::io::{Read as _, Seek as _, SeekFrom};
     let mut file = std::fs::File::open(layout.log(id)).ok()?;
     let length = file.metadata().ok()?.len();

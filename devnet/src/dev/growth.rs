@@ -28,10 +28,10 @@ const TOKEN_LIFETIME_S: u64 = 600;
 const CATCH_UP_S: u64 = 120;
 
 /// Interval between membership checks.
-const TEND_EVERY: Duration = Duration::from_secs(1);
+const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
 
 /// Consecutive checks in which the leader must omit a node before it counts as removed.
-const LOOKS: u32 = 3;
+const ABSENT_CHECKS: u32 = 3;
 
 /// Extends the plan to more nodes.
 pub(super) fn extend(plan: &mut Plan, nodes: u64) -> Result<(), DevError> {
@@ -62,7 +62,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
         tokio::time::sleep(RETRY).await;
     }
     // Ask only members; the other nodes know nothing yet.
-    let members = &members_alone(layout, plan, admin, id)?;
+    let members = &members_client(layout, plan, admin, id)?;
     loop {
         let tried = match standing(members, id).await {
             Ok(Standing::Voter) => return Ok(()),
@@ -85,7 +85,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     }
 }
 
-fn members_alone(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<ClusterClient, DevError> {
+fn members_client(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<ClusterClient, DevError> {
     let mut deployment = layout.deployment(plan);
     deployment.nodes.retain(|node| node.id < id);
     if deployment.nodes.is_empty() { Ok(admin.clone()) } else { Ok(deployment.admin()?) }
@@ -138,11 +138,15 @@ async fn leaders_view(client: &ClusterClient) -> Result<Option<(BTreeSet<u64>, B
 }
 
 /// Stops nodes as they are removed from the membership, for as long as the cluster runs.
-pub(super) async fn tend(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<Ended, DevError> {
+pub(super) async fn stop_removed_nodes(
+    layout: &Layout,
+    plan: &mut Plan,
+    supervisor: &Supervisor,
+) -> Result<Ended, DevError> {
     let mut known = BTreeSet::new();
     let mut missed: BTreeMap<u64, u32> = BTreeMap::new();
     loop {
-        tokio::time::sleep(TEND_EVERY).await;
+        tokio::time::sleep(MEMBERSHIP_POLL).await;
         let deployment = supervisor.deployment();
         let Ok(Some((voters, learners))) = leaders_view(&deployment.admin()?).await else { continue };
         let members: BTreeSet<u64> = voters.union(&learners).copied().collect();
@@ -154,7 +158,7 @@ pub(super) async fn tend(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
             }
             let looks = missed.entry(node).or_default();
             *looks += 1;
-            if *looks >= LOOKS {
+            if *looks >= ABSENT_CHECKS {
                 say(&format!("node {node} was removed from the cluster and is stopped"));
                 supervisor.dismiss(node);
                 plan.removed.insert(node);

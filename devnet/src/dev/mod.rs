@@ -20,7 +20,7 @@ pub use supervisor::Supervisor;
 use crate::output::say;
 use consigner_api::client::CallError;
 use consigner_keys::LocalSealer;
-use consigner_keys::source::LooseFiles;
+use consigner_keys::source::LoosePermissions;
 use consigner_node::config::tree::{Tree, TreeError};
 use consigner_node::config::{self, NetworkConfig};
 use consigner_node::serve::import::{ImportError, raw_secrets};
@@ -38,7 +38,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 const CLUSTER_SIZES: [u64; 4] = [1, 3, 5, 7];
 
 /// Ends a tour whose cluster never becomes ready.
-const TOUR_READY_PATIENCE: Duration = Duration::from_secs(180);
+const TOUR_READY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The command's options; `None` uses the directory's stored value, else the default.
 #[derive(Debug, Clone)]
@@ -155,12 +155,12 @@ async fn serve(
     let ready = bootstrap::until_ready(layout, plan, supervisor);
     if !options.tour {
         ready.await?;
-        return growth::tend(layout, plan, supervisor).await;
+        return growth::stop_removed_nodes(layout, plan, supervisor).await;
     }
-    match tokio::time::timeout(TOUR_READY_PATIENCE, ready).await {
+    match tokio::time::timeout(TOUR_READY_TIMEOUT, ready).await {
         Ok(ready) => ready?,
         Err(_late) => {
-            say(&format!("FAILED: the cluster was not ready within {} s", TOUR_READY_PATIENCE.as_secs()));
+            say(&format!("FAILED: the cluster was not ready within {} s", TOUR_READY_TIMEOUT.as_secs()));
             return Ok(Ended::Badly);
         }
     }
@@ -204,7 +204,7 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
         let settings = config::gather(&layout.config(id), [], &[]);
         let Err(mut error) = preflight::check(&settings, &User::this_process()) else { continue };
         // The other nodes go on without one whose data is damaged.
-        error.0.retain(|problem| !(problem.may_pass && problem.key == "node.data-dir"));
+        error.0.retain(|problem| !(problem.is_transient && problem.key == "node.data-dir"));
         if !error.0.is_empty() {
             return Err(DevError::Configuration(error));
         }
@@ -217,7 +217,7 @@ fn check(options: &DevOptions, plan: &Plan) -> Result<(), DevError> {
     let (name_or_file, genesis_validators_root) = (plan.network.clone(), plan.genesis_validators_root);
     network::load(&NetworkConfig::new(name_or_file, genesis_validators_root))?;
     if let Some(file) = &options.raw_keys {
-        raw_secrets(file, LooseFiles::Warn)?;
+        raw_secrets(file, LoosePermissions::Warn)?;
     }
     Ok(())
 }

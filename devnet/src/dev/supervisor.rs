@@ -1,6 +1,6 @@
 //! Keeps the nodes running, lists them in `cluster.json`, and stops them together.
 
-use super::child::{Running, last_words};
+use super::child::{Running, last_log_line};
 use super::layout::Layout;
 use super::say;
 use crate::deployment::Deployment;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// A node has 10 s to stop by itself; the supervisor has 15 s for everything.
-const STOP_PATIENCE: Duration = Duration::from_secs(12);
+const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The running nodes.
 pub struct Supervisor {
@@ -82,7 +82,7 @@ async fn keep(shared: Arc<Shared>, id: u64, mut running: Running) {
             ended = running.wait() => ended,
             () = dismissed.cancelled() => return stop(id, running).await,
         };
-        say(&format!("node {id} (pid {}) ended: {}", running.pid, obituary(&shared.layout, id, ended)));
+        say(&format!("node {id} (pid {}) ended: {}", running.pid, describe_exit(&shared.layout, id, ended)));
         running = loop {
             tokio::select! {
                 () = tokio::time::sleep(RESTART_PAUSE) => {}
@@ -99,10 +99,10 @@ async fn keep(shared: Arc<Shared>, id: u64, mut running: Running) {
 }
 
 /// Describes how a node exited. One that exited by itself logged the reason.
-fn obituary(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -> String {
+fn describe_exit(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -> String {
     match ended {
         Ok(status) if status.code().is_some_and(|code| code != 0) => {
-            let words = last_words(layout, id).map(|words| format!(", its log ends with: {words}"));
+            let words = last_log_line(layout, id).map(|words| format!(", its log ends with: {words}"));
             format!("{status}{}", words.unwrap_or_default())
         }
         Ok(status) => status.to_string(),
@@ -112,8 +112,8 @@ fn obituary(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -> Str
 
 async fn stop(id: u64, mut running: Running) {
     running.terminate();
-    if tokio::time::timeout(STOP_PATIENCE, running.wait()).await.is_err() {
-        say(&format!("node {id} did not stop within {} s and is killed", STOP_PATIENCE.as_secs()));
+    if tokio::time::timeout(STOP_TIMEOUT, running.wait()).await.is_err() {
+        say(&format!("node {id} did not stop within {} s and is killed", STOP_TIMEOUT.as_secs()));
         running.kill();
         let _reaped = running.wait().await;
     }

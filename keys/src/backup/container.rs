@@ -9,7 +9,7 @@
 //! Nonce: zeros, number of the chunk (u32 big-endian), 1 for the last chunk and 0 for the others, so that no chunk can be
 //! left out, repeated, moved, or taken for the end. The salt is random, so no two files share a key.
 
-use crate::secret_file::{Reading, SecretFile, Variants};
+use crate::secret_file::{SecretFile, SecretVariant, Variants};
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
 use consigner_base::bail;
@@ -81,7 +81,7 @@ impl BackupPassphrase {
     /// Exactly these bytes, as earlier versions took them from a file.
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
         let mut variants = Variants::default();
-        variants.add(Reading::Plain, bytes);
+        variants.add(SecretVariant::Plain, bytes);
         Self { variants, is_as_typed: true }
     }
 }
@@ -120,7 +120,7 @@ pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n
 
 /// Opens the file of a backup: all of its content, and the reading of the passphrase that held. Takes half a second for
 /// each reading that is tried: for a blocking thread.
-pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, Reading), Error> {
+pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, SecretVariant), Error> {
     let (header, body) = split(file)?;
     let (keys, variant) = Keys::find(passphrase, header)?;
     let parts = body.len().div_ceil(CHUNK + TAG) as u64;
@@ -179,7 +179,7 @@ struct Keys {
 }
 
 impl Keys {
-    fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, Reading), Error> {
+    fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, SecretVariant), Error> {
         for (variant, bytes) in passphrase.variants.iter() {
             let keys = Self::derive(bytes, &header[SALT], header[12])?;
             if keys.check == header[KEY_CHECK] {

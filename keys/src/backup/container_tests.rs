@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::container::{BackupPassphrase, decrypt, encrypt_at_cost};
-use crate::secret_file::{Reading, SecretFile};
+use crate::secret_file::{SecretFile, SecretVariant};
 use consigner_base::error::Error;
 use proptest::prelude::*;
 
@@ -137,28 +137,31 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
     let made = |passphrase: &BackupPassphrase| encrypt_at_cost(passphrase, b"plain", LOG_N);
     let held = |passphrase: &BackupPassphrase, file: &[u8]| decrypt(passphrase, file).map(|(_, variant)| variant);
     for (saved, without_the_file) in [
-        (format!("\u{feff}{typed}").into_bytes(), Ok(Reading::Marked)),
-        (utf16(format!("\u{feff}{typed}\r\n")), Ok(Reading::Utf16)),
+        (format!("\u{feff}{typed}").into_bytes(), Ok(SecretVariant::Marked)),
+        (utf16(format!("\u{feff}{typed}\r\n")), Ok(SecretVariant::Utf16)),
         (format!("{typed}\r").into_bytes(), Err(Error::new(WRONG_PASSPHRASE))),
     ] {
-        assert_eq!(held(&good(), &made(&of(&saved)).unwrap()), Ok(Reading::Plain));
+        assert_eq!(held(&good(), &made(&of(&saved)).unwrap()), Ok(SecretVariant::Plain));
         let old = made(&BackupPassphrase::verbatim(&saved)).unwrap();
-        assert_eq!(held(&of(&saved), &old), Ok(Reading::Saved));
+        assert_eq!(held(&of(&saved), &old), Ok(SecretVariant::Saved));
         assert_eq!(held(&good(), &old), without_the_file);
     }
 
     let two_lines = format!("{typed}\nsince May");
     let unclear = passphrase(&format!("{two_lines}\n"));
     assert!(good().is_as_typed() && !unclear.is_as_typed());
-    assert_eq!(held(&BackupPassphrase::verbatim(two_lines.as_bytes()), &made(&unclear).unwrap()), Ok(Reading::Plain));
-    assert_eq!(held(&unclear, &made(&good()).unwrap()), Ok(Reading::FirstLine));
+    assert_eq!(
+        held(&BackupPassphrase::verbatim(two_lines.as_bytes()), &made(&unclear).unwrap()),
+        Ok(SecretVariant::Plain)
+    );
+    assert_eq!(held(&unclear, &made(&good()).unwrap()), Ok(SecretVariant::FirstLine));
     let old = made(&BackupPassphrase::verbatim(two_lines.as_bytes())).unwrap();
-    assert_eq!(held(&unclear, &old), Ok(Reading::Plain));
-    assert_eq!(held(&passphrase(&two_lines.replace('\n', "\r\n")), &old), Ok(Reading::AllLines));
+    assert_eq!(held(&unclear, &old), Ok(SecretVariant::Plain));
+    assert_eq!(held(&passphrase(&two_lines.replace('\n', "\r\n")), &old), Ok(SecretVariant::AllLines));
 
     assert!(!of(&utf16("\u{feff}too short".to_owned())).is_as_typed());
     let random = b"\x93\xc1\n\xfe random bytes are no text";
-    assert_eq!(held(&BackupPassphrase::verbatim(random), &made(&of(random)).unwrap()), Ok(Reading::Plain));
+    assert_eq!(held(&BackupPassphrase::verbatim(random), &made(&of(random)).unwrap()), Ok(SecretVariant::Plain));
 }
 
 proptest! {

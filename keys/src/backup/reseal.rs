@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The sealers of a cluster. A passphrase is stretched with the cluster's id, so either cluster has its own.
-pub struct Side<'a> {
+pub struct ClusterSealers<'a> {
     /// What opens and wraps for it.
     pub sealers: &'a Sealers,
     /// Which cluster.
@@ -26,8 +26,8 @@ pub struct Resealed {
 
 /// Opens every key as the old cluster's and seals it for the new one: all of them, or none.
 pub async fn reseal_for(
-    old: Side<'_>,
-    new: Side<'_>,
+    old: ClusterSealers<'_>,
+    new: ClusterSealers<'_>,
     data_keys: &[DataKey],
     keys: Vec<Arc<SealedKey>>,
 ) -> Result<Resealed, Error> {
@@ -51,7 +51,7 @@ pub async fn reseal_for(
 
 /// Opens only the data keys in use: the master key of an unused one may be gone for good.
 async fn open_all(
-    old: &Side<'_>,
+    old: &ClusterSealers<'_>,
     data_keys: &[DataKey],
     keys: &[Arc<SealedKey>],
 ) -> Result<BTreeMap<[u8; 16], PlainDataKey>, Error> {

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::reseal::{Side, reseal_for};
+use super::reseal::{ClusterSealers, reseal_for};
 use crate::bls::SecretKey;
 use crate::development::interop_secret;
 use crate::sealing::tests::{altered, assert_fails};
@@ -40,7 +40,7 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
     let (old, new) = (key_file(&dir, "old"), key_file(&dir, "new").with_previous(key_file(&dir, "old")));
     let (record, keys) = old_keys(&old);
     let new = sealers(new);
-    let side = |cluster| Side { sealers: &new, cluster };
+    let side = |cluster| ClusterSealers { sealers: &new, cluster };
     let resealed = reseal_for(side(OLD), side(NEW), std::slice::from_ref(&record), keys.clone()).await.unwrap();
     assert_eq!((resealed.data_keys.len(), resealed.keys.len()), (1, 3));
     let data_key = new.in_use().unwrap(&resealed.data_keys[0], &NEW).await.unwrap();
@@ -63,7 +63,7 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
     let dir = tempfile::tempdir().unwrap();
     let (record, keys) = old_keys(&key_file(&dir, "old"));
     let right = sealers(key_file(&dir, "old"));
-    let side = |sealers, cluster| Side { sealers, cluster };
+    let side = |sealers, cluster| ClusterSealers { sealers, cluster };
     let wrong = sealers(key_file(&dir, "other"));
     let refused = reseal_for(side(&wrong, OLD), side(&wrong, NEW), std::slice::from_ref(&record), keys.clone()).await;
     assert_fails(refused, "of the old cluster does not open");
@@ -82,7 +82,7 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
 async fn a_cluster_without_keys_needs_no_sealer() {
     let dir = tempfile::tempdir().unwrap();
     let sealers = sealers(key_file(&dir, "any"));
-    let side = |cluster| Side { sealers: &sealers, cluster };
+    let side = |cluster| ClusterSealers { sealers: &sealers, cluster };
     let resealed = reseal_for(side(OLD), side(NEW), &[], Vec::new()).await.unwrap();
     assert!(resealed.data_keys.is_empty() && resealed.keys.is_empty());
 }

@@ -17,7 +17,7 @@ use consigner_rules::primitives::{ClusterId, PublicKey, Signature};
 use pool::{Pool, SignJob};
 use store::KeyStore;
 
-pub use pool::Urgency;
+pub use pool::SignPriority;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -83,11 +83,11 @@ impl Keyring {
     /// Waits for a signing thread without blocking. Dropping the future withdraws the work. The future keeps
     /// [`Self::remove`] of its key waiting, so poll it or drop it.
     pub async fn sign(&self, permit: SignPermit) -> Result<Signature, SignError> {
-        self.sign_with(permit, Urgency::default()).await
+        self.sign_with(permit, SignPriority::default()).await
     }
 
     /// [`Self::sign`], before what waits and is less urgent.
-    pub async fn sign_with(&self, permit: SignPermit, urgency: Urgency) -> Result<Signature, SignError> {
+    pub async fn sign_with(&self, permit: SignPermit, urgency: SignPriority) -> Result<Signature, SignError> {
         let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
         let (reply, answer) = oneshot::channel();
         self.pool.submit(SignJob { permit, hold: hold.clone(), reply }, urgency)?;

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 /// What is signed first when permits wait.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Urgency {
+pub enum SignPriority {
     /// Before everything else. For the few: others wait while there are any.
     High,
     /// Before what is not urgent.
@@ -49,7 +49,7 @@ struct QueueState {
     open: bool,
 }
 
-/// One FIFO queue for each [`Urgency`], the most urgent first.
+/// One FIFO queue for each [`SignPriority`], the most urgent first.
 struct PriorityQueue<T>([VecDeque<T>; 3]);
 
 impl<T> Default for PriorityQueue<T> {
@@ -63,7 +63,7 @@ impl<T> PriorityQueue<T> {
         self.0.iter().map(VecDeque::len).sum()
     }
 
-    fn push(&mut self, work: T, urgency: Urgency) {
+    fn push(&mut self, work: T, urgency: SignPriority) {
         self.0[urgency as usize].push_back(work);
     }
 
@@ -87,7 +87,7 @@ impl Pool {
         Ok(pool)
     }
 
-    pub(super) fn submit(&self, work: SignJob, urgency: Urgency) -> Result<(), SignError> {
+    pub(super) fn submit(&self, work: SignJob, urgency: SignPriority) -> Result<(), SignError> {
         let mut state = self.queue.lock();
         if !state.open {
             return Err(SignError::Stopped);
@@ -173,12 +173,12 @@ mod tests {
     fn what_is_urgent_comes_first_and_the_rest_in_its_order() {
         let mut waiting = PriorityQueue::default();
         for (urgency, name) in [
-            (Urgency::Low, "first low"),
-            (Urgency::Middle, "first middle"),
-            (Urgency::High, "first high"),
-            (Urgency::Low, "second low"),
-            (Urgency::High, "second high"),
-            (Urgency::Middle, "second middle"),
+            (SignPriority::Low, "first low"),
+            (SignPriority::Middle, "first middle"),
+            (SignPriority::High, "first high"),
+            (SignPriority::Low, "second low"),
+            (SignPriority::High, "second high"),
+            (SignPriority::Middle, "second middle"),
         ] {
             waiting.push(name, urgency);
         }

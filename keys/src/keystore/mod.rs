@@ -15,7 +15,7 @@ mod tests;
 
 use crate::bls::SecretKey;
 use crate::random::random;
-use crate::secret_file::Reading;
+use crate::secret_file::SecretVariant;
 use aes::Aes128;
 use consigner_rules::PublicKey;
 use ctr::Ctr128BE;
@@ -131,7 +131,7 @@ impl Keystore {
     }
 
     /// As [`Self::decrypt`], with the variant of the password that opened it.
-    fn open(&self, password: &Password) -> Result<(SecretKey, Reading), KeystoreError> {
+    fn open(&self, password: &Password) -> Result<(SecretKey, SecretVariant), KeystoreError> {
         let (payload, variant) = self.decrypt_payload(password)?;
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
         let bytes = bytes.map_err(|_| {
@@ -149,7 +149,7 @@ impl Keystore {
     }
 
     /// Opens a keystore that may hold anything.
-    pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<(Payload, Reading), KeystoreError> {
+    pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<(Payload, SecretVariant), KeystoreError> {
         for (variant, bytes) in password.variants().iter() {
             let key = self.kdf.derive(bytes, &self.salt)?;
             //= EIP-2335: "The password is correct if and only if the checksum matches"

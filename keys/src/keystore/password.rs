@@ -1,6 +1,6 @@
 //! Passwords as EIP-2335 wants them, and as editors and older tools have changed them.
 
-use crate::secret_file::{Reading, SecretFile, Variants, first_line};
+use crate::secret_file::{SecretFile, SecretVariant, Variants, first_line};
 use consigner_base::text::NotText;
 use std::fmt;
 use std::sync::Arc;
@@ -49,18 +49,18 @@ impl Password {
         let line = first_line(text);
         let mut variants = Variants::default();
         let mut add = |variant, text: &str| variants.add(variant, normalised(text).as_bytes());
-        add(Reading::Plain, if lines == Lines::All { text } else { line });
-        add(Reading::FirstLine, line);
-        add(Reading::AllLines, text);
-        add(Reading::Trimmed, line.trim());
+        add(SecretVariant::Plain, if lines == Lines::All { text } else { line });
+        add(SecretVariant::FirstLine, line);
+        add(SecretVariant::AllLines, text);
+        add(SecretVariant::Trimmed, line.trim());
         if let Ok(saved) = std::str::from_utf8(saved) {
-            add(Reading::Saved, saved);
-            add(Reading::Saved, first_line(saved));
+            add(SecretVariant::Saved, saved);
+            add(SecretVariant::Saved, first_line(saved));
         }
         if !line.is_ascii() {
             let bare = line.nfkd().filter(|character| canonical_combining_class(*character) == 0);
-            variants.add(Reading::WithoutAccents, printable(bare, line).as_bytes());
-            variants.add(Reading::NotNormalised, printable(line.nfc(), line).as_bytes());
+            variants.add(SecretVariant::WithoutAccents, printable(bare, line).as_bytes());
+            variants.add(SecretVariant::NotNormalised, printable(line.nfc(), line).as_bytes());
         }
         Self(Arc::new(variants))
     }
@@ -111,7 +111,7 @@ impl Password {
     /// Exactly these bytes, as another tool may have put them into the key derivation.
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
         let mut variants = Variants::default();
-        variants.add(Reading::Plain, bytes);
+        variants.add(SecretVariant::Plain, bytes);
         Self(Arc::new(variants))
     }
 }

@@ -7,7 +7,7 @@ use super::error::KeystoreError;
 use super::memory_limit::{InsufficientMemory, MemoryLimit, SPARE_BYTES};
 use super::{Keystore, Password, Payload};
 use crate::bls::SecretKey;
-use crate::secret_file::Reading;
+use crate::secret_file::SecretVariant;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -82,7 +82,11 @@ impl DecryptPool {
     ///
     /// A caller that goes away while it waits leaves no trace; one that goes away later does not stop the work, which
     /// keeps its share of the bound until it is done.
-    pub async fn decrypt(&self, keystore: Keystore, password: Password) -> Result<(SecretKey, Reading), KeystoreError> {
+    pub async fn decrypt(
+        &self,
+        keystore: Keystore,
+        password: Password,
+    ) -> Result<(SecretKey, SecretVariant), KeystoreError> {
         self.run(keystore, move |keystore| keystore.open(&password)).await
     }
 
@@ -91,7 +95,7 @@ impl DecryptPool {
         &self,
         keystore: Keystore,
         password: Password,
-    ) -> Result<(Payload, Reading), KeystoreError> {
+    ) -> Result<(Payload, SecretVariant), KeystoreError> {
         self.run(keystore, move |keystore| keystore.decrypt_payload(&password)).await
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Kdf, Keystore, Lines, Password};
 use crate::development::interop_secret;
-use crate::secret_file::{Reading, SecretFile};
+use crate::secret_file::{SecretFile, SecretVariant};
 
 #[test]
 fn a_payload_of_another_length_is_not_one_key() {
@@ -22,19 +22,19 @@ fn a_payload_of_another_length_is_not_one_key() {
 #[test]
 fn a_password_file_opens_what_any_of_its_variants_encrypted() {
     let utf16: Vec<u8> = "\u{feff}Tür\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let cases: [(&[u8], &str, Option<Reading>); 14] = [
-        ("\u{feff}Tür\r\n".as_bytes(), "Tu\u{308}r", Some(Reading::Plain)),
-        (&utf16, "Tu\u{308}r", Some(Reading::Plain)),
-        (b"T\xfcr \x80\x9f\r\n", "Tu\u{308}r €Y\u{308}", Some(Reading::Plain)),
-        (b"door\0", "door", Some(Reading::Plain)),
-        (b"door\nsince May\n", "doorsince May", Some(Reading::Plain)),
-        (b"door\r\nsince May\r\n", "door", Some(Reading::FirstLine)),
-        (b"door \r\n", "door", Some(Reading::Trimmed)),
-        ("\u{feff}door\r\n".as_bytes(), "\u{feff}door", Some(Reading::Saved)),
-        ("\u{feff}door\nMay".as_bytes(), "\u{feff}doorMay", Some(Reading::Saved)),
-        ("\u{feff}door\nMay".as_bytes(), "\u{feff}door", Some(Reading::Saved)),
-        ("Tür ﬁn ß\n".as_bytes(), "Tur fin ß", Some(Reading::WithoutAccents)),
-        ("Tu\u{308}r\n".as_bytes(), "Tür", Some(Reading::NotNormalised)),
+    let cases: [(&[u8], &str, Option<SecretVariant>); 14] = [
+        ("\u{feff}Tür\r\n".as_bytes(), "Tu\u{308}r", Some(SecretVariant::Plain)),
+        (&utf16, "Tu\u{308}r", Some(SecretVariant::Plain)),
+        (b"T\xfcr \x80\x9f\r\n", "Tu\u{308}r €Y\u{308}", Some(SecretVariant::Plain)),
+        (b"door\0", "door", Some(SecretVariant::Plain)),
+        (b"door\nsince May\n", "doorsince May", Some(SecretVariant::Plain)),
+        (b"door\r\nsince May\r\n", "door", Some(SecretVariant::FirstLine)),
+        (b"door \r\n", "door", Some(SecretVariant::Trimmed)),
+        ("\u{feff}door\r\n".as_bytes(), "\u{feff}door", Some(SecretVariant::Saved)),
+        ("\u{feff}door\nMay".as_bytes(), "\u{feff}doorMay", Some(SecretVariant::Saved)),
+        ("\u{feff}door\nMay".as_bytes(), "\u{feff}door", Some(SecretVariant::Saved)),
+        ("Tür ﬁn ß\n".as_bytes(), "Tur fin ß", Some(SecretVariant::WithoutAccents)),
+        ("Tu\u{308}r\n".as_bytes(), "Tür", Some(SecretVariant::NotNormalised)),
         (b"Tur", "Tu\u{308}r", None),
         (b"door\nMay", "May", None),
     ];

@@ -1,7 +1,7 @@
 //! Lighthouse's `validator_definitions.yml`: which validators are disabled there, and the passwords that it holds.
 
 use super::error::SourceError;
-use super::files::{self, LooseFiles};
+use super::files::{self, LoosePermissions};
 use super::key_document::{self, KeyDocument};
 use super::layout::KeystoreFile;
 use super::passwords::{self, FoundPassword};
@@ -87,7 +87,7 @@ impl Definitions {
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
-        loose: LooseFiles,
+        loose: LoosePermissions,
     ) -> Result<Option<FoundPassword>, SourceError> {
         let Some(Definition { fields, .. }) = self.of(file, public_key) else { return Ok(None) };
         if let Some(password) = fields.verbatim("voting_keystore_password") {

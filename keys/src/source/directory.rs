@@ -2,7 +2,7 @@
 
 use super::definitions::Definitions;
 use super::error::SourceError;
-use super::files::{self, LooseFiles, Warning};
+use super::files::{self, LoosePermissions, Warning};
 use super::layout::{self, KeystoreFile, LOOKED_FOR};
 use super::passwords::{self, PasswordFinder, Passwords, distinct};
 use super::{Candidate, Material, lock};
@@ -24,7 +24,7 @@ pub struct DirectorySource {
 impl DirectorySource {
     /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        self.read_with(LooseFiles::Warn)
+        self.read_with(LoosePermissions::Warn)
     }
 
     /// Reads all keystores and passwords; decrypts nothing. Blocks on the file system.
@@ -33,7 +33,7 @@ impl DirectorySource {
     /// unless `loose` lets it pass, one with which another signer runs, and one that Lighthouse has disabled, unless it
     /// is named itself. Documents that are evidently something else (a JSON list, an EIP-3076 interchange) are passed
     /// over.
-    pub fn read_with(&self, loose: LooseFiles) -> Result<Vec<Candidate>, SourceError> {
+    pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let files = layout::find(&self.keystores)?;
         let roots = distinct(files.iter().flat_map(roots));
         let mut scan = Scan {
@@ -94,7 +94,7 @@ struct Scan {
     definitions: Definitions,
     /// Whether the source is one keystore, not a directory where it was found: it is then taken even if disabled.
     is_named: bool,
-    loose: LooseFiles,
+    loose: LoosePermissions,
     /// Keystores that others can read, with their modes; they get one warning together.
     loose_keystores: Vec<(PathBuf, u32)>,
 }

@@ -1,7 +1,7 @@
 //! Reads files that hold secrets: regular files only, of bounded size, into memory that is wiped.
 
 use super::error::SourceError;
-use crate::secret_file::Reading;
+use crate::secret_file::SecretVariant;
 use consigner_base::file;
 use consigner_base::text::{self, NotText, Text};
 use rustix::process::{getegid, geteuid, getgroups};
@@ -30,8 +30,8 @@ pub enum Warning {
 
 impl Warning {
     /// A warning unless the keystore opened with its password as given.
-    pub(super) fn of_variant(origin: &str, variant: Reading) -> Option<Self> {
-        (variant != Reading::Plain).then(|| Self::Other(format!("{origin} opens with {variant}")))
+    pub(super) fn of_variant(origin: &str, variant: SecretVariant) -> Option<Self> {
+        (variant != SecretVariant::Plain).then(|| Self::Other(format!("{origin} opens with {variant}")))
     }
 }
 
@@ -47,7 +47,7 @@ const GROUP_READ: u32 = 0o040;
 
 /// What becomes of a file with a key or a password that other users can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum LooseFiles {
+pub enum LoosePermissions {
     /// It is not used; the error names it.
     #[default]
     Refuse,
@@ -55,7 +55,7 @@ pub enum LooseFiles {
     Warn,
 }
 
-impl LooseFiles {
+impl LoosePermissions {
     /// Refuses or warns of a secret file; `loose_mode` is its mode if that gives others access.
     pub(super) fn check(self, path: &Path, loose_mode: Option<u32>) -> Result<Option<Warning>, SourceError> {
         match (loose_mode, self) {
@@ -68,14 +68,14 @@ impl LooseFiles {
 
 /// Who reads files: a user and the groups that it is in.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reader {
+pub struct FileUser {
     /// Effective user.
     pub uid: u32,
     /// Effective and supplementary groups.
     pub groups: Vec<u32>,
 }
 
-impl Reader {
+impl FileUser {
     /// This process.
     #[must_use]
     pub fn this_process() -> Self {
@@ -126,7 +126,7 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
         if is_too_large { SourceError::TooLarge(path.to_owned(), bytes_max) } else { failed(error) }
     })?;
     let mode = metadata.permissions().mode() & 0o777;
-    let is_loose = Reader::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0;
+    let is_loose = FileUser::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0;
     Ok(Content { bytes, loose_mode: is_loose.then_some(mode) })
 }
 

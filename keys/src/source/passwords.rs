@@ -2,7 +2,7 @@
 //! processes could see them.
 
 use super::error::SourceError;
-use super::files::{self, LooseFiles, Warning};
+use super::files::{self, LoosePermissions, Warning};
 use super::layout::KeystoreFile;
 use crate::keystore::{Lines, Password};
 use crate::secret_file::{SecretFile, first_line};
@@ -30,7 +30,7 @@ pub(super) enum PasswordFinder {
     /// Every keystore has the same.
     One(FoundPassword),
     /// One file for each keystore, in any of these directories.
-    Each(Vec<PathBuf>, LooseFiles),
+    Each(Vec<PathBuf>, LoosePermissions),
 }
 
 /// A password and the warnings about its file.
@@ -44,7 +44,7 @@ pub(super) struct FoundPassword {
 
 impl Passwords {
     /// Prepares the search for keystores of `roots`, the nearest first.
-    pub(super) fn finder(&self, roots: &[&Path], loose: LooseFiles) -> Result<PasswordFinder, SourceError> {
+    pub(super) fn finder(&self, roots: &[&Path], loose: LoosePermissions) -> Result<PasswordFinder, SourceError> {
         match self {
             Self::File(path) => read(path, loose, Lines::All).map(PasswordFinder::One),
             Self::Directory(path) => {
@@ -129,7 +129,7 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
 }
 
 /// `lines` says what is tried first. EIP-2335 strips control codes, so a final line break does no harm.
-pub(super) fn read(path: &Path, loose: LooseFiles, lines: Lines) -> Result<FoundPassword, SourceError> {
+pub(super) fn read(path: &Path, loose: LoosePermissions, lines: Lines) -> Result<FoundPassword, SourceError> {
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
     let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
     let file = SecretFile::new(content.bytes);

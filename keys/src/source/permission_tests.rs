@@ -24,7 +24,7 @@ fn refused(candidate: &Candidate) -> Option<String> {
 
 #[test]
 fn whose_bits_count() {
-    let reader = Reader { uid: 1000, groups: vec![1000, 2000] };
+    let reader = FileUser { uid: 1000, groups: vec![1000, 2000] };
     for (mode, owner, group, foreign) in [
         (0o600, 1000, 1000, 0),
         (0o400, 1000, 1000, 0),
@@ -43,7 +43,7 @@ fn whose_bits_count() {
         assert_eq!(reader.foreign_bits(mode, owner, group), foreign, "{mode:o} {owner}:{group}");
     }
     // Root reads by no group.
-    assert_eq!(Reader { uid: 0, groups: vec![0] }.foreign_bits(0o440, 1000, 0), 0o040);
+    assert_eq!(FileUser { uid: 0, groups: vec![0] }.foreign_bits(0o440, 1000, 0), 0o040);
 }
 
 #[test]
@@ -55,13 +55,13 @@ fn a_key_configuration_with_a_secret_that_others_can_read_is_refused_unless_allo
     write(&root.join("open.yaml"), &raw, 0o644);
     write(&root.join("private.yaml"), &raw, 0o600);
     let source = KeyConfigSource { directory: root.to_path_buf() };
-    let candidates = source.read_with(LooseFiles::Refuse).unwrap();
+    let candidates = source.read_with(LoosePermissions::Refuse).unwrap();
     let said = refused(&candidates[0]).expect("it is refused");
     let file = root.join("open.yaml").display().to_string();
     assert!(said.starts_with(&format!("{file} has mode 644")) && said.contains(&format!("chmod 600 {file}")), "{said}");
     assert!(!said.contains(secret.as_str()));
     assert_eq!(refused(&candidates[1]), None);
-    let candidates = source.read_with(LooseFiles::Warn).unwrap();
+    let candidates = source.read_with(LoosePermissions::Warn).unwrap();
     assert!(candidates.iter().all(|candidate| refused(candidate).is_none()));
     assert_eq!(candidates[0].warnings.len(), 1);
 }
@@ -81,12 +81,12 @@ fn definitions_that_others_can_read_are_refused_only_for_the_passwords_in_them()
     write(&root.join("1.txt"), "p", 0o600);
     write(&root.join("validator_definitions.yml"), &definitions, 0o644);
     let source = DirectorySource { keystores: root.to_path_buf(), passwords: Passwords::Beside };
-    let candidates = source.read_with(LooseFiles::Refuse).unwrap();
+    let candidates = source.read_with(LoosePermissions::Refuse).unwrap();
     assert_eq!(
         candidates.iter().map(|candidate| refused(candidate).is_some()).collect::<Vec<_>>(),
         [false, true, true]
     );
-    let candidates = source.read_with(LooseFiles::Warn).unwrap();
+    let candidates = source.read_with(LoosePermissions::Warn).unwrap();
     assert!(candidates.iter().all(|candidate| refused(candidate).is_none()));
     // Said once.
     assert_eq!(candidates.iter().map(|candidate| candidate.warnings.len()).collect::<Vec<_>>(), [0, 1, 0]);
@@ -108,19 +108,20 @@ fn keystores_and_passwords_that_others_can_read_are_refused_one_by_one() {
     }
     let source = DirectorySource { keystores: root.to_path_buf(), passwords: Passwords::Beside };
     let named = |name: &str| Some(root.join(name).display().to_string());
-    let candidates = source.read_with(LooseFiles::Refuse).unwrap();
+    let candidates = source.read_with(LoosePermissions::Refuse).unwrap();
     let file =
         |candidate: &Candidate| refused(candidate).map(|said| said.split(" has mode").next().unwrap().to_owned());
     let files: Vec<_> = candidates.iter().map(file).collect();
     assert_eq!(files, [None, named("b.json"), named("c.txt"), named("d.json")]);
 
-    let candidates = source.read_with(LooseFiles::Warn).unwrap();
+    let candidates = source.read_with(LoosePermissions::Warn).unwrap();
     assert!(candidates.iter().all(|candidate| refused(candidate).is_none()));
     let said = candidates[0].warnings.iter().map(ToString::to_string).collect::<Vec<_>>();
     assert!(said.len() == 1 && said[0].starts_with("2 keystore(s)") && said[0].contains("b.json"), "{said:?}");
     assert_eq!(candidates[2].warnings.len(), 1);
     // One password for all: nothing can be opened without it.
     let passwords = Passwords::File(root.join("c.txt"));
-    let error = DirectorySource { keystores: root.to_path_buf(), passwords }.read_with(LooseFiles::Refuse).unwrap_err();
+    let error =
+        DirectorySource { keystores: root.to_path_buf(), passwords }.read_with(LoosePermissions::Refuse).unwrap_err();
     assert!(matches!(error, SourceError::OpenToOthers(..)), "{error}");
 }

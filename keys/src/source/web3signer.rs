@@ -1,7 +1,7 @@
 //! Web3Signer's key configuration: YAML files that hold keys or refer to them.
 
 use super::error::SourceError;
-use super::files::{self, LooseFiles};
+use super::files::{self, LoosePermissions};
 use super::key_document::{self, FILE_BYTES_MAX, KeyDocument};
 use super::layout::KEYSTORES_MAX;
 use super::remote::{AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec};
@@ -33,12 +33,12 @@ pub struct KeyConfigSource {
 impl KeyConfigSource {
     /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        self.read_with(LooseFiles::Warn)
+        self.read_with(LoosePermissions::Warn)
     }
 
     /// Reads all files, and the keystores and passwords that they name; decrypts and fetches nothing. Blocks on files:
     /// not for a thread of the runtime.
-    pub fn read_with(&self, loose: LooseFiles) -> Result<Vec<Candidate>, SourceError> {
+    pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for path in files::list(&self.directory)? {
             if is_configuration(&path) {
@@ -68,7 +68,7 @@ impl KeyConfigSource {
         named
     }
 
-    fn read_file(&self, path: &Path, loose: LooseFiles) -> Vec<Candidate> {
+    fn read_file(&self, path: &Path, loose: LoosePermissions) -> Vec<Candidate> {
         let origin = path.display().to_string();
         let read = files::read(path, FILE_BYTES_MAX).and_then(|content| {
             let documents: Vec<KeyDocument> = key_document::read(&content.text(path)?)?;
@@ -99,7 +99,12 @@ impl KeyConfigSource {
         documents.iter().enumerate().map(one).collect()
     }
 
-    fn candidate(&self, origin: &str, document: &KeyDocument, loose: LooseFiles) -> Result<Candidate, SourceError> {
+    fn candidate(
+        &self,
+        origin: &str,
+        document: &KeyDocument,
+        loose: LoosePermissions,
+    ) -> Result<Candidate, SourceError> {
         check_key_type(document)?;
         let secret = match document.required("type")? {
             "file-raw" => return Ok(Candidate::raw(origin, private_key(document)?)),
@@ -113,7 +118,12 @@ impl KeyConfigSource {
         Ok(Candidate::new(origin, None, Material::Remote(secret)))
     }
 
-    fn keystore(&self, origin: &str, document: &KeyDocument, loose: LooseFiles) -> Result<Candidate, SourceError> {
+    fn keystore(
+        &self,
+        origin: &str,
+        document: &KeyDocument,
+        loose: LoosePermissions,
+    ) -> Result<Candidate, SourceError> {
         let path = self.directory.join(document.required("keystoreFile")?);
         let password_file = self.directory.join(document.required("keystorePasswordFile")?);
         let content = files::read(&path, KEYSTORE_BYTES_MAX as u64)?;

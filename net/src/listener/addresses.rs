@@ -66,7 +66,7 @@ impl Balancers {
     }
 
     /// A warning if the address list `list`, called `name`, probably mistakes how these balancers (setting `own`) count.
-    pub fn doubt(&self, list: &IpAllowlist, name: &str, own: &str) -> Option<String> {
+    pub fn allowlist_warning(&self, list: &IpAllowlist, name: &str, own: &str) -> Option<String> {
         let allowed = list.0.as_ref()?;
         let covers = |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
         if allowed.iter().all(|network| covers(&self.0, network)) {
@@ -196,15 +196,16 @@ mod tests {
     #[test]
     fn balancers_are_compared_with_a_list() {
         let balancers = Balancers::parse(&["10.0.0.5", "10.1.0.0/24"]).unwrap();
-        let doubt = |entries: &[&str]| balancers.doubt(&IpAllowlist::parse(entries).unwrap(), "list", "balancers");
-        assert_eq!((doubt(&["*"]), doubt(&["10.0.0.0/8"])), (None, None));
+        let allowlist_warning =
+            |entries: &[&str]| balancers.allowlist_warning(&IpAllowlist::parse(entries).unwrap(), "list", "balancers");
+        assert_eq!((allowlist_warning(&["*"]), allowlist_warning(&["10.0.0.0/8"])), (None, None));
         for (entries, said) in [
             (&["10.0.0.0/16"][..], "leaves out the balancer 10.1.0.0/24 (balancers)"),
             (&["192.0.2.0/24"], "leaves out the balancer 10.0.0.5, 10.1.0.0/24 (balancers)"),
             (&["10.0.0.5", "10.1.0.7"], "holds only balancers (10.0.0.5, 10.1.0.7)"),
         ] {
-            let doubt = doubt(entries).unwrap();
-            assert!(doubt.contains(said), "{doubt}");
+            let allowlist_warning = allowlist_warning(entries).unwrap();
+            assert!(allowlist_warning.contains(said), "{allowlist_warning}");
         }
     }
 

@@ -21,7 +21,7 @@ use tower::ServiceExt as _;
 use super::addresses::HealthOnly;
 use super::established::ConnectionSlot;
 use super::handshake::{Established, Stream};
-use super::limits::DoorLimits;
+use super::limits::ListenerLimits;
 use super::recheck::revoked;
 use super::refusal::{RefusalKind, Refused};
 use super::service::HttpService;
@@ -116,7 +116,7 @@ async fn close(
     mut connection: Pin<&mut impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>>>,
     activity: &Activity,
     mut timeouts: Timeouts,
-    limits: &DoorLimits,
+    limits: &ListenerLimits,
 ) -> Option<String> {
     let mut tick = interval(CLOSE_GRACE / 10);
     let mut quiet_since = None;
@@ -144,7 +144,7 @@ fn counted(io: impl Stream, activity: &Arc<Activity>) -> impl Stream {
     InspectWriter::new(io, move |bytes: &[u8]| writes.written(bytes.len()))
 }
 
-fn protocol(limits: &DoorLimits) -> auto::Builder<TokioExecutor> {
+fn protocol(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()

@@ -22,7 +22,7 @@ impl Counter {
 
 /// What a listener has seen since it was bound.
 #[derive(Debug, Default)]
-pub struct DoorCounters {
+pub struct ListenerCounters {
     /// Connections taken from the system.
     pub accepted: Counter,
     /// Callers refused during the handshake.
@@ -40,7 +40,7 @@ pub struct DoorCounters {
     closed: Counter,
 }
 
-impl DoorCounters {
+impl ListenerCounters {
     /// Connections open now, pending ones included.
     pub fn open(&self) -> u64 {
         let closed = self.closed.get();
@@ -65,10 +65,10 @@ impl DoorCounters {
 }
 
 /// Counts one connection as open until it is dropped.
-pub(super) struct OpenGuard(Arc<DoorCounters>);
+pub(super) struct OpenGuard(Arc<ListenerCounters>);
 
 impl OpenGuard {
-    pub(super) fn new(counters: Arc<DoorCounters>) -> Self {
+    pub(super) fn new(counters: Arc<ListenerCounters>) -> Self {
         counters.accepted.increment();
         Self(counters)
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 /// A handshake is left alone for this long, two round trips between continents; after that it yields to a waiting one.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 
-/// Limits of one listener. `Default` suits validator clients and operators, [`DoorLimits::peer`] other nodes.
+/// Limits of one listener. `Default` suits validator clients and operators, [`ListenerLimits::peer`] other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DoorLimits {
+pub struct ListenerLimits {
     /// Open connections of callers that were let in; further ones are closed at once.
     pub connections_max: usize,
     /// Connections in a TLS handshake at one time, a quarter of them from one source; further ones wait until one is
@@ -41,7 +41,7 @@ pub struct DoorLimits {
     pub http2_ping_interval: Duration,
 }
 
-impl Default for DoorLimits {
+impl Default for ListenerLimits {
     fn default() -> Self {
         Self {
             // A few hundred validator clients with a small pool each; each costs a descriptor and up to 64 KiB.
@@ -75,7 +75,7 @@ impl Default for DoorLimits {
     }
 }
 
-impl DoorLimits {
+impl ListenerLimits {
     /// Between nodes: few connections, many requests at one time on each, bodies of 1 MiB.
     pub fn peer() -> Self {
         Self {

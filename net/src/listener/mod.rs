@@ -23,8 +23,8 @@ mod shared;
 mod timeouts;
 
 pub use addresses::{AddressRules, Balancers, HealthOnly, IpAllowlist};
-pub use counters::{Counter, DoorCounters};
-pub use limits::{DoorLimits, HANDSHAKE_GRACE};
+pub use counters::{Counter, ListenerCounters};
+pub use limits::{HANDSHAKE_GRACE, ListenerLimits};
 pub use refusal::{OnRefusal, Refusal, RefusalKind};
 pub use service::HttpService;
 
@@ -56,7 +56,7 @@ const TUNNELS_MAX: usize = 16;
 
 /// What every listener needs.
 #[derive(Clone)]
-pub struct DoorConfig {
+pub struct ListenerOptions {
     /// For logs and metrics: `api`, `peer`, `metrics`.
     pub name: String,
     /// Where to listen; port 0 takes a free one.
@@ -64,30 +64,30 @@ pub struct DoorConfig {
     /// `None` is plain HTTP, for metrics and the sidecar only.
     pub tls: Option<Arc<ReloadableTls>>,
     /// Connection limits and timeouts.
-    pub limits: DoorLimits,
+    pub limits: ListenerLimits,
 }
 
 /// Why a listener cannot be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("the {name} listener cannot listen on {addr}")]
-pub struct DoorError {
+pub struct BindError {
     name: String,
     addr: SocketAddr,
     source: io::Error,
 }
 
 /// A bound listening socket.
-pub struct Door {
+pub struct HttpListener {
     socket: TcpListener,
     addr: SocketAddr,
     shared: Shared,
-    entrance: Entrance,
+    tunnel_acceptor: TunnelAcceptor,
     tunnels: mpsc::Receiver<Tunnelled>,
 }
 
 /// Hands a listener the connections that arrive inside others.
 #[derive(Clone, Debug)]
-pub struct Entrance(mpsc::Sender<Tunnelled>);
+pub struct TunnelAcceptor(mpsc::Sender<Tunnelled>);
 
 #[derive(Debug)]
 struct Tunnelled {
@@ -96,22 +96,28 @@ struct Tunnelled {
     handshake_timeout: Duration,
 }
 
-impl Entrance {
+impl TunnelAcceptor {
     /// Queues a tunnel that comes from `addr`; false if the queue is full.
     pub fn enter(&self, tunnel: Tunnel, addr: SocketAddr, handshake_timeout: Duration) -> bool {
         self.0.try_send(Tunnelled { tunnel, addr, handshake_timeout }).is_ok()
     }
 }
 
-impl Door {
+impl HttpListener {
     /// Binds the socket; connections queue in the kernel until [`Self::serve`].
-    pub async fn bind(config: DoorConfig) -> Result<Self, DoorError> {
-        let DoorConfig { name, addr, tls, limits } = config;
-        let failed = |source| DoorError { name: name.clone(), addr, source };
+    pub async fn bind(config: ListenerOptions) -> Result<Self, BindError> {
+        let ListenerOptions { name, addr, tls, limits } = config;
+        let failed = |source| BindError { name: name.clone(), addr, source };
         let socket = TcpListener::bind(addr).await.map_err(failed)?;
         let addr = socket.local_addr().map_err(failed)?;
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
-        Ok(Self { socket, addr, shared: Shared::new(name, tls, limits), entrance: Entrance(sender), tunnels })
+        Ok(Self {
+            socket,
+            addr,
+            shared: Shared::new(name, tls, limits),
+            tunnel_acceptor: TunnelAcceptor(sender),
+            tunnels,
+        })
     }
 
     /// Accepts connections from these addresses only; others are closed before a byte is read.
@@ -137,8 +143,8 @@ impl Door {
     }
 
     /// For connections that arrive inside others.
-    pub fn entrance(&self) -> Entrance {
-        self.entrance.clone()
+    pub fn tunnel_acceptor(&self) -> TunnelAcceptor {
+        self.tunnel_acceptor.clone()
     }
 
     /// Where it listens, with the port that was taken.
@@ -147,12 +153,12 @@ impl Door {
     }
 
     /// They go on counting after [`Self::serve`] has taken the listener.
-    pub fn counters(&self) -> Arc<DoorCounters> {
+    pub fn counters(&self) -> Arc<ListenerCounters> {
         self.shared.counters.clone()
     }
 
     /// Serves until `shutdown` is cancelled, then stops listening, lets requests in flight finish within
-    /// [`DoorLimits::drain_timeout`], cuts the rest, and returns how many connections were cut.
+    /// [`ListenerLimits::drain_timeout`], cuts the rest, and returns how many connections were cut.
     pub async fn serve(mut self, service: impl HttpService, shutdown: CancellationToken) -> usize {
         self.shared.draining = shutdown;
         let shared = Arc::new(self.shared);

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::{AddressRules, Balancers, IpAllowlist};
-use super::counters::DoorCounters;
+use super::counters::ListenerCounters;
 use super::established::ConnectionPool;
-use super::limits::{DoorLimits, HANDSHAKE_GRACE};
+use super::limits::{HANDSHAKE_GRACE, ListenerLimits};
 use super::pending::PendingPool;
 use super::refusal::{OnRefusal, Refusal, RefusalKind, Refused};
 use crate::throttle::LogThrottle;
@@ -18,7 +18,7 @@ use crate::tls::ReloadableTls;
 pub(super) struct Shared {
     pub(super) name: String,
     pub(super) tls: Option<Arc<ReloadableTls>>,
-    pub(super) limits: DoorLimits,
+    pub(super) limits: ListenerLimits,
     pub(super) addresses: Arc<AddressRules>,
     pub(super) balancers: Option<Balancers>,
     pub(super) on_refusal: Option<OnRefusal>,
@@ -26,7 +26,7 @@ pub(super) struct Shared {
     pub(super) waiting: Arc<PendingPool>,
     pub(super) handshaking: Arc<PendingPool>,
     pub(super) established: Arc<ConnectionPool>,
-    pub(super) counters: Arc<DoorCounters>,
+    pub(super) counters: Arc<ListenerCounters>,
     /// Cancelled when the shutdown begins: requests in flight may finish.
     pub(super) draining: CancellationToken,
     /// Cancelled when their time is up.
@@ -36,7 +36,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(name: String, tls: Option<Arc<ReloadableTls>>, limits: DoorLimits) -> Self {
+    pub(super) fn new(name: String, tls: Option<Arc<ReloadableTls>>, limits: ListenerLimits) -> Self {
         Self {
             addresses: AddressRules::new(IpAllowlist::default()),
             balancers: None,
@@ -99,7 +99,7 @@ impl Shared {
     fn log(&self, addr: SocketAddr, reason: &str, certificate: &str, kind: RefusalKind) {
         if kind == RefusalKind::Full {
             if self.overflow_log.may_write() {
-                let DoorLimits { connections_max, handshakes_max, waiting_max, .. } = self.limits;
+                let ListenerLimits { connections_max, handshakes_max, waiting_max, .. } = self.limits;
                 tracing::warn!(door = %self.name, peer = %addr, reason, certificate, connections_max,
                     handshakes_max, waiting_max, "connection refused: the listener is full");
             }

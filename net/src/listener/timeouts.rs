@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use super::limits::DoorLimits;
+use super::limits::ListenerLimits;
 
 /// A connection is checked a few times per limit, at least this often ...
 const TICK_MAX: Duration = Duration::from_secs(5);
@@ -172,13 +172,13 @@ impl Timeouts {
     }
 
     /// How often to check.
-    pub(super) fn tick(limits: &DoorLimits) -> Duration {
+    pub(super) fn tick(limits: &ListenerLimits) -> Duration {
         let shortest = limits.head_timeout.min(limits.idle_timeout).min(limits.stall_timeout);
         (shortest / 4).clamp(TICK_MIN, TICK_MAX)
     }
 
     /// A timeout fires up to one tick late, never early.
-    pub(super) fn check(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> Verdict {
+    pub(super) fn check(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> Verdict {
         let moved = activity.moved();
         let requests = activity.requests.load(Ordering::Relaxed);
         if moved != self.moved {
@@ -211,7 +211,7 @@ impl Timeouts {
     }
 
     /// An HTTP/2 caller can close its window and go on sending pings: bytes move, and nothing is taken.
-    fn takes_its_answers(&mut self, now: Instant, activity: &Activity, limits: &DoorLimits) -> bool {
+    fn takes_its_answers(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> bool {
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
             self.answer_steps = steps;

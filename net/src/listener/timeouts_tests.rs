@@ -1,19 +1,19 @@
 use std::time::{Duration, Instant};
 
 use super::{Activity, Timeouts, Verdict};
-use crate::listener::DoorLimits;
+use crate::listener::ListenerLimits;
 
 struct Case {
     now: Instant,
     activity: Activity,
     timeouts: Timeouts,
-    limits: DoorLimits,
+    limits: ListenerLimits,
 }
 
 impl Case {
     fn new() -> Self {
         let now = Instant::now();
-        Self { now, activity: Activity::default(), timeouts: Timeouts::new(now), limits: DoorLimits::default() }
+        Self { now, activity: Activity::default(), timeouts: Timeouts::new(now), limits: ListenerLimits::default() }
     }
 
     fn after(&mut self, seconds: u64) -> Verdict {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::expiry::{Expiry, What};
+use super::expiry::{Expiry, ExpiryKind};
 
 /// Seconds of a day.
 const DAY: i64 = 86_400;
@@ -39,7 +39,7 @@ impl ExpiryAlarm {
     /// Sets the gauges, and writes the lines that are due.
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
     pub(super) fn check(&mut self, door: &str, ends: &[Expiry], now: i64) {
-        for what in What::ALL {
+        for what in ExpiryKind::ALL {
             if let Some(first) = ends.iter().filter(|end| end.what == what).map(|end| end.unix).min() {
                 let labels = [("door", door.to_owned()), ("what", what.label().to_owned())];
                 metrics::gauge!("consigner_tls_certificate_expiry_seconds", &labels).set(first as f64);
@@ -66,10 +66,10 @@ impl ExpiryAlarm {
     }
 }
 
-fn urgency(what: What, left: i64) -> Option<Urgency> {
+fn urgency(what: ExpiryKind, left: i64) -> Option<Urgency> {
     match left {
         i64::MIN..0 => Some(Urgency::Over),
-        left if what == What::Crl => (left < LIST_LATE_S).then_some(Urgency::Hour),
+        left if what == ExpiryKind::Crl => (left < LIST_LATE_S).then_some(Urgency::Hour),
         left if left <= ALARM_DAYS * DAY => Some(Urgency::Day),
         left if left <= WARNING_DAYS * DAY => Some(Urgency::Week),
         left if left <= NOTICE_DAYS * DAY => Some(Urgency::Month),
@@ -95,7 +95,7 @@ mod tests {
     const NOW: i64 = 1_800_000_000;
 
     fn end(days: i64) -> Expiry {
-        Expiry { what: What::Ca, subject: format!("CN=in {days} days"), unix: NOW + days * DAY }
+        Expiry { what: ExpiryKind::Ca, subject: format!("CN=in {days} days"), unix: NOW + days * DAY }
     }
 
     #[test]
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_revocation_list_is_logged_only_when_it_is_late() {
-        let daily = [Expiry { what: What::Crl, ..end(1) }];
+        let daily = [Expiry { what: ExpiryKind::Crl, ..end(1) }];
         let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| alarm.due(&daily, NOW + seconds).first().map(|(_, near)| *near);
         assert_eq!([at(0), at(DAY - LIST_LATE_S)], [None, None]);

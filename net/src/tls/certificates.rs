@@ -14,7 +14,7 @@ use x509_parser::x509::X509Version;
 use zeroize::Zeroizing;
 
 use super::TlsError;
-use super::expiry::{Expiry, What};
+use super::expiry::{Expiry, ExpiryKind};
 use super::flaws::{GOOD_KEYS, has_good_key};
 
 /// The trust anchors of a bundle.
@@ -101,7 +101,7 @@ pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'stat
         if !has_good_key(&parsed) {
             tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {GOOD_KEYS}");
         }
-        expiries.push(Expiry { what: What::Ca, subject, unix: parsed.validity().not_after.timestamp() });
+        expiries.push(Expiry { what: ExpiryKind::Ca, subject, unix: parsed.validity().not_after.timestamp() });
         store.add(der.clone()).map_err(|why| bad_certificate(path, &why))?;
         kept.push(der);
     }
@@ -116,7 +116,7 @@ pub(crate) fn chain_expiries(path: &Path, chain: &[CertificateDer<'_>]) -> Resul
     let expiry = |der| {
         let parsed = parse(path, der)?;
         let unix = parsed.validity().not_after.timestamp();
-        Ok(Expiry { what: What::Certificate, subject: parsed.subject().to_string(), unix })
+        Ok(Expiry { what: ExpiryKind::Certificate, subject: parsed.subject().to_string(), unix })
     };
     chain.iter().map(expiry).collect()
 }

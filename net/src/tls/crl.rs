@@ -23,7 +23,7 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::revocation_list::CertificateRevocationList;
 
 use super::certificates::Authorities;
-use super::expiry::{Expiry, What};
+use super::expiry::{Expiry, ExpiryKind};
 use super::{StaleCrl, TlsError};
 
 /// By how much the clock of a CA may be ahead, in seconds.
@@ -246,7 +246,7 @@ fn end(path: &Path, list: &CertificateRevocationList<'_>, stale: StaleCrl) -> Re
         let why = format!("the revocation list of {issuer} in {} expired on {until}", path.display());
         return Err(TlsError::OutsideValidity(why));
     }
-    Ok(Some(Expiry { what: What::Crl, subject: issuer, unix: until.timestamp() }))
+    Ok(Some(Expiry { what: ExpiryKind::Crl, subject: issuer, unix: until.timestamp() }))
 }
 
 /// `None`: the list names no key or that of a trusted CA, but none of these signed it. It is damaged, and an older one

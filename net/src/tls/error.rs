@@ -38,7 +38,7 @@ pub enum TlsError {
 
 impl TlsError {
     /// Whether time or the next renewal mends it.
-    pub const fn is_about_time(&self) -> bool {
+    pub const fn is_outside_validity(&self) -> bool {
         matches!(self, Self::OutsideValidity(_))
     }
 

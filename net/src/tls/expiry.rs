@@ -2,7 +2,7 @@
 
 /// What ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum What {
+pub enum ExpiryKind {
     /// A certificate that we present.
     Certificate,
     /// A CA that may issue the other side's certificate.
@@ -15,14 +15,14 @@ pub enum What {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Expiry {
     /// What ends.
-    pub what: What,
+    pub what: ExpiryKind,
     /// Distinguished name of the certificate, or of the list's issuer.
     pub subject: String,
     /// When, in seconds since 1970.
     pub unix: i64,
 }
 
-impl What {
+impl ExpiryKind {
     /// Every kind.
     pub const ALL: [Self; 3] = [Self::Certificate, Self::Ca, Self::Crl];
 

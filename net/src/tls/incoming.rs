@@ -11,12 +11,12 @@ use super::error::TlsError;
 use super::own::OwnCertificate;
 use super::protocol::provider;
 use super::reload::{Generation, Reloadable, TlsSettings, usage_lost};
-use super::settings::{DoorTls, ServerIdentity};
+use super::settings::{ListenerTls, ServerIdentity};
 use super::trust::ClientVerifier;
 use super::{certificates, pkcs12};
 
 /// The TLS configuration of a listener, taken anew for every accepted connection.
-pub type ReloadableTls = Reloadable<DoorTls>;
+pub type ReloadableTls = Reloadable<ListenerTls>;
 
 /// What a listener needs of one generation.
 pub struct ServerSide {
@@ -24,7 +24,7 @@ pub struct ServerSide {
     pub(crate) clients: Arc<ClientVerifier>,
 }
 
-impl TlsSettings for DoorTls {
+impl TlsSettings for ListenerTls {
     type Side = ServerSide;
 
     fn files(&self) -> Vec<PathBuf> {
@@ -79,7 +79,7 @@ impl ReloadableTls {
     }
 
     /// Why this listener would refuse its own certificate from a client, if it would: nodes are clients of each other.
-    pub fn refusal_of_itself(&self) -> Option<String> {
+    pub fn rejection_of_own_certificate(&self) -> Option<String> {
         let in_use = self.in_use();
         let why = in_use.side.clients.verify_chain(&in_use.certificate.chain).err()?.to_string();
         // Some reasons go on to list every algorithm, in bytes.

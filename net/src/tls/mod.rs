@@ -34,7 +34,7 @@ mod watch;
 
 pub use config::{anonymous_client, client_config};
 pub use error::TlsError;
-pub use expiry::{Expiry, What};
+pub use expiry::{Expiry, ExpiryKind};
 pub use incoming::ReloadableTls;
 pub use info::CertificateInfo;
 pub use outgoing::ReloadableClientTls;
@@ -43,7 +43,7 @@ pub use protocol::{CipherSuites, TlsVersion, TlsVersions};
 pub use reload::{Reloadable, TlsSettings};
 /// So that other crates can hold a configuration without naming rustls.
 pub use rustls::{ClientConfig, ServerConfig};
-pub use settings::{ClientAuth, ClientTls, ClientTrust, DoorTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl};
+pub use settings::{ClientAuth, ClientTls, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl};
 pub use watch::{TLS_POLL_INTERVAL, TlsHandle, TlsReload, TlsWatcher};
 
 /// ALPN for listeners that speak to validator clients and operators: HTTP/2 or HTTP/1.1.

@@ -37,9 +37,9 @@ pub struct ClientTls {
 }
 
 /// Everything behind a listening TLS socket. Made from [`ServerTls`] and then widened field by field:
-/// `DoorTls { crls, ..files.into() }`.
+/// `ListenerTls { crls, ..files.into() }`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct DoorTls {
+pub struct ListenerTls {
     /// The certificate that the listener shows.
     pub identity: ServerIdentity,
     /// Which client certificates are good.
@@ -108,14 +108,14 @@ pub enum StaleCrl {
     Refuse,
 }
 
-/// Everything behind outgoing connections. Made from [`ClientTls`] as [`DoorTls`] is from [`ServerTls`].
+/// Everything behind outgoing connections. Made from [`ClientTls`] as [`ListenerTls`] is from [`ServerTls`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct OutgoingTls {
     /// Own certificate and key, CA bundle of the servers.
     pub files: ClientTls,
-    /// As [`DoorTls::crls`], for server certificates.
+    /// As [`ListenerTls::crls`], for server certificates.
     pub crls: Vec<PathBuf>,
-    /// As [`DoorTls::stale_crl`].
+    /// As [`ListenerTls::stale_crl`].
     pub stale_crl: StaleCrl,
     /// Protocol versions.
     pub versions: TlsVersions,
@@ -123,7 +123,7 @@ pub struct OutgoingTls {
     pub suites: CipherSuites,
 }
 
-impl From<ServerTls> for DoorTls {
+impl From<ServerTls> for ListenerTls {
     fn from(ServerTls { cert, key, client_ca }: ServerTls) -> Self {
         Self {
             identity: ServerIdentity::Pem { cert, key },

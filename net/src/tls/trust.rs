@@ -28,7 +28,7 @@ use super::certificates::{self, Authorities};
 use super::crl::{self, Crls, RevokedSerials};
 use super::expiry::Expiry;
 use super::known_clients::KnownClients;
-use super::{ClientAuth, DoorTls, StaleCrl, TlsError};
+use super::{ClientAuth, ListenerTls, StaleCrl, TlsError};
 
 tokio::task_local! {
     /// rustls drops a refused certificate before the accepting task sees the error, and the log should name it.
@@ -52,7 +52,7 @@ pub(crate) struct ClientVerifier {
 impl ClientVerifier {
     /// Reads CA bundles, revocation lists and known clients, and adds their `expiries`.
     pub(super) fn load(
-        tls: &DoorTls,
+        tls: &ListenerTls,
         provider: &Arc<CryptoProvider>,
         expiries: &mut Vec<Expiry>,
     ) -> Result<Self, TlsError> {

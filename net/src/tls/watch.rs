@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::alarm::ExpiryAlarm;
 use super::error::TlsError;
-use super::expiry::{Expiry, What};
+use super::expiry::{Expiry, ExpiryKind};
 use super::reload::{Reloadable, TlsSettings};
 use crate::file_watch::FileWatch;
 
@@ -126,7 +126,7 @@ fn record_failure(name: &str, has_failed: bool) {
 impl Watched {
     fn is_due(&mut self, now: i64) -> bool {
         // webpki does not look at the dates of a CA; a reload leaves out the one that has just expired.
-        let has_expired_ca = (self.tls.expiries)().iter().any(|end| end.what == What::Ca && end.unix < now);
+        let has_expired_ca = (self.tls.expiries)().iter().any(|end| end.what == ExpiryKind::Ca && end.unix < now);
         self.tls.files.poll() || (has_expired_ca && self.error.is_none() && !self.tls.files.has_changed())
     }
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use consigner_net::{Door, DoorConfig, DoorCounters, DoorLimits, Peer, ReloadableTls};
+use consigner_net::{HttpListener, ListenerCounters, ListenerLimits, ListenerOptions, Peer, ReloadableTls};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -37,7 +37,7 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Open {
     pub name: String,
     pub addr: SocketAddr,
-    pub counters: Arc<DoorCounters>,
+    pub counters: Arc<ListenerCounters>,
     pub shutdown: CancellationToken,
     pub served: JoinHandle<usize>,
 }
@@ -57,10 +57,10 @@ impl Open {
     }
 }
 
-pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> DoorConfig {
+pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> ListenerOptions {
     logs::capture();
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
-    DoorConfig { name: name.to_owned(), addr, tls, limits: DoorLimits::default() }
+    ListenerOptions { name: name.to_owned(), addr, tls, limits: ListenerLimits::default() }
 }
 
 /// An address to which a door can come back.
@@ -69,7 +69,7 @@ pub fn lasting() -> SocketAddr {
 }
 
 /// Opens a door with a service of its own.
-pub async fn open_with<F, R>(config: DoorConfig, service: F) -> Open
+pub async fn open_with<F, R>(config: ListenerOptions, service: F) -> Open
 where
     F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
@@ -78,13 +78,17 @@ where
 }
 
 /// Opens a door with more than its configuration says.
-pub async fn open_built<F, R>(config: DoorConfig, build: impl FnOnce(Door) -> Door, service: F) -> Open
+pub async fn open_built<F, R>(
+    config: ListenerOptions,
+    build: impl FnOnce(HttpListener) -> HttpListener,
+    service: F,
+) -> Open
 where
     F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
     let name = config.name.clone();
-    let door = build(Door::bind(config).await.unwrap());
+    let door = build(HttpListener::bind(config).await.unwrap());
     let (addr, counters, shutdown) = (door.local_addr(), door.counters(), CancellationToken::new());
     let service = tower::service_fn(move |request| {
         let answer = service(request);
@@ -95,7 +99,7 @@ where
 }
 
 /// Opens a door that echoes bodies, and says who called in the header `peer`.
-pub async fn open(config: DoorConfig) -> Open {
+pub async fn open(config: ListenerOptions) -> Open {
     open_with(config, echo).await
 }
 

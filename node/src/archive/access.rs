@@ -4,12 +4,12 @@ use super::batch::{BatchSize, read_outbox};
 use super::exporter::{BackfillRequest, Exporter, check_leads};
 use super::status::SharedStatus;
 use crate::config::{PostgresConfig, PostgresServer};
-use consigner_api::{ArchiveAccess, ArchiveCall, ArchiveFault, Backfilled, ExporterStatus};
+use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall, BackfillReport, ExporterStatus};
 use consigner_base::time::now_ms;
 use consigner_raft::{Cluster, Recorded};
-use consigner_rules::archive::{ArchiveMark, ArchiveRow};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_rules::{HistoryImport, PublicKey};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ErrorKind, Lineage, check_network};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind, check_network};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -83,7 +83,7 @@ async fn supervise(exporter: Exporter) {
 /// Runs on every node, leader or not.
 async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
     loop {
-        let mark = cluster.archive_mark().map_or(0, |mark| mark.index);
+        let mark = cluster.archive_cursor().map_or(0, |mark| mark.index);
         if let Ok(oldest) = read_outbox(&cluster, move |cluster| cluster.recorded_after(mark, 1)).await {
             let (entries, seconds) = oldest.first().map_or((0, 0), |oldest| {
                 // The outbox's count is up to a second old: it may include archived rows, or miss this one.
@@ -103,7 +103,7 @@ const fn waited(now_ms: u64, proposed_at_ms: u64) -> u64 {
 
 impl DatabaseArchive {
     /// Connects for reading; nothing is written, even to a database that this cluster never used.
-    async fn connect(&self) -> Result<(Archive, Vec<Lineage>), ArchiveError> {
+    async fn connect(&self) -> Result<(Archive, Vec<ArchivedCluster>), ArchiveError> {
         let mut archive = self.reader.connect().await?;
         archive.check_schema().await?;
         let lineages = archive.lineages().await?;
@@ -111,26 +111,26 @@ impl DatabaseArchive {
     }
 
     /// Connects, and fails unless the database holds everything up to this cluster's mark.
-    async fn connect_complete(&self) -> Result<(Archive, Lineage), ArchiveFault> {
+    async fn connect_complete(&self) -> Result<(Archive, ArchivedCluster), ArchiveAccessError> {
         let cluster_id = self.cluster.read(|state| state.identity().map(|identity| identity.cluster_id));
         let cluster_id =
-            cluster_id.ok_or_else(|| ArchiveFault::Refused("the cluster is not initialised yet".to_owned()))?;
+            cluster_id.ok_or_else(|| ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned()))?;
         // Read before the head, or a mark that moves meanwhile would make the database look behind.
-        let mark = self.cluster.archive_mark();
+        let mark = self.cluster.archive_cursor();
         let (mut archive, lineages) = self.connect().await.map_err(away)?;
         let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id);
         let lineage =
-            lineage.ok_or_else(|| ArchiveFault::Away("the database holds nothing of this cluster".to_owned()))?;
+            lineage.ok_or_else(|| ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned()))?;
         if let Some(mark) = mark {
             let head = archive.head(&lineage).await.map_err(away)?;
-            holds(&mark, head.as_ref()).map_err(ArchiveFault::Away)?;
+            holds(&mark, head.as_ref()).map_err(ArchiveAccessError::Away)?;
         }
         Ok((archive, lineage))
     }
 }
 
 /// Whether a database with this head can hold everything up to the mark.
-fn holds(mark: &ArchiveMark, head: Option<&ArchiveMark>) -> Result<(), String> {
+fn holds(mark: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), String> {
     let index = head.map_or(0, |head| head.index);
     if index < mark.index {
         return Err(format!(
@@ -192,19 +192,19 @@ impl ArchiveAccess for DatabaseArchive {
         })
     }
 
-    fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, Backfilled> {
+    fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport> {
         Box::pin(async move {
             check_leads(&self.cluster)?;
             let (answer, outcome) = oneshot::channel();
             let sent = self.requests.try_send(BackfillRequest { accept_gap, answer });
-            sent.map_err(|_| ArchiveFault::Refused("another backfill is running on this node".to_owned()))?;
-            outcome.await.unwrap_or_else(|_| Err(ArchiveFault::Away("the node is stopping".to_owned())))
+            sent.map_err(|_| ArchiveAccessError::Refused("another backfill is running on this node".to_owned()))?;
+            outcome.await.unwrap_or_else(|_| Err(ArchiveAccessError::Away("the node is stopping".to_owned())))
         })
     }
 }
 
-fn away(error: ArchiveError) -> ArchiveFault {
-    ArchiveFault::Away(error.message)
+fn away(error: ArchiveError) -> ArchiveAccessError {
+    ArchiveAccessError::Away(error.message)
 }
 
 #[cfg(test)]
@@ -226,9 +226,9 @@ mod tests {
 
     #[test]
     fn a_database_that_lost_rows_is_not_read_as_if_it_had_them() {
-        let mark = ArchiveMark { index: 100, rows: 7, ..ArchiveMark::begin(&ClusterId([1; 16])) };
-        let at = |index| ArchiveMark { index, ..mark };
-        let other = ArchiveMark { index: 100, rows: 7, ..ArchiveMark::begin(&ClusterId([2; 16])) };
+        let mark = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([1; 16])) };
+        let at = |index| ArchiveCursor { index, ..mark };
+        let other = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([2; 16])) };
         assert_eq!(holds(&mark, Some(&at(100))), Ok(()));
         assert_eq!(holds(&mark, Some(&at(101))), Ok(()), "the mark follows");
         assert!(holds(&mark, Some(&at(99))).unwrap_err().contains("up to log index 99 only"));

@@ -7,9 +7,9 @@
 use super::batch::read_outbox;
 use super::recovery_plan::{RecoveryPlan, batches};
 use super::writer::Writer;
-use consigner_api::{Backfilled, GivenRows, MarkView};
+use consigner_api::{BackfillReport, CursorView, RecoveredRange};
 use consigner_raft::{Cluster, PeerAnswers};
-use consigner_rules::archive::{ArchiveMark, ArchiveRow};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, ErrorKind, Gap};
 
 /// How many entries before the head are compared row by row; `archive verify` reads all.
@@ -21,16 +21,16 @@ const COMPARED_ENTRIES: u64 = 1_024;
 pub(super) async fn backfill(
     writer: &mut Writer<'_>,
     accept_gap: Option<bool>,
-) -> Result<(ArchiveMark, Backfilled), ArchiveError> {
+) -> Result<(ArchiveCursor, BackfillReport), ArchiveError> {
     let cluster = writer.cluster;
     let head = writer.archive.head(&writer.lineage).await?;
     writer.check_successor().await?;
     let gaps = writer.archive.gaps(&writer.lineage).await?;
-    let mut report = Backfilled { before: head.as_ref().map(MarkView::from), ..Backfilled::default() };
+    let mut report = BackfillReport { before: head.as_ref().map(CursorView::from), ..BackfillReport::default() };
     writer.status.lock().head.clone_from(&report.before);
     writer.status.lock().gaps = gaps.iter().map(|gap| (gap.after, gap.upto)).collect();
-    let begin = ArchiveMark::begin(&writer.lineage.cluster_id);
-    let mark = cluster.archive_mark().unwrap_or(begin);
+    let begin = ArchiveCursor::begin(&writer.lineage.cluster_id);
+    let mark = cluster.archive_cursor().unwrap_or(begin);
     let head = head.unwrap_or(begin);
 
     let mut at = head;
@@ -68,7 +68,7 @@ pub(super) async fn backfill(
     if head.index < mark.index {
         writer.status.backfilled(head.index, mark.index, report.rows);
     }
-    report.after = (at.index > 0).then(|| MarkView::from(&at));
+    report.after = (at.index > 0).then(|| CursorView::from(&at));
     Ok((at, report))
 }
 
@@ -76,15 +76,15 @@ pub(super) async fn backfill(
 /// or deleted later.
 async fn compare_newest_rows(
     writer: &mut Writer<'_>,
-    head: &ArchiveMark,
-    mark: &ArchiveMark,
+    head: &ArchiveCursor,
+    mark: &ArchiveCursor,
     gaps: &[Gap],
 ) -> Result<(), ArchiveError> {
     let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
     let first = head.index.min(mark.index).saturating_sub(COMPARED_ENTRIES).max(since);
     let mut after = gaps.iter().map(|gap| gap.upto).fold(first, u64::max);
     while after < head.index {
-        let own = writer.read(ArchiveMark { index: after, ..*head }, head.index).await?;
+        let own = writer.read(ArchiveCursor { index: after, ..*head }, head.index).await?;
         let found = match writer.archive.rows_after(&writer.lineage, after, own.after.index, 2 * BATCH_ROWS_MAX).await {
             Err(error) if error.kind == ErrorKind::Content => return Err(altered(&error.message)),
             found => found?,
@@ -100,8 +100,8 @@ async fn compare_newest_rows(
 /// Finds out what the members have between head and mark, and fails unless the export may go on from the head.
 async fn plan_recovery(
     writer: &Writer<'_>,
-    head: &ArchiveMark,
-    mark: &ArchiveMark,
+    head: &ArchiveCursor,
+    mark: &ArchiveCursor,
     gaps: &[Gap],
     accept_gap: bool,
 ) -> Result<RecoveryPlan, ArchiveError> {
@@ -118,8 +118,8 @@ async fn plan_recovery(
 }
 
 fn check_plan(
-    head: &ArchiveMark,
-    mark: &ArchiveMark,
+    head: &ArchiveCursor,
+    mark: &ArchiveCursor,
     plan: &RecoveryPlan,
     gaps: &[Gap],
     accept_gap: bool,
@@ -147,7 +147,7 @@ fn check_plan(
 ///
 /// A gap changes the cluster's mark, but not the chain that runs through a node's segments. That chain tells a backup
 /// from before the gap from a forged one.
-async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveMark) -> bool {
+async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
     let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else { return false };
     while own.index < chain.index {
         let Ok(batch) = writer.read(own, chain.index).await else { return false };
@@ -159,11 +159,11 @@ async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveMark) -> bool {
 /// Carries out a plan that begins at `at`, and returns the new head.
 async fn recover(
     writer: &mut Writer<'_>,
-    mut at: ArchiveMark,
+    mut at: ArchiveCursor,
     mut plan: RecoveryPlan,
-    mark: &ArchiveMark,
-    report: &mut Backfilled,
-) -> Result<ArchiveMark, ArchiveError> {
+    mark: &ArchiveCursor,
+    report: &mut BackfillReport,
+) -> Result<ArchiveCursor, ArchiveError> {
     for &(after, upto) in &plan.lost {
         let before = copy_rows(writer, at, after, &mut plan.answers, report).await?;
         at = before;
@@ -181,11 +181,11 @@ async fn recover(
 /// Copies the rows after `at`, up to log index `upto`, from the members to the database.
 async fn copy_rows(
     writer: &mut Writer<'_>,
-    mut at: ArchiveMark,
+    mut at: ArchiveCursor,
     upto: u64,
     answers: &mut PeerAnswers,
-    report: &mut Backfilled,
-) -> Result<ArchiveMark, ArchiveError> {
+    report: &mut BackfillReport,
+) -> Result<ArchiveCursor, ArchiveError> {
     while at.index < upto {
         let page = writer.cluster.fetch_rows(at.index, upto, answers).await;
         let Some(page) = page.filter(|page| page.after == at.index) else {
@@ -199,14 +199,14 @@ async fn copy_rows(
         }
         add_given(
             report,
-            GivenRows { nodes: page.nodes, after: page.after, upto: page.upto, rows: at.rows - rows_before },
+            RecoveredRange { nodes: page.nodes, after: page.after, upto: page.upto, rows: at.rows - rows_before },
         );
     }
     Ok(at)
 }
 
 /// Adjacent pages from the same members are reported as one.
-fn add_given(report: &mut Backfilled, given: GivenRows) {
+fn add_given(report: &mut BackfillReport, given: RecoveredRange) {
     report.rows += given.rows;
     match report.given.last_mut() {
         Some(last) if last.nodes == given.nodes && last.upto == given.after => {
@@ -224,7 +224,7 @@ async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveE
 }
 
 /// Ends the reason of every gap, so that an interrupted backfill can be told from foreign content. Stored in the database.
-fn agreed_on(mark: &ArchiveMark) -> String {
+fn agreed_on(mark: &ArchiveCursor) -> String {
     format!("when the cluster had agreed on log index {} with chain {}", mark.index, mark.chain)
 }
 
@@ -234,7 +234,7 @@ fn first_difference(own: &[ArchiveRow], found: &[ArchiveRow]) -> Option<(u64, u3
     [own.get(same), found.get(same)].into_iter().flatten().map(|row| (row.index, row.ordinal)).min()
 }
 
-fn check_not_ahead(head: &ArchiveMark, applied: u64) -> Result<(), ArchiveError> {
+fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveError> {
     if head.index <= applied {
         return Ok(());
     }
@@ -245,7 +245,7 @@ fn check_not_ahead(head: &ArchiveMark, applied: u64) -> Result<(), ArchiveError>
     )))
 }
 
-fn waits_for_members(head: &ArchiveMark, mark: &ArchiveMark, plan: &RecoveryPlan) -> ArchiveError {
+fn waits_for_members(head: &ArchiveCursor, mark: &ArchiveCursor, plan: &RecoveryPlan) -> ArchiveError {
     let lost: Vec<String> = plan.lost.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
     let unheard = plan.unheard.iter().map(|(node, why)| format!("; node {node} may have some: {why}"));
     ErrorKind::Behind.error(format!(
@@ -266,8 +266,8 @@ fn altered(what: &str) -> ArchiveError {
     ))
 }
 
-fn forked(expected: &ArchiveMark, plan: &RecoveryPlan, has_more_rows: bool) -> ArchiveError {
-    let ArchiveMark { index, rows, chain } = plan.reached;
+fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) -> ArchiveError {
+    let ArchiveCursor { index, rows, chain } = plan.reached;
     let mut error = altered(&format!(
         "at log index {index} chain {chain} with {rows} rows, and {} with {}",
         expected.chain, expected.rows
@@ -288,8 +288,8 @@ mod tests {
     use consigner_rules::archive::archive_rows;
     use consigner_rules::{Change, Root};
 
-    fn at(index: u64, rows: u64, chain: u8) -> ArchiveMark {
-        ArchiveMark { index, rows, chain: Root([chain; 32]) }
+    fn at(index: u64, rows: u64, chain: u8) -> ArchiveCursor {
+        ArchiveCursor { index, rows, chain: Root([chain; 32]) }
     }
 
     #[test]
@@ -339,11 +339,11 @@ mod tests {
 
     #[test]
     fn adjacent_pages_from_the_same_members_are_reported_as_one() {
-        let mut report = Backfilled::default();
+        let mut report = BackfillReport::default();
         for (nodes, after, upto, rows) in
             [(vec![3], 10, 20, 4), (vec![3], 20, 30, 1), (vec![3], 40, 50, 2), (vec![2, 3], 50, 60, 3)]
         {
-            add_given(&mut report, GivenRows { nodes, after, upto, rows });
+            add_given(&mut report, RecoveredRange { nodes, after, upto, rows });
         }
         let given: Vec<_> =
             report.given.iter().map(|part| (part.nodes.len(), part.after, part.upto, part.rows)).collect();

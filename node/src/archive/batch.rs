@@ -2,7 +2,7 @@
 
 use consigner_base::error::one_line;
 use consigner_raft::{Cluster, Recorded, RecordedError};
-use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::codec;
 use consigner_storage::archive::{ArchiveError, ErrorKind};
 use std::time::Duration;
@@ -16,14 +16,14 @@ const BYTES_MAX: usize = 8 << 20;
 /// Rows that go to the database together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Batch {
-    pub(super) before: ArchiveMark,
+    pub(super) before: ArchiveCursor,
     pub(super) rows: Vec<ArchiveRow>,
-    pub(super) after: ArchiveMark,
+    pub(super) after: ArchiveCursor,
     bytes: usize,
 }
 
 impl Batch {
-    pub(super) const fn new(before: ArchiveMark) -> Self {
+    pub(super) const fn new(before: ArchiveCursor) -> Self {
         Self { before, rows: Vec::new(), after: before, bytes: 0 }
     }
 
@@ -31,7 +31,7 @@ impl Batch {
     /// Fails if the hole comes first.
     pub(super) async fn read(
         cluster: &Cluster,
-        from: ArchiveMark,
+        from: ArchiveCursor,
         upto: u64,
         rows: usize,
     ) -> Result<Self, ArchiveError> {
@@ -47,7 +47,7 @@ impl Batch {
 
     fn read_blocking(
         cluster: &Cluster,
-        from: ArchiveMark,
+        from: ArchiveCursor,
         upto: u64,
         rows: usize,
     ) -> Result<Option<Self>, RecordedError> {
@@ -147,7 +147,7 @@ mod tests {
     use consigner_rules::primitives::{ClusterId, PublicKey};
 
     fn batch(entries: &[u64]) -> Batch {
-        let mut batch = Batch::new(ArchiveMark { index: 100, ..ArchiveMark::begin(&ClusterId([1; 16])) });
+        let mut batch = Batch::new(ArchiveCursor { index: 100, ..ArchiveCursor::begin(&ClusterId([1; 16])) });
         for &index in entries {
             let changes = vec![Change::KeyAdded(PublicKey([1; 48]))];
             batch.push(Recorded { index, proposed_at_ms: 1, changes });

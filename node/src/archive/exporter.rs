@@ -6,7 +6,7 @@ use super::backfill::backfill;
 use super::batch::BatchSize;
 use super::status::SharedStatus;
 use super::writer::Writer;
-use consigner_api::{ArchiveFault, Backfilled};
+use consigner_api::{ArchiveAccessError, BackfillReport};
 use consigner_base::backoff::{Backoff, jitter};
 use consigner_base::time::now_ms;
 use consigner_raft::{Cluster, Leadership};
@@ -25,7 +25,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 /// An operator's `archive backfill`.
 pub(super) struct BackfillRequest {
     pub(super) accept_gap: bool,
-    pub(super) answer: oneshot::Sender<Result<Backfilled, ArchiveFault>>,
+    pub(super) answer: oneshot::Sender<Result<BackfillReport, ArchiveAccessError>>,
 }
 
 pub(super) struct Exporter {
@@ -85,7 +85,7 @@ impl Exporter {
         Ok(())
     }
 
-    async fn backfill_on_request(&mut self, accept_gap: bool) -> Result<Backfilled, ArchiveFault> {
+    async fn backfill_on_request(&mut self, accept_gap: bool) -> Result<BackfillReport, ArchiveAccessError> {
         check_leads(&self.cluster)?;
         let writer = Writer::connect(&self.database, &self.cluster, &self.status, &mut self.batch_size).await;
         let (_, report) = backfill(&mut writer.map_err(fault)?, Some(accept_gap)).await.map_err(fault)?;
@@ -106,8 +106,8 @@ fn leads(cluster: &Cluster) -> bool {
     matches!(cluster.leadership(), Leadership::This)
 }
 
-pub(super) fn check_leads(cluster: &Cluster) -> Result<(), ArchiveFault> {
-    Err(ArchiveFault::NotLeader(match cluster.leadership() {
+pub(super) fn check_leads(cluster: &Cluster) -> Result<(), ArchiveAccessError> {
+    Err(ArchiveAccessError::NotLeader(match cluster.leadership() {
         Leadership::This => return Ok(()),
         Leadership::Other { id, member } if member.api_url.is_empty() => format!("node {id}"),
         Leadership::Other { id, member } => format!("node {id}, {}", member.api_url),
@@ -115,9 +115,9 @@ pub(super) fn check_leads(cluster: &Cluster) -> Result<(), ArchiveFault> {
     }))
 }
 
-fn fault(error: ArchiveError) -> ArchiveFault {
+fn fault(error: ArchiveError) -> ArchiveAccessError {
     match error.class() {
-        "behind" | "conflict" | "foreign" | "schema" => ArchiveFault::Refused(error.message),
-        _ => ArchiveFault::Away(error.message),
+        "behind" | "conflict" | "foreign" | "schema" => ArchiveAccessError::Refused(error.message),
+        _ => ArchiveAccessError::Away(error.message),
     }
 }

@@ -5,14 +5,14 @@
 
 use super::batch::Batch;
 use consigner_raft::{Cluster, PeerAnswers, PeerRows};
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct RecoveryPlan {
     /// The ranges `(after, upto]` that no member who answered has.
     pub(super) lost: Vec<(u64, u64)>,
     /// The chain at the end of the range, with a gap for each lost part.
-    pub(super) reached: ArchiveMark,
+    pub(super) reached: ArchiveCursor,
     /// The members that gave no usable answer, and why.
     pub(super) unheard: BTreeMap<u64, String>,
     /// The members that have some of the rows.
@@ -22,7 +22,7 @@ pub(super) struct RecoveryPlan {
 
 impl RecoveryPlan {
     /// Asks all members, this node included, for the rows after `from` up to log index `upto`.
-    pub(super) async fn make(cluster: &Cluster, from: ArchiveMark, upto: u64) -> Self {
+    pub(super) async fn make(cluster: &Cluster, from: ArchiveCursor, upto: u64) -> Self {
         let mut plan = Self::new(from);
         while plan.reached.index < upto {
             let page = cluster.fetch_rows(plan.reached.index, upto, &mut plan.answers).await;
@@ -32,7 +32,7 @@ impl RecoveryPlan {
         plan
     }
 
-    pub(super) fn new(reached: ArchiveMark) -> Self {
+    pub(super) fn new(reached: ArchiveCursor) -> Self {
         Self {
             lost: Vec::new(),
             reached,
@@ -61,7 +61,7 @@ impl RecoveryPlan {
 }
 
 /// Splits a page into batches of about `rows` rows; the last one ends where the page ends.
-pub(super) fn batches(from: ArchiveMark, page: &PeerRows, rows: usize) -> Vec<Batch> {
+pub(super) fn batches(from: ArchiveCursor, page: &PeerRows, rows: usize) -> Vec<Batch> {
     let mut full = Vec::new();
     let mut batch = Batch::new(from);
     for entry in page.entries.iter().cloned() {
@@ -83,8 +83,8 @@ mod tests {
     use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, PublicKey};
 
-    fn begin() -> ArchiveMark {
-        ArchiveMark::begin(&ClusterId([7; 16]))
+    fn begin() -> ArchiveCursor {
+        ArchiveCursor::begin(&ClusterId([7; 16]))
     }
 
     /// Entries with two changes each.

@@ -1,8 +1,8 @@
 //! Reports how the export stands: in `archive status`, in metrics and in the log.
 
-use consigner_api::{ArchiveTrouble, ExporterState, ExporterStatus, MarkView};
+use consigner_api::{CursorView, ExportFailure, ExporterState, ExporterStatus};
 use consigner_base::time::now_ms;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::{ArchiveError, ErrorKind};
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -89,24 +89,24 @@ impl SharedStatus {
         let series = status.trouble.take_if(|known| known.class == class);
         let (since_ms, times) = series.map_or((now_ms, 1), |known| (known.since_ms, known.times + 1));
         enter(&mut status, ExporterState::Paused, Some(reason.clone()));
-        status.trouble = Some(ArchiveTrouble { class: class.to_owned(), reason, since_ms, last_ms: now_ms, times });
+        status.trouble = Some(ExportFailure { class: class.to_owned(), reason, since_ms, last_ms: now_ms, times });
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a batch has at most 60,000 rows")]
-    pub(super) fn wrote(&self, rows: usize, took: Duration, head: &ArchiveMark) {
+    pub(super) fn wrote(&self, rows: usize, took: Duration, head: &ArchiveCursor) {
         counter!(ROWS).increment(rows as u64);
         histogram!(BATCH_ROWS).record(rows as f64);
         histogram!(WRITE_SECONDS).record(took.as_secs_f64());
-        self.lock().head = Some(MarkView::from(head));
+        self.lock().head = Some(CursorView::from(head));
     }
 
-    pub(super) fn wrote_gap(&self, after: u64, head: &ArchiveMark) {
+    pub(super) fn wrote_gap(&self, after: u64, head: &ArchiveCursor) {
         counter!(GAPS).increment(1);
         let upto = head.index;
         tracing::error!(after, upto, "the archive has a gap: no member has these records any more; the export goes on");
         let mut status = self.lock();
         status.gaps.push((after, upto));
-        status.head = Some(MarkView::from(head));
+        status.head = Some(CursorView::from(head));
     }
 
     /// A database that had fallen back from `mark` to `head` is up to date again. This stays visible as a past failure.
@@ -119,7 +119,7 @@ impl SharedStatus {
         let mut status = self.lock();
         enter(&mut status, ExporterState::Exporting, None);
         status.last_trouble =
-            Some(ArchiveTrouble { class: "behind".to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 });
+            Some(ExportFailure { class: "behind".to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 });
     }
 
     /// Warns while the database has standbys and its commits wait for none of them.

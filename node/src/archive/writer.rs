@@ -5,10 +5,10 @@ use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded};
 use super::status::SharedStatus;
 use consigner_base::error::one_line;
 use consigner_raft::{AdvanceError, Cluster, ProposeError};
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::{Command, PublicKey};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ErrorKind, Lineage};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ErrorKind, ArchivedCluster};
 use std::time::{Duration, Instant};
 
 /// How long to wait until this node has applied everything that was committed.
@@ -23,7 +23,7 @@ pub(super) struct Writer<'a> {
     pub(super) status: &'a SharedStatus,
     pub(super) batch_size: &'a mut BatchSize,
     pub(super) archive: Archive,
-    pub(super) lineage: Lineage,
+    pub(super) lineage: ArchivedCluster,
     deadline: Duration,
     standbys_counted: Option<Instant>,
 }
@@ -67,7 +67,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The next batch out of this node's outbox.
-    pub(super) async fn read(&self, from: ArchiveMark, upto: u64) -> Result<Batch, ArchiveError> {
+    pub(super) async fn read(&self, from: ArchiveCursor, upto: u64) -> Result<Batch, ArchiveError> {
         Batch::read(self.cluster, from, upto, self.batch_size.rows()).await
     }
 
@@ -87,8 +87,8 @@ impl<'a> Writer<'a> {
     /// Records that the rows between the two marks are lost. Returns how many validators' maxima stand in for them.
     pub(super) async fn write_gap(
         &mut self,
-        before: &ArchiveMark,
-        after: &ArchiveMark,
+        before: &ArchiveCursor,
+        after: &ArchiveCursor,
         reason: &str,
     ) -> Result<u64, ArchiveError> {
         let baseline: Vec<_> = self.cluster.read(|state| state.histories().collect());
@@ -98,7 +98,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Moves the cluster's mark. Nodes may delete rows up to it, so the database must have confirmed `to` before.
-    pub(super) async fn advance(&self, from: &ArchiveMark, to: ArchiveMark) -> Result<(), ArchiveError> {
+    pub(super) async fn advance(&self, from: &ArchiveCursor, to: ArchiveCursor) -> Result<(), ArchiveError> {
         self.cluster.advance_archive(from.index, to).await.map_err(|error| {
             let needs_rules = matches!(error, AdvanceError::Propose(ProposeError::NeedsRules { .. }));
             let kind = if needs_rules { ErrorKind::NotReady } else { ErrorKind::Cluster };
@@ -108,7 +108,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Finds this cluster in the archive. If the archive is another cluster's, the error names the keys that both hold.
-async fn enter(archive: &mut Archive, cluster: &Cluster, identity: &ClusterIdentity) -> Result<Lineage, ArchiveError> {
+async fn enter(archive: &mut Archive, cluster: &Cluster, identity: &ClusterIdentity) -> Result<ArchivedCluster, ArchiveError> {
     let mut error = match archive.enter(identity).await {
         Err(error) if error.kind == ErrorKind::Foreign => error,
         entered => return entered,
@@ -122,7 +122,7 @@ async fn enter(archive: &mut Archive, cluster: &Cluster, identity: &ClusterIdent
 
 /// Moving the mark needs newer rules than a cluster starts with.
 async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
-    let mark = ArchiveMark::begin(&cluster.lineage());
+    let mark = ArchiveCursor::begin(&cluster.cluster_id());
     let needed = Command::AdvanceArchive { after: 0, mark }.rules_needed();
     let current = cluster.read(|state| state.rules_version());
     if current >= needed {

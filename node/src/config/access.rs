@@ -3,7 +3,7 @@
 use super::listener::Listener;
 use super::resolve::Resolver;
 use super::values;
-use consigner_api::{BackOff, DoorRates, FollowerRequests, Limits, RateLimit};
+use consigner_api::{CredentialBackoff, FollowerRequests, Limits, ListenerRates, RateLimit};
 use consigner_net::oauth::{KeySet, OAuth, OAuthError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -144,7 +144,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn limits(&mut self) -> Limits {
-        let back_off = BackOff {
+        let back_off = CredentialBackoff {
             free: self.number("limits.failed-credentials.free"),
             first: self.duration("limits.failed-credentials.pause"),
             longest: self.duration("limits.failed-credentials.pause-max"),
@@ -154,7 +154,7 @@ impl Resolver<'_> {
         Limits {
             sign_requests_max: self.number("api.sign-requests-max"),
             per_identity: self.rate("limits.identity"),
-            per_door: DoorRates {
+            per_listener: ListenerRates {
                 api: self.rate("limits.api"),
                 keymanager: self.rate("limits.keymanager"),
                 admin: self.rate("limits.admin"),

@@ -2,7 +2,7 @@
 
 use super::tests::{MINIMAL, loaded};
 use super::{Config, ConfigError};
-use consigner_api::{BackOff, RateLimit};
+use consigner_api::{CredentialBackoff, RateLimit};
 use consigner_net::oauth::KeySet;
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ fn with(lines: &str) -> Result<Config, ConfigError> {
 fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
     let config = with("").unwrap();
     assert_eq!(
-        (config.limits.per_identity, config.limits.per_door.api, config.limits.per_door.token_door),
+        (config.limits.per_identity, config.limits.per_listener.api, config.limits.per_listener.token_door),
         (None, None, None)
     );
     let narrow = Some(RateLimit { per_second: 50, burst: 500 });
-    assert_eq!((config.limits.per_door.keymanager, config.limits.per_door.admin), (narrow, narrow));
-    let back_off = BackOff { free: 5, first: Duration::from_secs(1), longest: Duration::from_secs(60) };
+    assert_eq!((config.limits.per_listener.keymanager, config.limits.per_listener.admin), (narrow, narrow));
+    let back_off = CredentialBackoff { free: 5, first: Duration::from_secs(1), longest: Duration::from_secs(60) };
     assert_eq!(config.limits.failed_credentials, Some(back_off));
     let audit = config.audit.unwrap();
     assert_eq!(audit.dir, config.node.data_dir.join("audit"));
@@ -35,7 +35,7 @@ fn limits_and_the_record_can_be_switched_off() {
     );
     let config = config.unwrap();
     assert_eq!(
-        (config.limits.per_door.keymanager, config.limits.per_door.admin, config.limits.failed_credentials),
+        (config.limits.per_listener.keymanager, config.limits.per_listener.admin, config.limits.failed_credentials),
         (None, None, None)
     );
     assert_eq!(config.limits.per_identity, Some(RateLimit { per_second: 5, burst: 7 }));

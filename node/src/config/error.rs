@@ -36,14 +36,14 @@ pub struct Problem {
     /// What is wrong, in words.
     pub what: String,
     /// Whether it may go away by itself: a file arrives, the clock is set, a certificate is renewed.
-    pub may_pass: bool,
+    pub is_transient: bool,
 }
 
 impl Problem {
     /// A problem that stays until somebody fixes it.
     #[must_use]
     pub fn new(origin: Origin, key: &str, what: String) -> Self {
-        Self { origin, key: key.to_owned(), what, may_pass: false }
+        Self { origin, key: key.to_owned(), what, is_transient: false }
     }
 }
 
@@ -54,13 +54,13 @@ pub struct ConfigError(pub Vec<Problem>);
 impl ConfigError {
     /// Whether a later start can succeed although nobody has done anything.
     #[must_use]
-    pub fn may_pass(&self) -> bool {
-        self.0.iter().all(|problem| problem.may_pass)
+    pub fn is_transient(&self) -> bool {
+        self.0.iter().all(|problem| problem.is_transient)
     }
 }
 
 /// Whether a file could not be reached, which may change, rather than holding the wrong thing.
-pub(super) fn may_pass(error: &io::Error) -> bool {
+pub(super) fn is_transient(error: &io::Error) -> bool {
     !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge)
 }
 

@@ -1,8 +1,8 @@
 //! The files that a configuration names, and the check that each is there and, if it is a secret, private.
 
 use super::archive::{PostgresPassword, PostgresServer};
+use super::diagnostics::Diagnostics;
 use super::error::ConfigError;
-use super::findings::Findings;
 use super::keys::NETWORKS;
 use super::node::Config;
 use super::sealer::LocalSecret;
@@ -12,7 +12,7 @@ use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
 use crate::user::{self, User};
 use consigner_base::error::one_line;
 use consigner_keys::remote::ClientSecret;
-use consigner_keys::source::{LooseFiles, Passwords};
+use consigner_keys::source::{LoosePermissions, Passwords};
 use consigner_net::oauth::KeySet;
 use std::fs::File;
 use std::path::Path;
@@ -22,16 +22,16 @@ use std::path::Path;
 enum Kind {
     Public,
     /// Nobody else may read it; if somebody can, it is refused or used with a warning.
-    Secret(LooseFiles),
+    Secret(LoosePermissions),
     /// The sealer's stricter rule: whoever owns it, group and others have no permission bits.
     SealerSecret,
     Directory,
 }
 
-const SECRET: Kind = Kind::Secret(LooseFiles::Refuse);
+const SECRET: Kind = Kind::Secret(LoosePermissions::Refuse);
 
 /// Only a warning: tools that renew certificates often write keys with mode 0640.
-const PRIVATE_KEY: Kind = Kind::Secret(LooseFiles::Warn);
+const PRIVATE_KEY: Kind = Kind::Secret(LoosePermissions::Warn);
 
 /// A file that holds a secret.
 #[derive(Debug)]
@@ -73,26 +73,26 @@ impl<'c> Files<'c> {
 }
 
 impl Config {
-    /// [`Self::look_at_files`] for this process. Returns the warnings.
+    /// [`Self::check_file_access`] for this process. Returns the warnings.
     pub fn check_files(&self, config_file: &Path) -> Result<Vec<String>, ConfigError> {
         let mut settings = Settings::default();
         config_file.clone_into(&mut settings.file);
-        let mut findings = Findings::new(&settings);
-        self.look_at_files(&User::this_process(), &mut findings);
-        findings.finish()
+        let mut diagnostics = Diagnostics::new(&settings);
+        self.check_file_access(&User::this_process(), &mut diagnostics);
+        diagnostics.finish()
     }
 
     /// Refuses files that `user` cannot read, and secrets that others can. A missing key source or database file is only
     /// a warning: the node starts and signs without them.
-    pub fn look_at_files(&self, user: &User, findings: &mut Findings<'_>) {
+    pub fn check_file_access(&self, user: &User, diagnostics: &mut Diagnostics<'_>) {
         for (files, is_needed) in [(self.needed_files(), true), (self.other_files(), false)] {
             for (key, file, kind) in files.0 {
                 match check(file, kind, user) {
                     Ok(None) => {}
-                    Err(Fault::Unsafe(what)) if !is_empty(file) => findings.refuse(&key, what),
-                    Err(Fault::Unsafe(what)) => findings.refuse_for_now(&key, what),
-                    Err(Fault::Unreadable(what)) if is_needed => findings.refuse_for_now(&key, what),
-                    Err(Fault::Unreadable(what)) | Ok(Some(what)) => findings.warn(&key, what),
+                    Err(Fault::Unsafe(what)) if !is_empty(file) => diagnostics.refuse(&key, what),
+                    Err(Fault::Unsafe(what)) => diagnostics.refuse_transient(&key, what),
+                    Err(Fault::Unreadable(what)) if is_needed => diagnostics.refuse_transient(&key, what),
+                    Err(Fault::Unreadable(what)) | Ok(Some(what)) => diagnostics.warn(&key, what),
                 }
             }
         }

@@ -3,7 +3,7 @@
 use super::resolve::Resolver;
 use super::values;
 use consigner_net::tls::{
-    CipherSuites, ClientAuth, ClientTrust, DoorTls, OutgoingTls, ServerIdentity, StaleCrl, TlsVersion, TlsVersions,
+    CipherSuites, ClientAuth, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, StaleCrl, TlsVersion, TlsVersions,
 };
 use consigner_net::{Balancers, IpAllowlist};
 use consigner_net::{ClientTls, HostAllowlist, ServerTls};
@@ -24,7 +24,7 @@ pub struct Listener {
     /// Load balancers in front of it.
     pub balancers: Option<Balancers>,
     /// What it presents and whom it trusts.
-    pub tls: DoorTls,
+    pub tls: ListenerTls,
 }
 
 /// See `peer.*`.
@@ -99,7 +99,7 @@ impl Resolver<'_> {
             _ if section == "token-door" => ClientAuth::Optional,
             _ => ClientAuth::Required,
         };
-        let tls = self.tls(section, DoorTls { client_auth, ..api.tls.clone() });
+        let tls = self.tls(section, ListenerTls { client_auth, ..api.tls.clone() });
         let listener = self.listener(section, tls);
         if self.is_set(&listen) {
             return Some(listener);
@@ -119,7 +119,7 @@ impl Resolver<'_> {
         };
         let ClientTls { cert, key, ca } = files.clone();
         let tls = self.tls_rules("peer", ServerTls { cert, key, client_ca: ca }.into());
-        let DoorTls { crls, stale_crl, versions, suites, .. } = tls.clone();
+        let ListenerTls { crls, stale_crl, versions, suites, .. } = tls.clone();
         let listener = self.listener("peer", tls);
         if listener.listen.ip().is_unspecified() {
             self.needs("peer.advertise", "peer.listen is an address that no other node can connect to");
@@ -137,7 +137,7 @@ impl Resolver<'_> {
         self.switch("metrics.enabled").then_some(metrics)
     }
 
-    fn listener(&mut self, section: &'static str, tls: DoorTls) -> Listener {
+    fn listener(&mut self, section: &'static str, tls: ListenerTls) -> Listener {
         let balancers = |entries: &[String]| (!entries.is_empty()).then(|| Balancers::parse(entries)).transpose();
         Listener {
             section,
@@ -162,7 +162,7 @@ impl Resolver<'_> {
     }
 
     /// Overrides `tls` with what the section sets. The identity counts as a whole, and so does the trust.
-    fn tls(&mut self, section: &str, mut tls: DoorTls) -> DoorTls {
+    fn tls(&mut self, section: &str, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.identity = self.identity(section).unwrap_or(tls.identity);
         tls.trust = match (self.path(&key("client-ca")), self.path(&key("known-clients"))) {
@@ -207,7 +207,7 @@ impl Resolver<'_> {
     }
 
     /// Overrides revocation lists, versions and suites with what the section sets.
-    fn tls_rules(&mut self, section: &str, mut tls: DoorTls) -> DoorTls {
+    fn tls_rules(&mut self, section: &str, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.crls = self.paths(&key("crl")).unwrap_or(tls.crls);
         if let Some(word) = self.word(&key("stale-crl")) {

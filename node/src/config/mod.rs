@@ -9,9 +9,9 @@ mod access_tests;
 pub mod archive;
 #[cfg(test)]
 mod archive_tests;
+mod diagnostics;
 pub mod error;
 pub mod files;
-mod findings;
 mod form;
 #[cfg(test)]
 mod key_tests;
@@ -34,8 +34,8 @@ pub mod web3signer;
 
 pub use access::{ApiConfig, AuditConfig, KeyManagerConfig};
 pub use archive::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
+pub use diagnostics::Diagnostics;
 pub use error::{ConfigError, Origin, Problem};
-pub use findings::Findings;
 pub use listener::{Listener, MetricsConfig, PeerConfig};
 pub use node::{Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogFormat, NetworkConfig, NodeConfig};
 pub use sealer::SealerConfig;
@@ -81,7 +81,7 @@ pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
     let (config, mut problems) = Config::with_problems(settings);
     if !problems.is_empty() {
         // Whatever renders the file may have created it and not yet written it.
-        problems.iter_mut().for_each(|problem| problem.may_pass = files::is_empty(&settings.file));
+        problems.iter_mut().for_each(|problem| problem.is_transient = files::is_empty(&settings.file));
         return Err(ConfigError(problems));
     }
     Ok(Loaded { config, remarks: settings.remarks.clone() })

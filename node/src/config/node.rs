@@ -11,7 +11,7 @@ use super::settings::Settings;
 use super::source::{DecryptConfig, SourceConfig};
 use super::values;
 use consigner_api::Limits;
-use consigner_keys::source::LooseFiles;
+use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::OAuth;
 use consigner_raft::{Election, Timing};
 use consigner_rules::primitives::{ClusterId, Root};
@@ -127,11 +127,11 @@ pub struct ImportConfig {
     /// The first so many interop keys.
     pub interop_count: u64,
     /// Whether the configuration names that number, 0 included.
-    pub names_interop: bool,
+    pub is_interop_set: bool,
     /// Hexadecimal secrets, one per line.
     pub raw_keys_file: Option<PathBuf>,
     /// What becomes of that file if others can read it.
-    pub loose: LooseFiles,
+    pub loose: LoosePermissions,
 }
 
 /// See `log.*`.
@@ -213,7 +213,7 @@ impl Config {
     #[must_use]
     pub const fn is_development(&self) -> bool {
         let is_local = self.api.listener.listen.ip().is_loopback() && self.peer.listener.listen.ip().is_loopback();
-        self.keys.import.interop_count > 0 || (self.keys.import.names_interop && is_local)
+        self.keys.import.interop_count > 0 || (self.keys.import.is_interop_set && is_local)
     }
 }
 
@@ -277,7 +277,7 @@ impl Resolver<'_> {
         let source = self.source();
         let import = ImportConfig {
             interop_count: self.number("keys.import.interop-count"),
-            names_interop: self.is_set("keys.import.interop-count"),
+            is_interop_set: self.is_set("keys.import.interop-count"),
             raw_keys_file: self.path("keys.import.raw-keys-file"),
             loose: source.loose_files(),
         };

@@ -5,7 +5,7 @@ use super::sealer::AwsAccess;
 use super::values;
 use super::vault::VaultAccess;
 use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
-use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, LooseFiles, Passwords};
+use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, LoosePermissions, Passwords};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,8 +34,8 @@ pub struct SourceConfig {
 impl SourceConfig {
     /// What becomes of files with keys that other users may read.
     #[must_use]
-    pub const fn loose_files(&self) -> LooseFiles {
-        if self.allow_loose_permissions { LooseFiles::Warn } else { LooseFiles::Refuse }
+    pub const fn loose_files(&self) -> LoosePermissions {
+        if self.allow_loose_permissions { LoosePermissions::Warn } else { LoosePermissions::Refuse }
     }
 }
 

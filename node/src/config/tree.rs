@@ -4,7 +4,7 @@
 //! aliases, tags and further documents are refused.
 #![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
 
-use super::error::{Origin, Problem, may_pass};
+use super::error::{Origin, Problem, is_transient};
 use crate::report::no_break_space_hint;
 use serde::{Serialize, Serializer};
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span};
@@ -51,12 +51,12 @@ const DEPTH_MAX: usize = 16;
 impl Tree {
     /// Reads a file that holds one document.
     pub(super) fn read(file: &Path) -> Result<Self, Problem> {
-        let problem = |line, what, may_pass| Problem {
-            may_pass,
+        let problem = |line, what, is_transient| Problem {
+            is_transient,
             ..Problem::new(Origin::File { file: file.to_owned(), line }, "", what)
         };
         let text = consigner_base::text::read(file, FILE_BYTES_MAX)
-            .map_err(|error| problem(0, format!("cannot be read: {error}"), may_pass(&error)))?;
+            .map_err(|error| problem(0, format!("cannot be read: {error}"), is_transient(&error)))?;
         Self::parse(&text)
             .map_err(|error| problem(error.line, error.what + &no_break_space_hint(&text), text.is_empty()))
     }

@@ -13,7 +13,7 @@ use super::{join_token, key_feed, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
-use consigner_keys::{Custody, DecryptPool, Keyring, KeyringOptions};
+use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
 use consigner_raft::restore::floor_of_running_epoch;
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention};
 use consigner_rules::Network;
@@ -31,12 +31,23 @@ impl Parts {
             tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
         }
         let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).map_err(ServeError::Keyring)?);
-        let custody = Custody::new(keyring.clone(), sealers, config.cluster_id);
+        let key_loader = KeyLoader::new(keyring.clone(), sealers, config.cluster_id);
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
         let address_rules = ListenerRules::new(config);
         let (audit, node_audit) = open_audit(config).await?;
-        Ok(Self { keyring, custody, decrypt, audit, node_audit, listener_tls, peer_tls, address_rules, token, oauth })
+        Ok(Self {
+            keyring,
+            key_loader,
+            decrypt,
+            audit,
+            node_audit,
+            listener_tls,
+            peer_tls,
+            address_rules,
+            token,
+            oauth,
+        })
     }
 }
 
@@ -70,8 +81,8 @@ pub(super) fn cluster_options(
     on_fatal: OnFatal,
 ) -> ClusterOptions {
     let clock = network::clock(&config.network, chain);
-    let fed = parts.custody.clone();
-    let settling = parts.custody.clone();
+    let fed = parts.key_loader.clone();
+    let settling = parts.key_loader.clone();
     let address_rules = parts.address_rules.clone();
     ClusterOptions {
         node_id: config.node.id,
@@ -91,12 +102,12 @@ pub(super) fn cluster_options(
         outbox: outbox_options(&config.archive),
         on_keys: Arc::new(move |feed| key_feed::feed(&fed, feed)),
         on_settle: Arc::new(move || {
-            let custody = settling.clone();
-            Box::pin(async move { custody.settled().await })
+            let key_loader = settling.clone();
+            Box::pin(async move { key_loader.settled().await })
         }),
         on_policy: Arc::new(move |state| address_rules.follow(state)),
         describe: describer(
-            parts.custody.clone(),
+            parts.key_loader.clone(),
             parts.peer_tls.clone(),
             parts.listener_tls.clone(),
             readiness.clone(),
@@ -133,7 +144,7 @@ pub(super) fn app(
     App {
         cluster,
         keyring: parts.keyring.clone(),
-        custody: parts.custody.clone(),
+        key_loader: parts.key_loader.clone(),
         decrypt: parts.decrypt.clone(),
         keymanager: keymanager(config, parts.token.as_ref()),
         audit: parts.audit.clone(),

@@ -2,22 +2,22 @@
 
 use super::readiness::Readiness;
 use consigner_api::describe_custody;
-use consigner_keys::Custody;
-use consigner_net::tls::What;
+use consigner_keys::KeyLoader;
+use consigner_net::tls::ExpiryKind;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::{CertificateEnd, Describe, Description};
 use std::sync::Arc;
 
 /// Describes a node by these parts.
 pub(super) fn describer(
-    custody: Arc<Custody>,
+    key_loader: Arc<KeyLoader>,
     peer_tls: Arc<ReloadableClientTls>,
     listener_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
     readiness: Readiness,
     prefers_to_lead: bool,
 ) -> Describe {
     Arc::new(move || {
-        let keys = describe_custody(&custody);
+        let keys = describe_custody(&key_loader);
         Description {
             not_ready: readiness.reason().map(str::to_owned).or(keys.not_ready),
             certificate: first(&peer_tls, &listener_tls),
@@ -31,6 +31,6 @@ pub(super) fn describer(
 fn first(peer_tls: &ReloadableClientTls, listeners: &[(&str, Arc<ReloadableTls>)]) -> Option<CertificateEnd> {
     let all = listeners.iter().map(|(name, tls)| (*name, tls.expiries())).chain([("peer", peer_tls.expiries())]);
     let ends = all.flat_map(|(name, ends)| ends.into_iter().map(move |end| (name, end)));
-    let (name, first) = ends.filter(|(_, end)| end.what != What::Crl).min_by_key(|(_, end)| end.unix)?;
+    let (name, first) = ends.filter(|(_, end)| end.what != ExpiryKind::Crl).min_by_key(|(_, end)| end.unix)?;
     Some(CertificateEnd { what: format!("{name} {}", first.what.label()), not_after: first.unix })
 }

@@ -1,6 +1,6 @@
 //! Why a node cannot start, and how it is told that it must not go on.
 
-use consigner_net::DoorError;
+use consigner_net::BindError;
 use consigner_storage::AuditError;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub enum ServeError {
     Audit(#[from] AuditError),
     /// A port is taken.
     #[error(transparent)]
-    Bind(#[from] DoorError),
+    Bind(#[from] BindError),
     /// The pid file.
     #[error("node.pid-file: {} cannot be written", .0.display())]
     PidFile(std::path::PathBuf, #[source] std::io::Error),

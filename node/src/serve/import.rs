@@ -8,8 +8,8 @@ use consigner_api::{KeyFloor, current_data_key};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_keys::development::interop_secret;
-use consigner_keys::source::LooseFiles;
-use consigner_keys::{Custody, SecretKey};
+use consigner_keys::source::LoosePermissions;
+use consigner_keys::{KeyLoader, SecretKey};
 use consigner_raft::{Cluster, Leadership};
 use consigner_rules::command::{Rejection, proposal};
 use consigner_rules::primitives::PublicKey;
@@ -68,7 +68,7 @@ type Key = (PublicKey, SecretKey);
 pub struct Importer {
     config: ImportConfig,
     cluster: Cluster,
-    custody: Arc<Custody>,
+    key_loader: Arc<KeyLoader>,
     floor: Arc<KeyFloor>,
     marker: PathBuf,
 }
@@ -79,11 +79,11 @@ impl Importer {
     pub fn new(
         config: ImportConfig,
         cluster: Cluster,
-        custody: Arc<Custody>,
+        key_loader: Arc<KeyLoader>,
         floor: Arc<KeyFloor>,
         data_dir: &Path,
     ) -> Self {
-        Self { config, cluster, custody, floor, marker: data_dir.join(MARKER) }
+        Self { config, cluster, key_loader, floor, marker: data_dir.join(MARKER) }
     }
 
     /// Returns once every wanted key is in this node's state. It waits for a cluster that is unavailable.
@@ -126,7 +126,7 @@ impl Importer {
         if missing.is_empty() {
             return Ok(());
         }
-        let data_key = match current_data_key(&self.cluster, &self.custody).await {
+        let data_key = match current_data_key(&self.cluster, &self.key_loader).await {
             Ok(data_key) => data_key,
             Err(error) => {
                 tracing::warn!(error, "key import goes on when every member's sealer works");
@@ -139,7 +139,7 @@ impl Importer {
             let mut beginnings = self.floor.of(&self.cluster, &names).await;
             let mut imports = Vec::with_capacity(batch.len());
             for (public_key, secret) in batch {
-                let sealed = self.custody.seal(&data_key, secret).context("a key cannot be sealed")?;
+                let sealed = self.key_loader.seal(&data_key, secret).context("a key cannot be sealed")?;
                 let history = beginnings.remove(public_key).and_then(|beginning| beginning.history);
                 imports.push(proposal::import_key(sealed, history, 0));
                 // Sealing derives the public key, which takes 100 us.
@@ -173,7 +173,7 @@ fn wanted(config: &ImportConfig) -> Result<Vec<Key>, ImportError> {
 }
 
 /// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are skipped.
-pub fn raw_secrets(path: &Path, loose: LooseFiles) -> Result<Vec<SecretKey>, ImportError> {
+pub fn raw_secrets(path: &Path, loose: LoosePermissions) -> Result<Vec<SecretKey>, ImportError> {
     let text = read(path, loose)?;
     let lines = text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     lines
@@ -185,7 +185,7 @@ pub fn raw_secrets(path: &Path, loose: LooseFiles) -> Result<Vec<SecretKey>, Imp
 }
 
 /// The configuration check has already warned of loose permissions.
-fn read(path: &Path, loose: LooseFiles) -> Result<Zeroizing<String>, Error> {
+fn read(path: &Path, loose: LoosePermissions) -> Result<Zeroizing<String>, Error> {
     let (file, _warning) = open_secret(path, loose)?;
     consigner_base::text::read_open(&file, RAW_KEYS_BYTES_MAX)
         .with_context(|| format!("{} cannot be used", path.display()))

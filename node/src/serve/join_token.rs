@@ -4,7 +4,7 @@
 
 use crate::files::open_secret_for;
 use consigner_base::text;
-use consigner_keys::source::{LooseFiles, Reader};
+use consigner_keys::source::{FileUser, LoosePermissions};
 use consigner_raft::{JoinTokenHash, join_token_hash};
 use std::path::{Path, PathBuf};
 
@@ -15,15 +15,15 @@ const FILE_BYTES_MAX: u64 = 1024;
 pub(super) fn reader(file: Option<PathBuf>) -> JoinTokenHash {
     std::sync::Arc::new(move || {
         let file = file.as_deref()?;
-        read(file, &Reader::this_process())
+        read(file, &FileUser::this_process())
             .inspect_err(|why| tracing::warn!(why, "cluster.join-token-file cannot be used"))
             .ok()
     })
 }
 
-pub(super) fn read(file: &Path, reader: &Reader) -> Result<[u8; 32], String> {
-    let (opened, _) =
-        open_secret_for(reader, file, LooseFiles::Refuse).map_err(|error| consigner_base::error::one_line(&error))?;
+pub(super) fn read(file: &Path, reader: &FileUser) -> Result<[u8; 32], String> {
+    let (opened, _) = open_secret_for(reader, file, LoosePermissions::Refuse)
+        .map_err(|error| consigner_base::error::one_line(&error))?;
     let text = text::read_open(&opened, FILE_BYTES_MAX);
     let text = text.map_err(|error| format!("{} holds no join token: {error}", file.display()))?;
     if text.trim().is_empty() {

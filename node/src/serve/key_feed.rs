@@ -1,18 +1,18 @@
 //! Passes every change of the replicated keys and data keys on to the keyring. Called by `apply`, in log order; never waits.
 
-use consigner_keys::Custody;
-use consigner_raft::KeyFeed;
+use consigner_keys::KeyLoader;
+use consigner_raft::KeyringUpdate;
 use std::sync::Arc;
 
 /// Takes one change.
-pub fn feed(custody: &Arc<Custody>, feed: KeyFeed<'_>) {
+pub fn feed(key_loader: &Arc<KeyLoader>, feed: KeyringUpdate<'_>) {
     match feed {
-        KeyFeed::Added { sealed, data_key } => custody.add(sealed, data_key),
-        KeyFeed::Removed(public_key) => custody.remove(public_key),
-        KeyFeed::DataKeyAdded(data_key) => custody.add_data_key(data_key),
-        KeyFeed::DataKeyRemoved(id) => custody.remove_data_key(id),
-        KeyFeed::Replaced(state) => {
-            custody.replace(state.data_keys().cloned().collect(), state.keys().cloned().collect());
+        KeyringUpdate::Added { sealed, data_key } => key_loader.add(sealed, data_key),
+        KeyringUpdate::Removed(public_key) => key_loader.remove(public_key),
+        KeyringUpdate::DataKeyAdded(data_key) => key_loader.add_data_key(data_key),
+        KeyringUpdate::DataKeyRemoved(id) => key_loader.remove_data_key(id),
+        KeyringUpdate::Replaced(state) => {
+            key_loader.replace(state.data_keys().cloned().collect(), state.keys().cloned().collect());
         }
     }
 }

@@ -7,9 +7,11 @@ use super::readiness::Readiness;
 use super::token::TokenFile;
 use super::{assembly, logging, refusals, telemetry};
 use crate::config::{Config, Listener};
-use consigner_api::{AdminDoor, AdminProof, App, KeyManagerDoor, KeyManagerProof, TokenDoor};
+use consigner_api::{AdminListener, AdminProof, App, KeyManagerListener, KeyManagerProof, TokenListener};
 use consigner_net::tls::ClientAuth;
-use consigner_net::{Door, DoorConfig, DoorCounters, DoorLimits, HttpService, ReloadableTls, prometheus};
+use consigner_net::{
+    HttpListener, HttpService, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls, prometheus,
+};
 use consigner_raft::PeerService;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,7 +40,7 @@ pub(super) struct RunningListener {
 
 impl RunningListener {
     /// A listener that ends before it is told to is fatal: the node would look alive and answer nobody.
-    fn spawn(name: &'static str, socket: Door, service: impl HttpService, on_fatal: &OnFatal) -> Self {
+    fn spawn(name: &'static str, socket: HttpListener, service: impl HttpService, on_fatal: &OnFatal) -> Self {
         let stop = CancellationToken::new();
         let serving = socket.serve(service, stop.clone());
         let on_fatal = on_fatal.clone();
@@ -74,16 +76,16 @@ pub(super) async fn open_listeners(
     on_fatal: &OnFatal,
 ) -> Result<Listeners, ServeError> {
     let mut binder = Binder { parts, counters: Vec::new() };
-    let api_limits = DoorLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) };
+    let api_limits = ListenerLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) };
     let api = binder.bind(&config.api.listener, api_limits).await?;
-    let peer = binder.bind(&config.peer.listener, DoorLimits::peer()).await?;
+    let peer = binder.bind(&config.peer.listener, ListenerLimits::peer()).await?;
     let keymanager = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
     let keymanager = binder.bind_optional(keymanager, OPERATOR_CONNECTIONS_MAX).await?;
     let admin = binder.bind_optional(config.admin.as_ref(), OPERATOR_CONNECTIONS_MAX).await?;
     let token_door = binder.bind_optional(config.token_door.as_ref(), config.api.connections_max).await?;
 
-    let custody = parts.custody.clone();
-    let ready = readiness.for_api(move || custody.not_ready());
+    let key_loader = parts.key_loader.clone();
+    let ready = readiness.for_api(move || key_loader.not_ready());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
         let socket = binder.socket("metrics", settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
@@ -98,35 +100,37 @@ pub(super) async fn open_listeners(
     let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
     let mut clients = vec![RunningListener::spawn("api", api, routes, on_fatal)];
     if let Some((socket, own)) = keymanager {
-        let routes = consigner_api::keymanager_router(app.clone(), keymanager_door(config, own, parts.token.as_ref()));
+        let routes =
+            consigner_api::keymanager_router(app.clone(), keymanager_options(config, own, parts.token.as_ref()));
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     if let Some((socket, own)) = admin {
         let proof = if is_optional(own) { AdminProof::Optional } else { AdminProof::Certificate };
-        let routes = consigner_api::admin_router(app.clone(), AdminDoor { hosts: own.host_allowlist.clone(), proof });
+        let routes =
+            consigner_api::admin_router(app.clone(), AdminListener { hosts: own.host_allowlist.clone(), proof });
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     if let Some((socket, own)) = token_door {
         let hosts = own.host_allowlist.clone();
-        let routes = consigner_api::token_router(app.clone(), TokenDoor { hosts }, ready);
+        let routes = consigner_api::token_router(app.clone(), TokenListener { hosts }, ready);
         let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
-    let peers = peers.with_entrance(peer.entrance());
+    let peers = peers.with_tunnel_acceptor(peer.tunnel_acceptor());
     let peer = RunningListener::spawn("peer", peer, peers, on_fatal);
     // Also where nobody reads metrics: they are recorded all the same.
     tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
     Ok(Listeners { clients, peer, metrics })
 }
 
-fn limited_to(connections_max: usize) -> DoorLimits {
-    DoorLimits { connections_max, ..DoorLimits::default() }
+fn limited_to(connections_max: usize) -> ListenerLimits {
+    ListenerLimits { connections_max, ..ListenerLimits::default() }
 }
 
 /// Binds listeners, and collects their counters for the metrics.
 struct Binder<'a> {
     parts: &'a Parts,
-    counters: Vec<(&'static str, Arc<DoorCounters>)>,
+    counters: Vec<(&'static str, Arc<ListenerCounters>)>,
 }
 
 impl Binder<'_> {
@@ -134,12 +138,12 @@ impl Binder<'_> {
         &mut self,
         listener: Option<&'c Listener>,
         connections_max: usize,
-    ) -> Result<Option<(Door, &'c Listener)>, ServeError> {
+    ) -> Result<Option<(HttpListener, &'c Listener)>, ServeError> {
         let Some(listener) = listener else { return Ok(None) };
         Ok(Some((self.bind(listener, limited_to(connections_max)).await?, listener)))
     }
 
-    async fn bind(&mut self, listener: &Listener, limits: DoorLimits) -> Result<Door, ServeError> {
+    async fn bind(&mut self, listener: &Listener, limits: ListenerLimits) -> Result<HttpListener, ServeError> {
         let name = listener.section;
         let loaded = self.parts.listener_tls.iter().find(|(section, _)| *section == name);
         let (_, tls) = loaded.ok_or(ServeError::NotPrepared(name))?;
@@ -152,10 +156,10 @@ impl Binder<'_> {
         name: &'static str,
         addr: SocketAddr,
         tls: Option<Arc<ReloadableTls>>,
-        limits: DoorLimits,
-    ) -> Result<Door, ServeError> {
+        limits: ListenerLimits,
+    ) -> Result<HttpListener, ServeError> {
         let rules = self.parts.address_rules.of(name).ok_or(ServeError::NotPrepared(name))?;
-        let socket = Door::bind(DoorConfig { name: name.to_owned(), addr, tls, limits }).await?;
+        let socket = HttpListener::bind(ListenerOptions { name: name.to_owned(), addr, tls, limits }).await?;
         self.counters.push((name, socket.counters()));
         Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name)))
     }
@@ -166,7 +170,7 @@ fn is_optional(own: &Listener) -> bool {
 }
 
 /// What the key manager API's own listener asks of its callers.
-fn keymanager_door(config: &Config, own: &Listener, token: Option<&TokenFile>) -> KeyManagerDoor {
+fn keymanager_options(config: &Config, own: &Listener, token: Option<&TokenFile>) -> KeyManagerListener {
     let rate = assembly::keymanager_rate(config.keymanager.as_ref().and_then(|keymanager| keymanager.rate));
     let token = token.map(TokenFile::hash);
     let proof = match (is_optional(own), token) {
@@ -174,5 +178,5 @@ fn keymanager_door(config: &Config, own: &Listener, token: Option<&TokenFile>) -
         (true, None) => KeyManagerProof::Policy,
         (false, token) => KeyManagerProof::AdminCertificate { token },
     };
-    KeyManagerDoor { hosts: own.host_allowlist.clone(), proof, rate }
+    KeyManagerListener { hosts: own.host_allowlist.clone(), proof, rate }
 }

@@ -117,8 +117,8 @@ impl Node {
                 return Err(error);
             }
         };
-        spawn_essential("opens keys", parts.custody.clone().run(), &background, &on_fatal);
-        spawn_essential("tries the sealers", parts.custody.clone().watch(), &background, &on_fatal);
+        spawn_essential("opens keys", parts.key_loader.clone().run(), &background, &on_fatal);
+        spawn_essential("tries the sealers", parts.key_loader.clone().watch(), &background, &on_fatal);
         start_import(&config, &parts, &app, &readiness, &background);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
         let Listeners { clients, peer, metrics } = listeners;
@@ -225,8 +225,8 @@ fn spawn_essential(
 }
 
 fn start_import(config: &Config, parts: &Parts, app: &App, readiness: &Readiness, background: &CancellationToken) {
-    let (cluster, custody, floor) = (app.cluster.clone(), parts.custody.clone(), app.key_floor.clone());
-    let importer = Importer::new(config.keys.import.clone(), cluster, custody, floor, &config.node.data_dir);
+    let (cluster, key_loader, floor) = (app.cluster.clone(), parts.key_loader.clone(), app.key_floor.clone());
+    let importer = Importer::new(config.keys.import.clone(), cluster, key_loader, floor, &config.node.data_dir);
     readiness.set_importing(true);
     let readiness = readiness.clone();
     let import = async move {

@@ -1,7 +1,7 @@
 //! The chain of the configuration, with its genesis validators root known.
 
 use crate::config::keys::Form;
-use crate::config::{Config, Findings, NetworkConfig};
+use crate::config::{Config, Diagnostics, NetworkConfig};
 use consigner_base::time;
 use consigner_raft::check_noted_network;
 use consigner_rules::Network;
@@ -60,13 +60,13 @@ pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
 
 /// Loads a node's network, warns of settings that do not fit it, and compares it with the data directory. `None` after a
 /// refusal.
-pub(super) fn check(config: &Config, findings: &mut Findings<'_>) -> Option<(Network, Root)> {
-    let (network, root) = load(&config.network).inspect_err(|error| findings.failed("network", error)).ok()?;
+pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Network, Root)> {
+    let (network, root) = load(&config.network).inspect_err(|error| diagnostics.failed("network", error)).ok()?;
     for (key, warning) in warnings(&config.network, &network) {
-        findings.warn(key, warning);
+        diagnostics.warn(key, warning);
     }
     let noted = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
-    noted.inspect_err(|error| findings.failed("network", error)).ok().map(|_| (network, root))
+    noted.inspect_err(|error| diagnostics.failed("network", error)).ok().map(|_| (network, root))
 }
 
 /// The keys that do not fit the network that was loaded from them, and why.

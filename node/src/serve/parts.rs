@@ -4,7 +4,7 @@ use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
 use super::token::TokenFile;
 use consigner_api::audit::Auditor;
-use consigner_keys::{Custody, DecryptPool, Keyring};
+use consigner_keys::{DecryptPool, KeyLoader, Keyring};
 use consigner_net::oauth::TokenVerifier;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Keys, audit and credentials.
 pub(super) struct Parts {
     pub keyring: Arc<Keyring>,
-    pub custody: Arc<Custody>,
+    pub key_loader: Arc<KeyLoader>,
     /// Shared by sources and key manager API, so that together they stay within its bounds.
     pub decrypt: Arc<DecryptPool>,
     /// Where key sources and the API record what they do.

@@ -1,6 +1,6 @@
 //! Refused connections, from the listeners to the audit.
 
-use consigner_api::audit::{Actor, Auditor, Event, Flood, Operation, Outcome, Proof};
+use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome, Proof};
 use consigner_net::{OnRefusal, Refusal, RefusalKind};
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ pub(super) fn to_audit(audit: Auditor, door: &'static str) -> OnRefusal {
         let actor = Actor { identity, proof, address: Some(addr), door: Some(door) };
         let event = Event::new(&actor, Operation::Connection, Outcome::Refused, reason);
         match kind {
-            RefusalKind::Address | RefusalKind::Full => audit.record_within(Flood::Connections, &event),
-            RefusalKind::Unproved => audit.record_within(Flood::Credentials, &event),
+            RefusalKind::Address | RefusalKind::Full => audit.record_rate_limited(AuditRateLimit::Connections, &event),
+            RefusalKind::Unproved => audit.record_rate_limited(AuditRateLimit::Credentials, &event),
             // Only an accepted client can be expelled, so strangers cannot flood this.
             RefusalKind::Expelled => audit.record(&event),
         }

@@ -2,7 +2,7 @@
 
 use super::audit::{self, NodeAudit};
 use consigner_api::{App, NodeReadiness};
-use consigner_net::{DoorCounters, prometheus};
+use consigner_net::{ListenerCounters, prometheus};
 use metrics::{describe_counter, describe_gauge, gauge};
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub(super) fn before_scrape(
     app: Arc<App>,
     ready: NodeReadiness,
     audit: Option<Arc<NodeAudit>>,
-    listeners: Vec<(&'static str, Arc<DoorCounters>)>,
+    listeners: Vec<(&'static str, Arc<ListenerCounters>)>,
 ) -> impl Fn() -> String + Send + Sync + 'static {
     prometheus::recorder();
     consigner_api::describe_metrics();
@@ -49,7 +49,7 @@ fn describe() {
 fn record_keys(app: &App) {
     gauge!(SIGNING_QUEUE).set(app.keyring.queued() as f64);
     gauge!(MEMORY_LOCKED).set(f64::from(app.keyring.is_memory_locked()));
-    let status = app.custody.status();
+    let status = app.key_loader.status();
     for (kind, error) in &status.sealers {
         gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(error.is_none()));
     }

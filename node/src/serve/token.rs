@@ -4,7 +4,7 @@ use crate::files::{PrivateFileError, open_secret_for};
 use consigner_api::{TOKEN_BYTES_MAX, TokenError, TokenHash};
 use consigner_base::error::{Context as _, Error};
 use consigner_base::text::{self, Text};
-use consigner_keys::source::{LooseFiles, Reader};
+use consigner_keys::source::{FileUser, LoosePermissions};
 use std::path::{Path, PathBuf};
 
 /// Room for the longest token in UTF-16, with white space around it.
@@ -29,7 +29,7 @@ pub(super) struct TokenFile {
 }
 
 impl TokenFile {
-    pub(super) fn open(path: &Path, reader: &Reader) -> Result<Self, TokenFileError> {
+    pub(super) fn open(path: &Path, reader: &FileUser) -> Result<Self, TokenFileError> {
         Ok(Self { path: path.to_owned(), hash: read(path, reader)?.1 })
     }
 
@@ -40,18 +40,18 @@ impl TokenFile {
 
     /// Takes the token that lies in the file now; if there is none, the old one stays.
     pub(super) fn read_again(&self) -> Result<(), Error> {
-        self.hash.replace(&read(&self.path, &Reader::this_process()).context("keymanager.token-file")?.1);
+        self.hash.replace(&read(&self.path, &FileUser::this_process()).context("keymanager.token-file")?.1);
         Ok(())
     }
 }
 
 /// The token in a file that only its owner may read, if a node would take it.
 pub fn read_token(path: &Path) -> Result<Text, Error> {
-    Ok(read(path, &Reader::this_process())?.0)
+    Ok(read(path, &FileUser::this_process())?.0)
 }
 
-fn read(path: &Path, reader: &Reader) -> Result<(Text, TokenHash), TokenFileError> {
-    let (file, _) = open_secret_for(reader, path, LooseFiles::Refuse)?;
+fn read(path: &Path, reader: &FileUser) -> Result<(Text, TokenHash), TokenFileError> {
+    let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
     let token = text::read_open(&file, FILE_BYTES_MAX).map_err(|why| TokenFileError::Read(path.to_owned(), why))?;
     let hash = TokenHash::of(&token).map_err(|why| TokenFileError::Token(path.to_owned(), why))?;
     Ok((token, hash))
@@ -69,7 +69,7 @@ mod tests {
         let file = dir.path().join("token");
         std::fs::write(&file, "\u{feff}0123456789abcdef0123456789abcdef\n").unwrap();
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        let token = TokenFile::open(&file, &Reader::this_process()).unwrap();
+        let token = TokenFile::open(&file, &FileUser::this_process()).unwrap();
         for mode in [0o640, 0o604, 0o620] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
             let error = token.read_again().unwrap_err().to_string();
@@ -113,7 +113,7 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         for path in [&pipe, dir.path()] as [&Path; 2] {
-            let error = read(path, &Reader::this_process()).err().unwrap().to_string();
+            let error = read(path, &FileUser::this_process()).err().unwrap().to_string();
             assert!(error.contains("is no file"), "{error}");
         }
     }

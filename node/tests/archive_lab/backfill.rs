@@ -4,7 +4,7 @@ use crate::postgres::Postgres;
 use crate::site::{LOST, Site};
 use crate::support::{DEADLINE, until};
 use crate::trouble::{GIB, TINY, disk_of_size};
-use consigner_api::{ArchiveAccess as _, GivenRows};
+use consigner_api::{ArchiveAccess as _, RecoveredRange};
 use consigner_raft::{Leadership, OutboxMode, OutboxOptions, Recorded, Retention, SpillLimits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     site.attest(1, 20).await;
     site.archived(1, &[1, 2]).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let mark = site.cluster(1).archive_mark().unwrap();
+    let mark = site.cluster(1).archive_cursor().unwrap();
     let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
 
     // It cannot be asked: who has the rows is not known, and nothing is written.
@@ -58,7 +58,7 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
 /// An operator does not wait for the member that has the rows; later they turn up after all.
 async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
     site.lab.stop(3).await;
-    let mark = site.cluster(1).archive_mark().unwrap();
+    let mark = site.cluster(1).archive_cursor().unwrap();
     site.lose();
     let done = site.backfill(1, true).await.unwrap();
     assert_eq!((done.gaps.as_slice(), done.baseline), (&[(0, mark.index)][..], 1), "{done:?}");
@@ -69,12 +69,12 @@ async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
 
     site.lab.start(3).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let mark = site.cluster(1).archive_mark().unwrap();
+    let mark = site.cluster(1).archive_cursor().unwrap();
     site.lose();
     assert!(site.troubled(1, "conflict").await.reason.contains("has the rows of an earlier gap"));
     let done = site.backfill(1, true).await.unwrap();
     let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
-    assert_eq!(done.given, [GivenRows { nodes: vec![3], after: 0, upto: mark.index, rows }]);
+    assert_eq!(done.given, [RecoveredRange { nodes: vec![3], after: 0, upto: mark.index, rows }]);
     site.archived(1, &[1, 2]).await;
     assert!(site.verified(1).await.gaps.is_empty());
     assert_eq!(site.targets(), site.newest());
@@ -164,7 +164,7 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     site.lab.outboxes = two_and_one(Retention::default());
     site.lab.start(3).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let (begin, mark) = (site.cluster(3).recorded_since().unwrap(), site.cluster(1).archive_mark().unwrap());
+    let (begin, mark) = (site.cluster(3).recorded_since().unwrap(), site.cluster(1).archive_cursor().unwrap());
     let kept = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
     assert!(begin > 0 && begin < mark.index && kept > 0, "{begin} {mark:?} {kept}");
 

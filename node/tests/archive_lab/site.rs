@@ -3,7 +3,7 @@
 use crate::archive_db::archive_db;
 use crate::postgres::{OWNER, Postgres, READER, WRITER};
 use crate::support::{DEADLINE, Lab, attestation, sign, steady, until};
-use consigner_api::{ArchiveAccess, ArchiveFault, ArchiveTrouble, Backfilled, ExporterState, ExporterStatus};
+use consigner_api::{ArchiveAccess, ArchiveAccessError, BackfillReport, ExportFailure, ExporterState, ExporterStatus};
 use consigner_node::archive::{DatabaseArchive, start};
 use consigner_node::config::archive::{PostgresConfig, PostgresPassword, PostgresServer};
 use consigner_raft::{Cluster, DiskOptions, Leadership, OutboxOptions};
@@ -140,7 +140,7 @@ impl<'p> Site<'p> {
     /// Asks the outbox itself: its status is up to a second old, and may be from before these rows.
     fn is_through_with(&self, id: u64, index: u64) -> bool {
         let cluster = self.cluster(id);
-        let Some(mark) = cluster.archive_mark().filter(|mark| mark.index >= index) else { return false };
+        let Some(mark) = cluster.archive_cursor().filter(|mark| mark.index >= index) else { return false };
         let keeps = !self.lab.outboxes[&id].keep_confirmed.is_zero();
         let is_purged = cluster.recorded_since().unwrap() >= mark.index;
         // A segment can go while it is read.
@@ -149,7 +149,7 @@ impl<'p> Site<'p> {
     }
 
     /// What keeps the exporter of this node, or kept it last, when it is of this class.
-    pub async fn troubled(&self, id: u64, class: &str) -> ArchiveTrouble {
+    pub async fn troubled(&self, id: u64, class: &str) -> ExportFailure {
         let mut found = None;
         self.later(class, || {
             let status = self.exporters[&id].archive.status();
@@ -161,12 +161,12 @@ impl<'p> Site<'p> {
     }
 
     /// Asked again while an election goes on, or the database gives no answer: nothing else may hide behind that.
-    pub async fn backfill(&self, id: u64, accept_gap: bool) -> Result<Backfilled, String> {
+    pub async fn backfill(&self, id: u64, accept_gap: bool) -> Result<BackfillReport, String> {
         let began = Instant::now();
         loop {
             match self.exporters[&id].archive.backfill(accept_gap).await {
                 Ok(done) => return Ok(done),
-                Err(ArchiveFault::Refused(reason)) => return Err(reason),
+                Err(ArchiveAccessError::Refused(reason)) => return Err(reason),
                 Err(again) => assert!(began.elapsed() < DEADLINE, "{again}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -179,7 +179,7 @@ impl<'p> Site<'p> {
         let lineages = archive.lineages().await.unwrap();
         let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{report:#?}");
-        assert_eq!(report.head, self.cluster(id).archive_mark());
+        assert_eq!(report.head, self.cluster(id).archive_cursor());
         report
     }
 

@@ -6,7 +6,7 @@ use crate::support::KEY;
 use consigner_api::ArchiveAccess as _;
 use consigner_raft::{OutboxMode, OutboxOptions};
 use consigner_rules::Change;
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::archive::migrate;
 
@@ -24,7 +24,7 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
     // An adopted cluster that does not write may never have begun.
     site.archived(1, &[1]).await;
 
-    let before = ArchiveMark::begin(&newer);
+    let before = ArchiveCursor::begin(&newer);
     let mut after = before;
     let rows: Vec<_> = archive_rows(1, 1, vec![Change::KeyAdded(KEY)]).collect();
     after.add(&rows[0]);

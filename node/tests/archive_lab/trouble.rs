@@ -85,7 +85,7 @@ pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(p
     site.attest(1, 3).await;
     site.troubled(1, "full").await;
     site.exporters.clear();
-    let mark = site.cluster(1).archive_mark().unwrap();
+    let mark = site.cluster(1).archive_cursor().unwrap();
     assert_eq!(site.sql("SELECT max(last_index) FROM consigner.batches"), mark.index.to_string());
     site.sql("DROP TRIGGER refuse ON consigner.batches");
 

@@ -5,7 +5,7 @@ use crate::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
 use crate::support::DEADLINE;
 use crate::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
 use consigner_raft::Cluster;
-use consigner_rules::{ArchiveMark, ArchiveRow, Command, Outcome, State};
+use consigner_rules::{ArchiveCursor, ArchiveRow, Command, Outcome, State};
 use consigner_storage::archive::{
     Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, Written, migrate,
 };
@@ -54,7 +54,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
     let identity = cluster.read(|state| state.identity().cloned()).unwrap();
     let lineage = archive.enter(&identity).await.unwrap();
     assert_eq!(archive.head(&lineage).await.unwrap(), None);
-    let mut mark = ArchiveMark::begin(&identity.cluster_id);
+    let mut mark = ArchiveCursor::begin(&identity.cluster_id);
     let entries: Vec<&[ArchiveRow]> = rows.chunk_by(|left, right| left.index == right.index).collect();
     for entries in entries.chunks(AT_ONCE) {
         let (batch, before) = (entries.concat(), mark);
@@ -65,14 +65,14 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
         assert_eq!(cluster.propose(vec![advance], DEADLINE).await.unwrap(), [Outcome::ArchiveAdvanced]);
     }
     assert_eq!(archive.head(&lineage).await.unwrap(), Some(mark));
-    assert_eq!(cluster.read(|state: &State| state.archive_mark().copied()), Some(mark));
+    assert_eq!(cluster.read(|state: &State| state.archive_cursor().copied()), Some(mark));
     assert_eq!(mark.rows, rows.len() as u64);
 }
 
 /// Everything up to the cluster's mark.
 async fn read(archive: &mut Archive, cluster: &Cluster) -> Vec<ArchiveRow> {
     let (cluster_id, mark) =
-        cluster.read(|state| (state.identity().unwrap().cluster_id, *state.archive_mark().unwrap()));
+        cluster.read(|state| (state.identity().unwrap().cluster_id, *state.archive_cursor().unwrap()));
     let lineages = archive.lineages().await.unwrap();
     let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id).unwrap();
     let (mut rows, mut after): (Vec<ArchiveRow>, u64) = (Vec::new(), 0);

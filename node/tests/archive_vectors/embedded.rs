@@ -2,7 +2,7 @@
 
 use crate::support::CLUSTER;
 use crate::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
-use consigner_rules::{ArchiveMark, ArchiveRow, Change, archive_rows, codec};
+use consigner_rules::{ArchiveCursor, ArchiveRow, Change, archive_rows, codec};
 use consigner_storage::outbox::{Outbox, SpillLimits};
 use consigner_storage::{Opened, SegmentReader, StateStore, verify_segments};
 use std::path::Path;
@@ -50,7 +50,7 @@ fn read(segments: &Path) -> Vec<ArchiveRow> {
 
 /// The chain of the segments is the one over the rows that the node told.
 fn assert_chain(segments: &Path, rows: &[ArchiveRow]) {
-    let mut mark = ArchiveMark::begin(&CLUSTER);
+    let mut mark = ArchiveCursor::begin(&CLUSTER);
     rows.iter().for_each(|row| mark.add(row));
     let report = verify_segments(segments, &CLUSTER, &mut |_, _| {}).unwrap();
     assert!(report.is_complete(), "{report:?}");

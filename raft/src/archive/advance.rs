@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::proposals::propose::ProposeError;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::Rejection;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Outcome};
@@ -39,20 +39,20 @@ pub enum AdvanceError {
 impl Cluster {
     /// How far the archive has come, by the applied state; `None` before anything was archived.
     #[must_use]
-    pub fn archive_mark(&self) -> Option<ArchiveMark> {
-        self.read(|state| state.archive_mark().copied())
+    pub fn archive_cursor(&self) -> Option<ArchiveCursor> {
+        self.read(|state| state.archive_cursor().copied())
     }
 
     /// The life of the cluster that rows belong to: its id. A restored cluster has another, and its log begins anew.
     #[must_use]
-    pub fn lineage(&self) -> ClusterId {
+    pub fn cluster_id(&self) -> ClusterId {
         self.peers.links.me().cluster_id
     }
 
     /// Moves the mark on from `after`, the index of the mark that the caller knew (0 without one). All entries up to
     /// and with the new mark must be archived, durably, before the call: every node may purge them afterwards. Comes
     /// through where a full disk keeps everything else out, since it is what empties the outbox.
-    pub async fn advance_archive(&self, after: u64, mark: ArchiveMark) -> Result<(), AdvanceError> {
+    pub async fn advance_archive(&self, after: u64, mark: ArchiveCursor) -> Result<(), AdvanceError> {
         let applied = self.applied_index();
         if mark.index > applied {
             return Err(AdvanceError::NotApplied { asked: mark.index, applied });

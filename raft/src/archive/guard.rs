@@ -5,7 +5,7 @@
 //! ```
 //! The levels only warn. A missing archive must not cost a signature, so only the disk's own guard stops proposals.
 
-use super::{Healing, OutboxLevel, OutboxOptions, OutboxStatus};
+use super::{OutboxLevel, OutboxOptions, OutboxStatus, RepairStatus};
 use crate::disk::guard::MARGIN;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
@@ -49,7 +49,7 @@ impl OutboxGuard {
     }
 
     /// Takes in how the search for missing rows stands.
-    pub(crate) fn heals(&self, healing: Option<Healing>) {
+    pub(crate) fn set_repair_status(&self, healing: Option<RepairStatus>) {
         self.lock().healing = healing;
     }
 

@@ -3,11 +3,11 @@
 //! The disk is only touched on a thread that may block, so applying entries never waits for it.
 
 use super::repair::above;
-use super::{KeepError, OutboxLevel, OutboxMode, OutboxStatus, on_disk};
+use super::{OutboxLevel, OutboxMode, OutboxStatus, OutboxTaskError, on_disk};
 use crate::cluster::Cluster;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
 use std::time::{Duration, Instant};
@@ -34,28 +34,28 @@ impl Cluster {
             let failed = match self.tidy(&mut settled).await {
                 Ok((seen, failed)) => {
                     self.saw_outbox(seen);
-                    failed.map(KeepError::Outbox)
+                    failed.map(OutboxTaskError::Outbox)
                 }
-                Err(KeepError::Stopping(_)) => return,
+                Err(OutboxTaskError::Stopping(_)) => return,
                 Err(error) => Some(error),
             };
             if let Some(error) = failed {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
                 tracing::error!(error = one_line(&error), "housekeeping of the outbox failed");
             }
-            self.outbox.heals(self.repair_outbox().await);
+            self.outbox.set_repair_status(self.repair_outbox().await);
         }
     }
 
     /// Returns the outbox's status and the first error.
-    async fn tidy(&self, settled: &mut Settled) -> Result<(OutboxStatus, Option<OutboxError>), KeepError> {
-        let mark = self.archive_mark();
+    async fn tidy(&self, settled: &mut Settled) -> Result<(OutboxStatus, Option<OutboxError>), OutboxTaskError> {
+        let mark = self.archive_cursor();
         let applied = self.applied_index();
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, mark, applied);
         let before = self.outbox.status();
         // Copies of what the archive has must not bring the disk to a stop; a few of them make no difference to it.
-        let has_room = self.disk.has_room_for_healing() || before.kept_bytes < self.disk().free_bytes / 100;
+        let has_room = self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
         let keeps = has_room && !options.keep_confirmed.is_zero();
         let keep = keeps.then(|| Keep {
             age: options.keep_confirmed,
@@ -98,7 +98,7 @@ impl Cluster {
 
 /// Up to where rows may leave: what the replicated mark, as applied here, says that the archive holds, and nothing more.
 /// Where there is no archive elsewhere the rows are the archive, whatever a mark of earlier days says.
-fn purgeable(mode: &OutboxMode, mark: Option<ArchiveMark>, applied: u64) -> Option<ArchiveMark> {
+fn purgeable(mode: &OutboxMode, mark: Option<ArchiveCursor>, applied: u64) -> Option<ArchiveCursor> {
     match mode {
         OutboxMode::Archived => mark.filter(|mark| mark.index <= applied),
         OutboxMode::Embedded(_) => None,
@@ -138,7 +138,7 @@ struct Keep {
 
 /// The work of one turn.
 struct TidyPlan {
-    confirmed: Option<ArchiveMark>,
+    confirmed: Option<ArchiveCursor>,
     keep: Option<Keep>,
     spill: Option<SpillLimits>,
     spill_upto: u64,
@@ -184,7 +184,7 @@ impl TidyPlan {
     }
 
     /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
-    fn release(&self, outbox: &Outbox, mark: &ArchiveMark) -> Result<(), OutboxError> {
+    fn release(&self, outbox: &Outbox, mark: &ArchiveCursor) -> Result<(), OutboxError> {
         let Some(keep) = self.keep else { return outbox.purge(mark).map(drop) };
         // Nobody fills a hole below the mark, so keeping begins anew behind it. Not at once: a member that was away may
         // have the only copy of what the database lost.
@@ -257,8 +257,8 @@ mod tests {
     use consigner_storage::{StateStore, StateWrite};
     use std::sync::Arc;
 
-    fn mark(index: u64) -> Option<ArchiveMark> {
-        Some(ArchiveMark { index, rows: 1, chain: Root([1; 32]) })
+    fn mark(index: u64) -> Option<ArchiveCursor> {
+        Some(ArchiveCursor { index, rows: 1, chain: Root([1; 32]) })
     }
 
     #[test]

@@ -105,12 +105,12 @@ pub struct OutboxStatus {
     /// Files and rows that are not what was written, for people; the first of them.
     pub faults: Vec<String>,
     /// The search for rows that are missing here and that the archive does not have; `None` when nothing is.
-    pub healing: Option<Healing>,
+    pub healing: Option<RepairStatus>,
 }
 
 /// A search for missing rows among the members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Healing {
+pub struct RepairStatus {
     /// Rows are missing after this log index ..
     pub after: u64,
     /// .. up to and with this one.
@@ -142,7 +142,7 @@ impl Cluster {
 
 /// Why a turn with the outbox failed. The next one tries again; signing goes on.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum KeepError {
+pub(crate) enum OutboxTaskError {
     /// The node is stopping.
     #[error(transparent)]
     Stopping(#[from] Unavailable),
@@ -161,7 +161,7 @@ pub(crate) enum KeepError {
 async fn on_disk<T: Send + 'static>(
     cluster: &Cluster,
     work: impl FnOnce(&Outbox) -> Result<T, OutboxError> + Send + 'static,
-) -> Result<T, KeepError> {
+) -> Result<T, OutboxTaskError> {
     let outbox = cluster.outbox()?;
     Ok(tokio::task::spawn_blocking(move || work(&outbox)).await??)
 }

@@ -3,7 +3,7 @@
 //! Holes below the mark are left alone, because the archive has those rows; so is what was removed on purpose.
 
 use super::fetch::PeerAnswers;
-use super::{Healing, KeepError, MemberRows, OutboxMode, on_disk};
+use super::{MemberRows, OutboxMode, OutboxTaskError, RepairStatus, on_disk};
 use crate::cluster::Cluster;
 use crate::peer::wire::AskRows;
 use consigner_base::error::one_line;
@@ -15,11 +15,11 @@ const TURN: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Repairs for one turn, and returns the first hole that is left.
-    pub(super) async fn repair_outbox(&self) -> Option<Healing> {
+    pub(super) async fn repair_outbox(&self) -> Option<RepairStatus> {
         // The keeper reports an outbox that cannot be read.
         let holes = on_disk(self, Outbox::holes).await.ok()?;
         let archived = match self.outbox.options.mode {
-            OutboxMode::Archived => self.archive_mark().map_or(0, |mark| mark.index),
+            OutboxMode::Archived => self.archive_cursor().map_or(0, |mark| mark.index),
             OutboxMode::Embedded(_) => 0,
         };
         let end = Instant::now() + TURN;
@@ -39,7 +39,7 @@ impl Cluster {
             if after < upto && first_left.is_none() {
                 let mut members = answers.0.clone();
                 members.remove(&self.node_id());
-                first_left = Some(Healing { after, upto, members });
+                first_left = Some(RepairStatus { after, upto, members });
             }
         }
         first_left
@@ -47,7 +47,7 @@ impl Cluster {
 
     /// Stores the first page of `(after, upto]` that any member has, and returns its range.
     async fn fill_page(&self, after: u64, upto: u64, answers: &mut PeerAnswers) -> Option<(u64, u64)> {
-        if !self.disk.has_room_for_healing() {
+        if !self.disk.has_room_for_repair() {
             // The status still shows who has the rows.
             self.ask_members(AskRows { after, upto, max: 0 }, answers).await;
             return None;
@@ -65,7 +65,7 @@ impl Cluster {
                 );
                 return Some((page.after, page.upto));
             }
-            Err(KeepError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) => {
+            Err(OutboxTaskError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) => {
                 page.nodes.into_iter().for_each(|node| answers.contradicts(node, index));
             }
             Err(error) => {

@@ -3,7 +3,7 @@
 //! An answer is complete only in `(since, upto]`. That range is worked out per request, because a node with holes may
 //! still have rows between them that nobody else has.
 
-use super::{KeepError, on_disk};
+use super::{OutboxTaskError, on_disk};
 use crate::cluster::Cluster;
 use crate::peer::wire::{AskRows, Row, Rows};
 use consigner_storage::{Outbox, OutboxError};
@@ -21,8 +21,8 @@ const READ_ROWS: usize = 128;
 
 impl Cluster {
     /// Answers a member. Reads off the async threads.
-    pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, KeepError> {
-        let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| KeepError::Busy)?;
+    pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, OutboxTaskError> {
+        let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| OutboxTaskError::Busy)?;
         // Before the rows: what is applied now has its row in the store.
         let applied = self.applied_index();
         on_disk(self, move |outbox| {

@@ -8,7 +8,7 @@ use crate::consensus::raft_types::{
     self, Entry, LogId, Outcomes, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
 use crate::consensus::snapshot_body;
-use crate::keyring::updates::{self, KeyFeed, OnKeys};
+use crate::keyring::updates::{self, KeyringUpdate, OnKeys};
 use crate::types::{OnFatal, OnPolicy};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
@@ -159,7 +159,7 @@ impl StateMachine {
             (parts.on_fatal)(&format!("the state store failed: {}", one_line(&error)));
         }
         shared.read(|state| {
-            (parts.on_keys)(KeyFeed::Replaced(state));
+            (parts.on_keys)(KeyringUpdate::Replaced(state));
             (parts.on_policy)(state);
         });
         Self { shared, parts: Arc::new(parts) }
@@ -237,7 +237,7 @@ impl StateMachine {
             .store
             .replace_all(records, codec::encode(&applied_meta), state.digest().0, [])
             .context(STORE_FAILED)?;
-        (self.parts.on_keys)(KeyFeed::Replaced(&state));
+        (self.parts.on_keys)(KeyringUpdate::Replaced(&state));
         (self.parts.on_policy)(&state);
         {
             let mut applied = self.shared.lock_write();

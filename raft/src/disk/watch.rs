@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::disk::guard::{DiskLevel, DiskStatus, MARGIN};
-use crate::election::transfer::HandOverError;
+use crate::election::transfer::TransferError;
 use crate::types::{Leadership, Unavailable};
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
@@ -122,7 +122,7 @@ impl Cluster {
         }
         match self.hand_over(None, HAND_OVER_DEADLINE).await {
             Ok(leader) => tracing::info!(leader, "another node leads, because the disk of this one is too full"),
-            Err(HandOverError::NotLeader | HandOverError::InProgress) => {}
+            Err(TransferError::NotLeader | TransferError::InProgress) => {}
             Err(error) => tracing::warn!(%error, "the disk is too full to lead, but nobody takes over"),
         }
     }

@@ -42,7 +42,7 @@ impl Elections {
         let settings = Settings {
             me,
             silence: timing.lease,
-            lease: timing.voters_faith(),
+            lease: timing.voter_lease(),
             campaigns: timing.election == Election::Driver,
             seed,
         };

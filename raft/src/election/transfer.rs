@@ -32,7 +32,7 @@ const GOODBYE: Duration = Duration::from_millis(100);
 
 /// Why leadership did not move. This node leads on, if it did.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HandOverError {
+pub enum TransferError {
     /// Another node leads, or none.
     #[error("this node does not lead")]
     NotLeader,
@@ -57,9 +57,9 @@ pub enum HandOverError {
 struct TransferGuard<'c>(&'c Cluster);
 
 impl<'c> TransferGuard<'c> {
-    fn take(cluster: &'c Cluster) -> Result<Self, HandOverError> {
+    fn take(cluster: &'c Cluster) -> Result<Self, TransferError> {
         let is_taken = cluster.liveness.elections.handing_over.swap(true, Ordering::Relaxed);
-        if is_taken { Err(HandOverError::InProgress) } else { Ok(Self(cluster)) }
+        if is_taken { Err(TransferError::InProgress) } else { Ok(Self(cluster)) }
     }
 }
 
@@ -80,8 +80,8 @@ impl Cluster {
     /// Moves leadership from this node to `to`, or to the voter that has caught up first. Returns who leads.
     ///
     /// # Errors
-    /// [`HandOverError`]; this node leads on, if it did.
-    pub async fn hand_over(&self, to: Option<u64>, deadline: Duration) -> Result<u64, HandOverError> {
+    /// [`TransferError`]; this node leads on, if it did.
+    pub async fn hand_over(&self, to: Option<u64>, deadline: Duration) -> Result<u64, TransferError> {
         self.transfer_leadership(false, to, deadline).await
     }
 
@@ -91,12 +91,12 @@ impl Cluster {
         is_wanted: bool,
         to: Option<u64>,
         deadline: Duration,
-    ) -> Result<u64, HandOverError> {
+    ) -> Result<u64, TransferError> {
         if self.liveness.elections.is_handing_over() {
-            return Err(HandOverError::InProgress);
+            return Err(TransferError::InProgress);
         }
         if self.leadership() != Leadership::This {
-            return Err(HandOverError::NotLeader);
+            return Err(TransferError::NotLeader);
         }
         self.move_leadership(is_wanted, to, deadline).await
     }
@@ -107,7 +107,7 @@ impl Cluster {
         is_wanted: bool,
         to: Option<u64>,
         deadline: Duration,
-    ) -> Result<u64, HandOverError> {
+    ) -> Result<u64, TransferError> {
         let successors = self.successors(to)?;
         let turn = TransferGuard::take(self)?;
         let moved = timeout(deadline, self.until_succeeded(is_wanted, successors)).await;
@@ -117,8 +117,8 @@ impl Cluster {
                 tracing::info!(leader, "leadership was handed over");
                 Ok(leader)
             }
-            Ok(None) => Err(HandOverError::Refused),
-            Err(_) => Err(HandOverError::Late),
+            Ok(None) => Err(TransferError::Refused),
+            Err(_) => Err(TransferError::Late),
         }
     }
 
@@ -128,8 +128,8 @@ impl Cluster {
         self.liveness.elections.retire();
         self.consensus.raft.runtime_config().elect(false);
         match self.hand_over(None, deadline).await {
-            Ok(_) | Err(HandOverError::NotLeader | HandOverError::NobodyElse) => {}
-            Err(HandOverError::Refused) => tracing::info!("no other node may take over"),
+            Ok(_) | Err(TransferError::NotLeader | TransferError::NobodyElse) => {}
+            Err(TransferError::Refused) => tracing::info!("no other node may take over"),
             Err(error) => tracing::warn!(%error, "leadership was not handed over yet"),
         }
     }
@@ -170,7 +170,7 @@ impl Cluster {
             self.consensus.raft.runtime_config().heartbeat(false);
             if !self.is_quorum_with(id) {
                 // A third voter must agree, and none does while it heard a leader within its lease.
-                tokio::time::sleep(self.liveness.timing.voters_faith() + LEASE_MARGIN).await;
+                tokio::time::sleep(self.liveness.timing.voter_lease() + LEASE_MARGIN).await;
             }
             let asked: Result<bool, _> =
                 self.peers.links.call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace()).await;
@@ -234,19 +234,19 @@ impl Cluster {
         crate::quorum::is_quorum(now.membership_config.membership().get_joint_config(), &both)
     }
 
-    fn successors(&self, to: Option<u64>) -> Result<Vec<Successor>, HandOverError> {
+    fn successors(&self, to: Option<u64>) -> Result<Vec<Successor>, TransferError> {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let membership = now.membership_config.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != now.id).collect();
         let wanted: Vec<u64> = match to {
-            Some(to) if !voters.contains(&to) => return Err(HandOverError::NotAVoter(to)),
+            Some(to) if !voters.contains(&to) => return Err(TransferError::NotAVoter(to)),
             Some(to) => vec![to],
             None => voters.into_iter().collect(),
         };
         let successors: Vec<Successor> =
             wanted.into_iter().filter_map(|id| Some((id, membership.get_node(&id)?.clone()))).collect();
-        if successors.is_empty() { Err(HandOverError::NobodyElse) } else { Ok(successors) }
+        if successors.is_empty() { Err(TransferError::NobodyElse) } else { Ok(successors) }
     }
 }
 

@@ -9,10 +9,10 @@ use consigner_rules::{PublicKey, SealedKey, State};
 use std::sync::Arc;
 
 /// See [`crate::ClusterOptions::on_keys`].
-pub type OnKeys = Arc<dyn Fn(KeyFeed<'_>) + Send + Sync>;
+pub type OnKeys = Arc<dyn Fn(KeyringUpdate<'_>) + Send + Sync>;
 
 /// How the set of keys changed.
-pub enum KeyFeed<'a> {
+pub enum KeyringUpdate<'a> {
     /// One key was added, or sealed anew.
     Added {
         /// The key.
@@ -33,19 +33,19 @@ pub enum KeyFeed<'a> {
 /// Tells of what became of the keys that a batch touched, each once: what counts is the state after the batch.
 ///
 /// Data keys come before the keys under them and go after them.
-pub fn feed(on_keys: &dyn Fn(KeyFeed<'_>), state: &State, touched: &TouchedKeys) {
+pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &TouchedKeys) {
     for data_key in touched.data_keys.iter().filter_map(|id| state.data_key(id)) {
-        on_keys(KeyFeed::DataKeyAdded(data_key));
+        on_keys(KeyringUpdate::DataKeyAdded(data_key));
     }
     for public_key in &touched.keys {
         let sealed = state.validator(public_key).and_then(|validator| validator.key.as_deref());
         match sealed.and_then(|sealed| Some((sealed, state.data_key(&sealed.data_key)?))) {
-            Some((sealed, data_key)) => on_keys(KeyFeed::Added { sealed, data_key }),
-            None => on_keys(KeyFeed::Removed(public_key)),
+            Some((sealed, data_key)) => on_keys(KeyringUpdate::Added { sealed, data_key }),
+            None => on_keys(KeyringUpdate::Removed(public_key)),
         }
     }
     for id in touched.data_keys.iter().filter(|id| state.data_key(id).is_none()) {
-        on_keys(KeyFeed::DataKeyRemoved(id));
+        on_keys(KeyringUpdate::DataKeyRemoved(id));
     }
 }
 

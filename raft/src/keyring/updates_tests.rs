@@ -29,16 +29,16 @@ fn delete_key(public_key: PublicKey) -> Command {
 fn told(state: &mut State, commands: Vec<Command>) -> Vec<String> {
     let applied = state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
     let told = Mutex::new(Vec::new());
-    let note = |fed: KeyFeed<'_>| {
+    let note = |fed: KeyringUpdate<'_>| {
         told.lock().unwrap().push(match fed {
-            KeyFeed::Added { sealed, data_key } => {
+            KeyringUpdate::Added { sealed, data_key } => {
                 assert_eq!(sealed.data_key, data_key.id);
                 format!("key {} under {}", sealed.public_key.0[0], data_key.id[0])
             }
-            KeyFeed::Removed(public_key) => format!("no key {}", public_key.0[0]),
-            KeyFeed::DataKeyAdded(data_key) => format!("data key {}", data_key.id[0]),
-            KeyFeed::DataKeyRemoved(id) => format!("no data key {}", id[0]),
-            KeyFeed::Replaced(_) => "replaced".to_owned(),
+            KeyringUpdate::Removed(public_key) => format!("no key {}", public_key.0[0]),
+            KeyringUpdate::DataKeyAdded(data_key) => format!("data key {}", data_key.id[0]),
+            KeyringUpdate::DataKeyRemoved(id) => format!("no data key {}", id[0]),
+            KeyringUpdate::Replaced(_) => "replaced".to_owned(),
         });
     };
     feed(&note, state, &applied.touched);

@@ -182,7 +182,7 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
         cluster_name: "consigner".to_owned(),
         heartbeat_interval: millis(timing.heartbeat),
         election_timeout_min: millis(timing.vote_deadline()).max(millis(timing.heartbeat) + 1),
-        election_timeout_max: millis(timing.voters_faith()),
+        election_timeout_max: millis(timing.voter_lease()),
         enable_elect: timing.election == Election::Builtin,
         install_snapshot_timeout: millis(SNAPSHOT_CHUNK_DEADLINE),
         max_payload_entries: APPEND_ENTRIES_MAX,

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
-use crate::election::transfer::HandOverError;
+use crate::election::transfer::TransferError;
 use crate::types::Leadership;
 use consigner_base::error::Context as _;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Cluster {
         if led {
             let left = until.saturating_duration_since(Instant::now()).min(HAND_OVER_DEADLINE);
             match self.move_leadership(false, None, left).await {
-                Ok(_) | Err(HandOverError::NobodyElse | HandOverError::Refused) => {}
+                Ok(_) | Err(TransferError::NobodyElse | TransferError::Refused) => {}
                 Err(error) => tracing::warn!(%error, "this leader stops without a successor"),
             }
         }

@@ -13,7 +13,7 @@ use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
-use crate::rejoin::guard::Claim;
+use crate::rejoin::guard::MembershipClaim;
 use crate::types::Member;
 use http::StatusCode;
 use openraft::{ChangeMembers, Membership};
@@ -97,7 +97,7 @@ impl Cluster {
         let is_newer = gossip.log_id() > self.consensus.raft.metrics().borrow().membership_config.log_id();
         let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
         if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
-            self.rejoin.guard.hear_claim(Claim {
+            self.rejoin.guard.hear_claim(MembershipClaim {
                 here: me.node_id,
                 by: from.node,
                 certificate: certificate.to_owned(),

@@ -63,8 +63,8 @@ impl Cluster {
                 drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
             } else if to == Some(from) {
                 links.tunnels.keep(from, tunnel);
-            } else if let Some(entrance) = links.tunnels.entrance.get() {
-                entrance.enter(tunnel, addr, HANDSHAKE);
+            } else if let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get() {
+                tunnel_acceptor.enter(tunnel, addr, HANDSHAKE);
             }
         });
         StatusCode::OK
@@ -79,7 +79,8 @@ pub async fn lend_tunnels(cluster: Cluster) {
         // Silence is no event: it can only be looked for.
         tokio::time::sleep(LOOK).await;
         let links = &cluster.peers.links;
-        let Some(entrance) = links.tunnels.entrance.get().filter(|_| cluster.rejoin.guard.is_open()) else {
+        let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get().filter(|_| cluster.rejoin.guard.is_open())
+        else {
             began = Instant::now();
             continue;
         };
@@ -102,7 +103,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
             };
             if let Ok(tunnel) = links.tunnel((id, member, channel), cluster.node_id(), None).await {
                 tracing::info!(node = id, "this member does not connect to this node; offering it a tunnel");
-                entrance.enter(tunnel, addr, LENT);
+                tunnel_acceptor.enter(tunnel, addr, LENT);
             }
         }
     }

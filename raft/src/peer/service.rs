@@ -1,6 +1,6 @@
 //! Incoming calls of other nodes, whose client certificates the peer listener has verified.
 
-use crate::archive::KeepError;
+use crate::archive::OutboxTaskError;
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::due_floor::FLOOR_IS_DUE;
@@ -10,7 +10,7 @@ use crate::peer::wire;
 use crate::proposals::rules_version;
 use bytes::Bytes;
 use consigner_base::error::one_line;
-use consigner_net::{Entrance, LogThrottle, Peer};
+use consigner_net::{LogThrottle, Peer, TunnelAcceptor};
 use consigner_rules::codec;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -25,7 +25,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Serves the peer listener; a tower service to be handed to [`consigner_net::Door::serve`].
+/// Serves the peer listener; a tower service to be handed to [`consigner_net::HttpListener::serve`].
 #[derive(Clone)]
 pub struct PeerService {
     cluster: Cluster,
@@ -56,10 +56,10 @@ impl PeerService {
         Self { cluster, appends, logged_at: Arc::default(), lines: LogThrottle::default() }
     }
 
-    /// Takes calls that arrive inside others, too. `entrance` is that of the listener that this service is handed to.
+    /// Takes calls that arrive inside others, too. `tunnel_acceptor` is that of the listener that this service is handed to.
     #[must_use]
-    pub fn with_entrance(self, entrance: Entrance) -> Self {
-        self.cluster.peers.links.tunnels.open(entrance);
+    pub fn with_tunnel_acceptor(self, tunnel_acceptor: TunnelAcceptor) -> Self {
+        self.cluster.peers.links.tunnels.open(tunnel_acceptor);
         self
     }
 
@@ -229,9 +229,9 @@ impl PeerService {
     }
 
     async fn recorded(&self, body: &Bytes) -> Result<Bytes, Refused> {
-        let failed = |error: KeepError| match error {
-            KeepError::Busy => Refused(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
-            KeepError::Stopping(_) | KeepError::Outbox(_) | KeepError::Panicked(_) => {
+        let failed = |error: OutboxTaskError| match error {
+            OutboxTaskError::Busy => Refused(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
+            OutboxTaskError::Stopping(_) | OutboxTaskError::Outbox(_) | OutboxTaskError::Panicked(_) => {
                 Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))
             }
         };

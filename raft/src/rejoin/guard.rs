@@ -35,7 +35,7 @@ struct Waiting {
     /// The end of the log of each member that said hello, let in or not.
     heard: BTreeMap<u64, (clock::Instant, Option<LogPosition>)>,
     /// Who a stranger says that the members are.
-    claim: Option<Claim>,
+    claim: Option<MembershipClaim>,
     /// Until this node's log reaches this, it votes for and follows only one that does, and does not stand.
     reach: Option<LogPosition>,
 }
@@ -47,7 +47,7 @@ struct Waiting {
      {}: if that is right, `consigner cluster accept-restart --id {here}`",
     members.values().map(|member| &*member.name).collect::<Vec<_>>().join(", ")
 )]
-pub struct Claim {
+pub struct MembershipClaim {
     /// This node.
     pub here: u64,
     /// Who says so.
@@ -132,7 +132,7 @@ impl RejoinGuard {
     }
 
     /// Opens the rejoin guard although too few answer. Returns who was silent, and what else the operator vouches for.
-    pub(super) fn accept(&self) -> Result<(BTreeSet<u64>, Option<Claim>), AcceptRestartError> {
+    pub(super) fn accept(&self) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let mut waiting = self.lock();
         let is_open = self.is_open();
         match &waiting.expelled {
@@ -182,7 +182,7 @@ impl RejoinGuard {
     }
 
     /// Keeps what a stranger says, unless another one knows more.
-    pub fn hear_claim(&self, claim: Claim) {
+    pub fn hear_claim(&self, claim: MembershipClaim) {
         let mut waiting = self.lock();
         if waiting.claim.as_ref().is_none_or(|known| known.since < claim.since) {
             tracing::warn!(claim = claim.to_string(), "an unknown node claims to be a member");

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::consensus::log_store;
 use crate::peer::error::CallError;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
-use crate::rejoin::guard::{AcceptRestartError, Claim};
+use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::rejoin::round::{HEARD_MAX, HELLO_DEADLINE, ReportedHoldings, judge_behind, sum_up};
 use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
@@ -366,9 +366,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`AcceptRestartError`]; what a member that answers has refused is not overridden.
-    pub fn accept_restart(&self) -> Result<(BTreeSet<u64>, Option<Claim>), AcceptRestartError> {
+    pub fn accept_restart(&self) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let (silent, claim) = self.rejoin.guard.accept()?;
-        if let Some(Claim { by, members, .. }) = &claim {
+        if let Some(MembershipClaim { by, members, .. }) = &claim {
             // This disk lacks what was agreed while the node was away.
             self.peers.guard.learn_members(*by, members.clone());
         } else {

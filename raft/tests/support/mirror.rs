@@ -1,6 +1,6 @@
 //! What a node's keyring would hold, kept by the feed alone.
 
-use consigner_raft::KeyFeed;
+use consigner_raft::KeyringUpdate;
 use consigner_rules::{PublicKey, SealedKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -27,21 +27,21 @@ impl Default for Mirror {
 }
 
 impl Mirror {
-    pub fn take(&self, feed: KeyFeed<'_>) {
+    pub fn take(&self, feed: KeyringUpdate<'_>) {
         let mut held = self.held.lock().unwrap();
         match feed {
-            KeyFeed::Added { sealed, data_key } => {
+            KeyringUpdate::Added { sealed, data_key } => {
                 assert_eq!(sealed.data_key, data_key.id);
                 assert!(held.data_keys.contains(&data_key.id), "a data key comes before the keys under it");
                 held.keys.insert(sealed.public_key, sealed.data_key);
             }
-            KeyFeed::Removed(public_key) => drop(held.keys.remove(public_key)),
-            KeyFeed::DataKeyAdded(data_key) => drop(held.data_keys.insert(data_key.id)),
-            KeyFeed::DataKeyRemoved(id) => {
+            KeyringUpdate::Removed(public_key) => drop(held.keys.remove(public_key)),
+            KeyringUpdate::DataKeyAdded(data_key) => drop(held.data_keys.insert(data_key.id)),
+            KeyringUpdate::DataKeyRemoved(id) => {
                 assert!(held.keys.values().all(|under| under != id), "a data key goes after the keys under it");
                 held.data_keys.remove(id);
             }
-            KeyFeed::Replaced(state) => *held = Held { replaced: held.replaced + 1, ..Held::of(state) },
+            KeyringUpdate::Replaced(state) => *held = Held { replaced: held.replaced + 1, ..Held::of(state) },
         }
     }
 

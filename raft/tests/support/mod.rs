@@ -8,7 +8,7 @@ pub mod rights;
 mod road;
 
 use consigner_net::tls::{ALPN_PEER, client_config};
-use consigner_net::{ClientTls, Door, DoorConfig, DoorLimits, ReloadableTls, ServerTls};
+use consigner_net::{ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
 use consigner_raft::{
     AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership, Member,
     OutboxOptions, Routing, Timing, join_token_hash,
@@ -202,15 +202,15 @@ impl Lab {
         let behind = self.roads.get(&id).filter(|_| member == self.members[&id]).map(|(_, door)| *door);
         let addr = behind.unwrap_or_else(|| member.peer_addr.parse().unwrap());
         let server = ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap();
-        let config = DoorConfig {
+        let config = ListenerOptions {
             name: "peer".to_owned(),
             addr,
             tls: Some(server),
-            limits: DoorLimits { drain_timeout: Duration::from_millis(10), ..DoorLimits::peer() },
+            limits: ListenerLimits { drain_timeout: Duration::from_millis(10), ..ListenerLimits::peer() },
         };
         let stop = CancellationToken::new();
-        let door = Door::bind(config).await.unwrap();
-        let service = service.with_entrance(door.entrance());
+        let door = HttpListener::bind(config).await.unwrap();
+        let service = service.with_tunnel_acceptor(door.tunnel_acceptor());
         let door = tokio::spawn(door.serve(service, stop.clone()));
         Ok(Node { cluster, stop, door, fatal, mirror, rights })
     }

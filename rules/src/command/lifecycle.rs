@@ -56,7 +56,7 @@ pub struct Floor {
 
 /// The archive cursor: progress of the archive for one cluster id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ArchiveMark {
+pub struct ArchiveCursor {
     /// All entries up to and including this log index are archived or fall in a recorded gap.
     pub index: u64,
     /// Number of rows for this cluster id. Restarts from zero if the archive is lost and started again.

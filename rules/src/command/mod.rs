@@ -17,7 +17,7 @@ use crate::primitives::{InstanceId, PublicKey, RequestId, Root};
 use crate::slashing::AgreedDuty;
 pub use crate::slashing::{HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock, Verdict};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
-pub use lifecycle::{AUDIT_ANCHORS_MAX, ArchiveMark, Floor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition};
+pub use lifecycle::{AUDIT_ANCHORS_MAX, ArchiveCursor, Floor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition};
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
 use serde::{Deserialize, Serialize};
@@ -144,7 +144,7 @@ pub enum Command {
         /// Log index of the cursor that the proposer saw; 0 if there was none.
         after: u64,
         /// The new cursor.
-        mark: ArchiveMark,
+        mark: ArchiveCursor,
     },
     /// Sets the cluster's random instance id. Only the first such command has an effect.
     SetInstance(InstanceId),

@@ -14,7 +14,7 @@ pub(super) fn reduce(public_key: PublicKey, records: &Records) -> Option<History
 fn newest_block(blocks: &[SignedBlock]) -> Option<ImportedBlock> {
     let slot = blocks.iter().map(|block| block.slot).max()?;
     let at_newest = blocks.iter().filter(|block| block.slot == slot).map(|block| block.signing_root);
-    Some(ImportedBlock { slot, signing_root: the_one(at_newest).flatten() })
+    Some(ImportedBlock { slot, signing_root: common_value(at_newest).flatten() })
 }
 
 //= EIP-3076, minimal strategy
@@ -26,11 +26,11 @@ fn attestation_maxima(attestations: &[SignedAttestation]) -> Option<ImportedAtte
         .iter()
         .filter(|vote| vote.target_epoch == max_target_epoch)
         .map(|vote| vote.signing_root.map(|root: Root| (vote.source_epoch, root)));
-    Some(ImportedAttestation { max_source_epoch, max_target_epoch, at_max_target: the_one(at_newest).flatten() })
+    Some(ImportedAttestation { max_source_epoch, max_target_epoch, at_max_target: common_value(at_newest).flatten() })
 }
 
 /// The value that all items have; `None` when there is no item or two differ.
-fn the_one<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
+fn common_value<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
     let first = items.next()?;
     items.all(|item| item == first).then_some(first)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 pub const TOKENS_MAX: usize = 1_024;
 
 /// Maximum number of roles per token or client.
-pub(super) const ROLES_OF_ONE_MAX: usize = 64;
+pub(super) const ROLES_PER_CALLER_MAX: usize = 64;
 
 /// Maximum bytes in the name of a role, tag, client or token. Names appear in every audit line.
 pub(super) const NAME_BYTES_MAX: usize = 64;
@@ -38,7 +38,7 @@ pub enum BadToken {
     #[error("\"{0}\" is no name: 1 to 64 of letters, digits and . _ - @ /")]
     Name(String),
     /// It has no role, or too many.
-    #[error("a token has 1 to {ROLES_OF_ONE_MAX} roles, not {0}")]
+    #[error("a token has 1 to {ROLES_PER_CALLER_MAX} roles, not {0}")]
     Roles(u64),
 }
 
@@ -55,7 +55,7 @@ impl TokenRecord {
         if let Some(bad) = names.into_iter().find(|name| !check_name(name)) {
             return Err(BadToken::Name(bad.chars().take(NAME_BYTES_MAX).collect()));
         }
-        if (1..=ROLES_OF_ONE_MAX).contains(&self.roles.len()) {
+        if (1..=ROLES_PER_CALLER_MAX).contains(&self.roles.len()) {
             Ok(())
         } else {
             Err(BadToken::Roles(self.roles.len() as u64))

@@ -15,7 +15,7 @@ impl Policy {
             if !given.contains(name) {
                 warnings.push(format!("role {name} is given to no client; only tokens can have it"));
             }
-            warnings.extend(self.doubts_of_role(name, role));
+            warnings.extend(self.role_warnings(name, role));
         }
         let named: BTreeSet<&String> = self.roles.values().filter_map(tags).flatten().collect();
         let unused = self.tags.keys().filter(|tag| !named.contains(tag));
@@ -29,22 +29,22 @@ impl Policy {
         warnings
     }
 
-    fn doubts_of_role(&self, name: &str, role: &Role) -> Vec<String> {
-        let mut doubts = Vec::new();
+    fn role_warnings(&self, name: &str, role: &Role) -> Vec<String> {
+        let mut warnings = Vec::new();
         let grants = |operation: Operation| role.operations.iter().any(|grant| grant.includes(operation));
         let registers = grants(Operation::Sign(SigningType::ValidatorRegistration));
         if registers && role.fee_recipients.is_none() {
-            doubts.push(format!("role {name} may register any fee recipient; set fee-recipients to restrict them"));
+            warnings.push(format!("role {name} may register any fee recipient; set fee-recipients to restrict them"));
         }
         if !registers && role.fee_recipients.is_some() && !grants(Operation::Sign(SigningType::ProposerPreferences)) {
-            doubts.push(format!("role {name} has fee-recipients, but none of its operations names one"));
+            warnings.push(format!("role {name} has fee-recipients, but none of its operations names one"));
         }
         if grants(Operation::Sign(SigningType::VoluntaryExit)) && role.keys == Some(KeyScope::All) {
-            doubts.push(format!("role {name} may exit every validator, which cannot be taken back"));
+            warnings.push(format!("role {name} may exit every validator, which cannot be taken back"));
         }
         let empty = tags(role).into_iter().flatten().filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
-        doubts.extend(empty.map(|tag| format!("role {name} names tag {tag}, which has no keys")));
-        doubts
+        warnings.extend(empty.map(|tag| format!("role {name} names tag {tag}, which has no keys")));
+        warnings
     }
 
     fn can_be_changed(&self) -> bool {

@@ -12,7 +12,7 @@ use crate::slashing::{History, Ruling};
 use std::collections::BTreeMap;
 
 /// The first rules version whose records name the node that received the request.
-const RULES_OF_NODES: u32 = 3;
+const RULES_VERSION_WITH_NODE_IDS: u32 = 3;
 
 impl State {
     /// Applies one committed batch. Each command sees the effects of those before it.
@@ -189,9 +189,11 @@ fn recorded(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> 
     let SignIntent { request_id, public_key, duty, signing_root, .. } = *intent;
     let (node, peer) = (request_id.node(), intent.peer.clone());
     match *ruling {
-        Ruling::Safe if rules < RULES_OF_NODES => Some(Change::Signed { public_key, duty, signing_root, peer }),
+        Ruling::Safe if rules < RULES_VERSION_WITH_NODE_IDS => {
+            Some(Change::Signed { public_key, duty, signing_root, peer })
+        }
         Ruling::Safe => Some(Change::SignedVia { public_key, duty, signing_root, peer, node }),
-        Ruling::Refused(violation) if rules < RULES_OF_NODES => {
+        Ruling::Refused(violation) if rules < RULES_VERSION_WITH_NODE_IDS => {
             Some(Change::Refused { public_key, duty, signing_root, peer, violation })
         }
         Ruling::Refused(violation) => {

@@ -7,21 +7,21 @@
 use super::State;
 use super::apply::Step;
 use super::records;
-use crate::archive::ArchiveMark;
+use crate::archive::ArchiveCursor;
 use crate::command::{Outcome, Rejection};
 
 impl State {
     /// The archive cursor; `None` if nothing is archived.
     #[must_use]
-    pub const fn archive_mark(&self) -> Option<&ArchiveMark> {
-        self.archive_mark.as_ref()
+    pub const fn archive_cursor(&self) -> Option<&ArchiveCursor> {
+        self.archive_cursor.as_ref()
     }
 }
 
 impl Step<'_> {
     /// Advances the cursor if it is still at `after`. Of two concurrent exporters, the later is rejected.
-    pub(super) fn advance_archive(&mut self, after: u64, mark: &ArchiveMark) -> Outcome {
-        let held = self.state.archive_mark;
+    pub(super) fn advance_archive(&mut self, after: u64, mark: &ArchiveCursor) -> Outcome {
+        let held = self.state.archive_cursor;
         // A retry of the same proposal after a lost response.
         if held.as_ref() == Some(mark) {
             return Outcome::ArchiveAdvanced;
@@ -32,7 +32,7 @@ impl Step<'_> {
             return Outcome::Rejected(Rejection::ArchiveMoved { index });
         }
         self.write(held.as_ref().map(records::archive_mark_record), records::archive_mark_record(mark));
-        self.state.archive_mark = Some(*mark);
+        self.state.archive_cursor = Some(*mark);
         Outcome::ArchiveAdvanced
     }
 }

@@ -5,7 +5,7 @@
 use super::rules_tests::raised;
 use super::tests::*;
 use super::*;
-use crate::archive::ArchiveMark;
+use crate::archive::ArchiveCursor;
 use crate::command::{Command, RefusedRecord, Rejection, SignIntent, SignedRecord};
 use crate::primitives::RequestId;
 use crate::slashing::{AgreedDuty, Violation};
@@ -17,14 +17,17 @@ fn archiving() -> State {
     state
 }
 
-fn mark(index: u64, rows: u64) -> ArchiveMark {
-    ArchiveMark { index, rows, chain: Root([5; 32]) }
+fn mark(index: u64, rows: u64) -> ArchiveCursor {
+    ArchiveCursor { index, rows, chain: Root([5; 32]) }
 }
 
-fn advance(state: &mut State, after: u64, mark: ArchiveMark) -> Outcome {
+fn advance(state: &mut State, after: u64, mark: ArchiveCursor) -> Outcome {
     let applied = apply(state, vec![Command::AdvanceArchive { after, mark }]);
     assert_eq!(applied.changes, [], "the archive would archive itself for ever");
-    assert_eq!(applied.records.len(), usize::from(state.archive_mark() == Some(&mark) && !applied.records.is_empty()));
+    assert_eq!(
+        applied.records.len(),
+        usize::from(state.archive_cursor() == Some(&mark) && !applied.records.is_empty())
+    );
     applied.outcomes.into_iter().next().unwrap()
 }
 
@@ -35,13 +38,13 @@ const fn moved(index: u64) -> Outcome {
 #[test]
 fn the_mark_moves_on_from_where_it_is() {
     let mut state = archiving();
-    assert_eq!(state.archive_mark(), None);
+    assert_eq!(state.archive_cursor(), None);
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced);
     // Entries without a change archive no row.
     assert_eq!(advance(&mut state, 4, mark(5, 7)), Outcome::ArchiveAdvanced);
-    assert_eq!(state.archive_mark(), Some(&mark(5, 7)));
+    assert_eq!(state.archive_cursor(), Some(&mark(5, 7)));
     let loaded = State::from_records(state.records().map(|record| (record.key, record.value))).unwrap();
-    assert_eq!((loaded.archive_mark(), loaded.digest()), (state.archive_mark(), state.digest()));
+    assert_eq!((loaded.archive_cursor(), loaded.digest()), (state.archive_cursor(), state.digest()));
 }
 
 #[test]
@@ -49,7 +52,7 @@ fn a_mark_that_does_not_continue_the_one_held_is_rejected() {
     let mut state = archiving();
     assert_eq!(advance(&mut state, 1, mark(4, 7)), moved(0), "nothing is archived yet");
     assert_eq!(advance(&mut state, 0, mark(0, 0)), moved(0), "it must move");
-    assert_eq!(state.archive_mark(), None);
+    assert_eq!(state.archive_cursor(), None);
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced);
     let before = state.digest();
     for (after, back) in
@@ -57,7 +60,7 @@ fn a_mark_that_does_not_continue_the_one_held_is_rejected() {
     {
         assert_eq!(advance(&mut state, after, back), moved(4), "{after} {back:?}");
     }
-    assert_eq!((state.archive_mark(), state.digest()), (Some(&mark(4, 7)), before));
+    assert_eq!((state.archive_cursor(), state.digest()), (Some(&mark(4, 7)), before));
 }
 
 #[test]
@@ -65,7 +68,7 @@ fn an_archive_that_was_lost_and_begun_anew_counts_from_its_own_begin() {
     let mut state = archiving();
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced);
     assert_eq!(advance(&mut state, 4, mark(9, 2)), Outcome::ArchiveAdvanced);
-    assert_eq!(state.archive_mark(), Some(&mark(9, 2)));
+    assert_eq!(state.archive_cursor(), Some(&mark(9, 2)));
 }
 
 #[test]
@@ -76,11 +79,11 @@ fn a_proposal_that_was_sent_twice_or_late_moves_nothing() {
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced, "its answer was lost");
     assert_eq!(state.digest(), before);
     // The same index with a different chain belongs to another archive.
-    let other = ArchiveMark { chain: Root([6; 32]), ..mark(4, 7) };
+    let other = ArchiveCursor { chain: Root([6; 32]), ..mark(4, 7) };
     assert_eq!(advance(&mut state, 0, other), moved(4));
     assert_eq!(advance(&mut state, 4, mark(6, 9)), Outcome::ArchiveAdvanced);
     assert_eq!(advance(&mut state, 0, mark(4, 7)), moved(6), "long ago");
-    assert_eq!(state.archive_mark(), Some(&mark(6, 9)));
+    assert_eq!(state.archive_cursor(), Some(&mark(6, 9)));
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn older_rules_know_no_mark() {
         let before = state.digest();
         let rejected = Outcome::Rejected(Rejection::NeedsRules { needed: 3 });
         assert_eq!(advance(&mut state, 0, mark(4, 7)), rejected);
-        assert_eq!((state.archive_mark(), state.digest()), (None, before));
+        assert_eq!((state.archive_cursor(), state.digest()), (None, before));
     }
 }
 
@@ -100,7 +103,7 @@ fn a_restored_cluster_is_another_lineage_and_has_archived_nothing() {
     let identity =
         ClusterIdentity { cluster_id: crate::primitives::ClusterId([9; 16]), ..state.identity().unwrap().clone() };
     let reborn = state.reborn(Rebirth { identity, data_keys: vec![data_key(1)], keys: vec![sealed(KEY, 2)] });
-    assert_eq!(reborn.archive_mark(), None);
+    assert_eq!(reborn.archive_cursor(), None);
     assert_eq!(reborn.digest(), reborn.recomputed_digest());
 }
 

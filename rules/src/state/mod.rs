@@ -28,7 +28,7 @@ mod rules_tests;
 #[cfg(test)]
 mod tests;
 
-use crate::archive::ArchiveMark;
+use crate::archive::ArchiveCursor;
 pub use crate::command::{AUDIT_ANCHORS_MAX, JOIN_TOKENS_MAX, NODES_MAX};
 use crate::command::{
     AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, ImportedAttestation,
@@ -41,7 +41,7 @@ use digest::Digest;
 pub use floor::Rebirth;
 pub use nodes::NodeRecord;
 pub use records::{CorruptRecord, RecordWrite};
-use rules::RULES_VERSION_AT_BIRTH;
+use rules::INITIAL_RULES_VERSION;
 pub use rules::{RULES_VERSION, TooNew};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ pub struct State {
     nodes: BTreeMap<u64, NodeRecord>,
     positions: BTreeMap<u64, NodePosition>,
     floor: Option<HeldFloor>,
-    archive_mark: Option<ArchiveMark>,
+    archive_cursor: Option<ArchiveCursor>,
     instance: Option<InstanceId>,
     digest: Digest,
 }
@@ -80,7 +80,7 @@ pub struct Cluster {
 
 impl Default for Cluster {
     fn default() -> Self {
-        Self { identity: None, rules_version: RULES_VERSION_AT_BIRTH, policy_version: 1, high_watermark: None }
+        Self { identity: None, rules_version: INITIAL_RULES_VERSION, policy_version: 1, high_watermark: None }
     }
 }
 

@@ -10,7 +10,7 @@
 //! | `i` | [`InstanceId`], once every member knew rules version 4 |
 //! | `j` + join-token id | [`JoinToken`] |
 //! | `k` + public key | [`SealedKey`] |
-//! | `m` | [`ArchiveMark`], once something was archived |
+//! | `m` | [`ArchiveCursor`], once something was archived |
 //! | `n` + node id | [`NodeRecord`] |
 //! | `p` | [`HeldPolicy`] |
 //! | `q` + node id | [`NodePosition`] |
@@ -23,7 +23,7 @@
 
 use super::digest::Digest;
 use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, RULES_VERSION, Record, State};
-use crate::archive::ArchiveMark;
+use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
 use crate::policy::TokenRecord;
@@ -129,7 +129,7 @@ pub(super) fn position_record(node: u64, position: &NodePosition) -> Record {
     Record { key: named(POSITION, &node.to_be_bytes()), value: codec::encode(position) }
 }
 
-pub(super) fn archive_mark_record(mark: &ArchiveMark) -> Record {
+pub(super) fn archive_mark_record(mark: &ArchiveCursor) -> Record {
     Record { key: vec![ARCHIVE_MARK], value: codec::encode(mark) }
 }
 
@@ -168,7 +168,7 @@ impl State {
         let join_tokens = self.join_tokens.values().map(join_token_record);
         let nodes = self.nodes.iter().map(|(node, record)| node_record(*node, record));
         let positions = self.positions.iter().map(|(node, position)| position_record(*node, position));
-        let mark = self.archive_mark.as_ref().map(archive_mark_record);
+        let mark = self.archive_cursor.as_ref().map(archive_mark_record);
         let instance = self.instance.as_ref().map(instance_record);
         floor.into_iter().chain(join_tokens).chain(nodes).chain(positions).chain(mark).chain(instance)
     }
@@ -241,7 +241,7 @@ impl State {
                 self.audit_anchors.insert(anchor.public_key, anchor);
             }
             (FLOOR, 0) => self.floor = Some(read(*kind, value)?),
-            (ARCHIVE_MARK, 0) => self.archive_mark = Some(read(*kind, value)?),
+            (ARCHIVE_MARK, 0) => self.archive_cursor = Some(read(*kind, value)?),
             (INSTANCE, 0) => self.instance = Some(read(*kind, value)?),
             (JOIN_TOKEN, 8) => {
                 let token: JoinToken = read(*kind, value)?;

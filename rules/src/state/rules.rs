@@ -21,7 +21,7 @@ pub const RULES_VERSION: u32 = if cfg!(feature = "next-rules") { 5 } else { 4 };
 ///
 /// A newer binary must reach the same bytes when it replays an old log or joins a cluster of older binaries. So the
 /// state may depend only on the commands, never on the binary that applies them.
-pub(super) const RULES_VERSION_AT_BIRTH: u32 = 1;
+pub(super) const INITIAL_RULES_VERSION: u32 = 1;
 
 /// A batch that raises the rules beyond this binary's, whose verdicts could then differ from other nodes'.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

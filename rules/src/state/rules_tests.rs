@@ -23,7 +23,7 @@ pub(super) fn commands_of_version_2() -> Vec<Command> {
 
 /// One of each command that came with rules version 3.
 fn commands_of_version_3() -> Vec<Command> {
-    let mark = crate::archive::ArchiveMark { index: 9, rows: 3, chain: A };
+    let mark = crate::archive::ArchiveCursor { index: 9, rows: 3, chain: A };
     vec![Command::AdvanceArchive { after: 0, mark }]
 }
 

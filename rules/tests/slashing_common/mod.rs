@@ -123,7 +123,7 @@ impl Checked {
         assert!(loaded.audit_anchors().eq(self.state.audit_anchors()));
         assert!(loaded.join_tokens().eq(self.state.join_tokens()) && loaded.nodes().eq(self.state.nodes()));
         assert_eq!(loaded.positions(), self.state.positions());
-        assert_eq!((loaded.archive_mark(), loaded.instance()), (self.state.archive_mark(), self.state.instance()));
+        assert_eq!((loaded.archive_cursor(), loaded.instance()), (self.state.archive_cursor(), self.state.instance()));
         assert_eq!((loaded.awaiting_floor(), loaded.floor()), (self.state.awaiting_floor(), self.state.floor()));
     }
 }
@@ -134,9 +134,9 @@ fn assert_watermarks_kept(before: &State, after: &State) {
     assert!(after.rules_version() >= before.rules_version());
     assert_rights_kept(before, after);
     assert_ids_used_once(before, after);
-    let archived = |state: &State| state.archive_mark().map_or(0, |mark| mark.index);
+    let archived = |state: &State| state.archive_cursor().map_or(0, |mark| mark.index);
     assert!(archived(after) >= archived(before), "what is archived stays archived");
-    assert!(archived(after) > archived(before) || before.archive_mark() == after.archive_mark());
+    assert!(archived(after) > archived(before) || before.archive_cursor() == after.archive_cursor());
     assert!(before.identity().is_none() || before.identity() == after.identity());
     assert!(before.instance().is_none() || before.instance() == after.instance());
     for (public_key, old) in before.validators() {

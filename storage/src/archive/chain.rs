@@ -1,13 +1,13 @@
 //! The chain of batches: its head, and appending a link to it.
 
 use consigner_rules::Root;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use tokio_postgres::types::Type;
 
 use super::columns::signed_index;
 use super::read::unsigned;
 use super::session::{Parameter, Transaction, column, fixed};
-use super::{Archive, ArchiveError, ErrorKind, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
 /// One writer per lineage at a time. The first key is "CNSG"; other locks of this program have a second key below 0.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, $1)";
@@ -27,12 +27,16 @@ const ASYNCHRONOUS: &str = "SELECT count(*) FROM pg_catalog.pg_stat_replication
 
 impl Archive {
     /// Where this lineage's chain ends; `None` if nothing was ever written.
-    pub async fn head(&mut self, lineage: &Lineage) -> Result<Option<ArchiveMark>, ArchiveError> {
+    pub async fn head(&mut self, lineage: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
         head(&self.begin("say where its head is").await?, lineage).await
     }
 
     /// Fails with [`ErrorKind::Behind`] unless the chain ends at `expected`.
-    pub async fn check_head(&mut self, lineage: &Lineage, expected: &ArchiveMark) -> Result<(), ArchiveError> {
+    pub async fn check_head(
+        &mut self,
+        lineage: &ArchivedCluster,
+        expected: &ArchiveCursor,
+    ) -> Result<(), ArchiveError> {
         check_head(&self.begin("say where its head is").await?, lineage, expected).await
     }
 
@@ -54,16 +58,16 @@ pub(super) struct Append<'a> {
     pub(super) lineage: i32,
     pub(super) after_index: i64,
     pub(super) last_index: i64,
-    before: ArchiveMark,
-    after: ArchiveMark,
+    before: ArchiveCursor,
+    after: ArchiveCursor,
 }
 
 impl<'a> Append<'a> {
     pub(super) async fn begin(
         transaction: Transaction<'a>,
-        lineage: &Lineage,
-        before: ArchiveMark,
-        after: ArchiveMark,
+        lineage: &ArchivedCluster,
+        before: ArchiveCursor,
+        after: ArchiveCursor,
     ) -> Result<Self, ArchiveError> {
         let after_index = signed_index(before.index)?;
         let last_index = signed_index(after.index)?;
@@ -94,23 +98,25 @@ impl<'a> Append<'a> {
 
 async fn check_head(
     transaction: &Transaction<'_>,
-    lineage: &Lineage,
-    expected: &ArchiveMark,
+    lineage: &ArchivedCluster,
+    expected: &ArchiveCursor,
 ) -> Result<(), ArchiveError> {
     let head = head(transaction, lineage).await?;
-    if head.unwrap_or_else(|| ArchiveMark::begin(&lineage.cluster_id)) == *expected {
+    if head.unwrap_or_else(|| ArchiveCursor::begin(&lineage.cluster_id)) == *expected {
         return Ok(());
     }
     let found = match head {
-        Some(ArchiveMark { index, rows, chain }) => format!("at log index {index} with {rows} rows and chain {chain}"),
+        Some(ArchiveCursor { index, rows, chain }) => {
+            format!("at log index {index} with {rows} rows and chain {chain}")
+        }
         None => "empty".to_owned(),
     };
     Err(ErrorKind::Behind.error(format!("the archive's head is {found}, not where this batch begins")))
 }
 
-async fn head(transaction: &Transaction<'_>, lineage: &Lineage) -> Result<Option<ArchiveMark>, ArchiveError> {
+async fn head(transaction: &Transaction<'_>, lineage: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
     let rows = transaction.query(HEAD, &[(&lineage.id, Type::INT4)]).await?;
     let Some(row) = rows.first() else { return Ok(None) };
     let index = unsigned(column(row, 0)?)?;
-    Ok(Some(ArchiveMark { index, rows: unsigned(column(row, 1)?)?, chain: Root(fixed(row, 2)?) }))
+    Ok(Some(ArchiveCursor { index, rows: unsigned(column(row, 1)?)?, chain: Root(fixed(row, 2)?) }))
 }

@@ -1,6 +1,6 @@
 //! Records that rows are lost, in the chain itself, so that an archive with a gap can never pass as complete.
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::{HistoryImport, codec};
 use tokio_postgres::types::Type;
 
@@ -10,7 +10,7 @@ use super::project::{Marks, escape};
 use super::session::Parameter;
 use super::validators::validator_ids;
 use super::write::check_only;
-use super::{Archive, ArchiveError, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster};
 
 const GAP: &str = "INSERT INTO consigner.gaps (cluster, after_index, last_index, reason, written_by)
     VALUES ($1, $2, $3, $4, $5)";
@@ -23,9 +23,9 @@ impl Archive {
     /// Writes that the rows of (before, after] are lost, why, and what each validator had signed at most by then.
     pub async fn write_gap(
         &mut self,
-        lineage: &Lineage,
-        before: &ArchiveMark,
-        after: &ArchiveMark,
+        lineage: &ArchivedCluster,
+        before: &ArchiveCursor,
+        after: &ArchiveCursor,
         baseline: &[HistoryImport],
         reason: &str,
         node: u64,

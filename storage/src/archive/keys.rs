@@ -8,7 +8,7 @@ use tokio_postgres::types::Type;
 use super::maxima::key;
 use super::read::unsigned;
 use super::session::{Parameter, Transaction, column, fixed};
-use super::{Archive, ArchiveError, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster};
 
 /// Keys whose newest row says that they went, in this lineage or a later one.
 const REMOVED: &str = "SELECT public_key, proposed_at_ms, log_index FROM (
@@ -55,14 +55,14 @@ impl Archive {
     /// (`None` if a later lineage deleted it, whose log is another one).
     pub async fn removed_keys(
         &mut self,
-        lineage: &Lineage,
+        lineage: &ArchivedCluster,
     ) -> Result<Vec<(PublicKey, Option<u64>, Option<u64>)>, ArchiveError> {
         let transaction = self.begin_read("name the keys that were deleted").await?;
         transaction.query(REMOVED, &[(&lineage.id, Type::INT4)]).await?.iter().map(removed).collect()
     }
 
     /// The keys that a lineage held when it wrote last.
-    pub async fn held_keys(&mut self, lineage: &Lineage) -> Result<Vec<PublicKey>, ArchiveError> {
+    pub async fn held_keys(&mut self, lineage: &ArchivedCluster) -> Result<Vec<PublicKey>, ArchiveError> {
         held(&self.begin_read("name the keys that were held").await?, lineage.id, None).await
     }
 

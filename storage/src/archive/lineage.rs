@@ -16,7 +16,7 @@ use super::{Archive, ArchiveError, ErrorKind};
 
 /// A lineage that the archive knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lineage {
+pub struct ArchivedCluster {
     /// Its number in this database (`consigner.clusters.id`).
     pub(super) id: i32,
     /// The cluster's id.
@@ -46,7 +46,7 @@ const SUCCESSOR: &str = "SELECT c.cluster_id FROM consigner.clusters c CROSS JOI
 
 impl Archive {
     /// Finds this cluster's lineage, and registers it if the archive is empty.
-    pub async fn enter(&mut self, identity: &ClusterIdentity) -> Result<Lineage, ArchiveError> {
+    pub async fn enter(&mut self, identity: &ClusterIdentity) -> Result<ArchivedCluster, ArchiveError> {
         let transaction = self.begin("register this cluster").await?;
         if let Some(lineage) = admitted(&all(&transaction).await?, identity)? {
             return Ok(lineage);
@@ -59,12 +59,16 @@ impl Archive {
     }
 
     /// All lineages, oldest first.
-    pub async fn lineages(&mut self) -> Result<Vec<Lineage>, ArchiveError> {
+    pub async fn lineages(&mut self) -> Result<Vec<ArchivedCluster>, ArchiveError> {
         all(&self.begin("list its clusters").await?).await
     }
 
     /// The newest cluster that was adopted after this one and has written within this time.
-    pub async fn successor(&mut self, lineage: &Lineage, within: Duration) -> Result<Option<ClusterId>, ArchiveError> {
+    pub async fn successor(
+        &mut self,
+        lineage: &ArchivedCluster,
+        within: Duration,
+    ) -> Result<Option<ClusterId>, ArchiveError> {
         let transaction = self.begin("name the clusters that write to it").await?;
         let values: [Parameter<'_>; 2] = [(&lineage.id, Type::INT4), (&within.as_secs_f64(), Type::FLOAT8)];
         let rows = transaction.query(SUCCESSOR, &values).await?;
@@ -73,7 +77,7 @@ impl Archive {
 }
 
 /// Fails unless all lineages belong to the chain with this genesis validators root.
-pub fn check_network(lineages: &[Lineage], own: Root) -> Result<(), ArchiveError> {
+pub fn check_network(lineages: &[ArchivedCluster], own: Root) -> Result<(), ArchiveError> {
     match lineages.iter().map(|lineage| lineage.genesis_validators_root).find(|root| *root != own) {
         None => Ok(()),
         Some(found) => Err(ErrorKind::OtherNetwork.error(format!(
@@ -83,7 +87,7 @@ pub fn check_network(lineages: &[Lineage], own: Root) -> Result<(), ArchiveError
 }
 
 /// The cluster's lineage, `None` in an empty archive, and an error if it may not write here.
-fn admitted(known: &[Lineage], identity: &ClusterIdentity) -> Result<Option<Lineage>, ArchiveError> {
+fn admitted(known: &[ArchivedCluster], identity: &ClusterIdentity) -> Result<Option<ArchivedCluster>, ArchiveError> {
     check_network(known, identity.genesis_validators_root)?;
     let own = known.iter().find(|lineage| lineage.cluster_id == identity.cluster_id);
     if own.is_none() && !known.is_empty() {
@@ -98,13 +102,13 @@ fn admitted(known: &[Lineage], identity: &ClusterIdentity) -> Result<Option<Line
     Ok(own.cloned())
 }
 
-pub(super) async fn all(transaction: &Transaction<'_>) -> Result<Vec<Lineage>, ArchiveError> {
+pub(super) async fn all(transaction: &Transaction<'_>) -> Result<Vec<ArchivedCluster>, ArchiveError> {
     let rows = transaction.query(ALL, &[]).await?;
     rows.iter().map(of_row).collect()
 }
 
-fn of_row(row: &Row) -> Result<Lineage, ArchiveError> {
-    Ok(Lineage {
+fn of_row(row: &Row) -> Result<ArchivedCluster, ArchiveError> {
+    Ok(ArchivedCluster {
         id: column(row, 0)?,
         cluster_id: ClusterId(fixed(row, 1)?),
         network: column(row, 2)?,
@@ -118,7 +122,7 @@ pub(super) async fn insert(
     transaction: Transaction<'_>,
     identity: &ClusterIdentity,
     adopted: bool,
-) -> Result<Lineage, ArchiveError> {
+) -> Result<ArchivedCluster, ArchiveError> {
     let ClusterIdentity { cluster_id, network, genesis_validators_root } = identity.clone();
     let values: [Parameter<'_>; 4] = [
         (&cluster_id.0.as_slice(), Type::BYTEA),
@@ -128,5 +132,5 @@ pub(super) async fn insert(
     ];
     let id = transaction.value(ENTER, &values).await?;
     transaction.commit().await?;
-    Ok(Lineage { id, cluster_id, network, genesis_validators_root, adopted })
+    Ok(ArchivedCluster { id, cluster_id, network, genesis_validators_root, adopted })
 }

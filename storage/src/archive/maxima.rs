@@ -12,7 +12,7 @@ use tokio_postgres::types::Type;
 
 use super::numeric::Uint;
 use super::session::{Parameter, column, fixed};
-use super::{Archive, ArchiveError, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster};
 
 /// `$1`: a lineage, or NULL for all. Two blocks at one slot are two rows.
 const BLOCKS: &str = "SELECT v.public_key, m.slot, b.signing_root
@@ -72,7 +72,7 @@ impl Archive {
     /// restore speaks for every validator that is named anywhere in what was asked for.
     ///
     /// Reads every signed row: give the connection a deadline that fits.
-    pub async fn maxima(&mut self, lineage: Option<&Lineage>) -> Result<Vec<HistoryImport>, ArchiveError> {
+    pub async fn maxima(&mut self, lineage: Option<&ArchivedCluster>) -> Result<Vec<HistoryImport>, ArchiveError> {
         let lineage = lineage.map(|lineage| lineage.id);
         self.greatest(&OF_LINEAGE, (&lineage, Type::INT4)).await
     }

@@ -11,7 +11,7 @@ pub use super::migrations::Migration;
 use super::migrations::{MIGRATIONS, VERSION, VIEW_SCHEMAS};
 use super::project::Table;
 use super::session::{Transaction, column};
-use super::{Archive, ArchiveError, ErrorKind, Lineage, lineage};
+use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind, lineage};
 
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 
@@ -107,7 +107,7 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
 }
 
 /// Lets a restored cluster write to this archive beside the clusters that it replaces.
-pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<Lineage, ArchiveError> {
+pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<ArchivedCluster, ArchiveError> {
     let transaction = archive.begin("adopt a cluster").await?;
     transaction.query(lineage::LOCK, &[]).await?;
     let known = lineage::all(&transaction).await?;

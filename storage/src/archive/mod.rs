@@ -37,7 +37,7 @@ use std::time::Duration;
 pub use crate::postgres::{ChannelBinding, ServerProof};
 pub use error::{ArchiveError, ErrorKind};
 pub use keys::OtherWriter;
-pub use lineage::{Lineage, check_network};
+pub use lineage::{ArchivedCluster, check_network};
 pub use migrate::{Plan, Roles};
 pub use read::Gap;
 pub use rows::RowFault;

@@ -10,7 +10,7 @@ use tokio_postgres::types::Type;
 use super::project::Table;
 use super::rows::{Stored, select};
 use super::session::{Parameter, Transaction, column};
-use super::{Archive, ArchiveError, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster};
 
 const GAPS: &str = "SELECT g.after_index, g.last_index, g.reason, g.written_by,
         (extract(epoch FROM g.written_at) * 1000)::bigint,
@@ -39,7 +39,7 @@ impl Archive {
     /// least. Nothing is left in the range if nothing is answered.
     pub async fn rows_after(
         &mut self,
-        lineage: &Lineage,
+        lineage: &ArchivedCluster,
         after: u64,
         upto: u64,
         max: usize,
@@ -49,7 +49,7 @@ impl Archive {
     }
 
     /// The gaps of a lineage, in log order.
-    pub async fn gaps(&mut self, lineage: &Lineage) -> Result<Vec<Gap>, ArchiveError> {
+    pub async fn gaps(&mut self, lineage: &ArchivedCluster) -> Result<Vec<Gap>, ArchiveError> {
         gaps(&self.begin_read("list its gaps").await?, lineage.id).await
     }
 }

@@ -9,11 +9,15 @@ use super::project::{Table, escape};
 use super::read::index_of;
 use super::rows::{Stored, select};
 use super::session::{Parameter, Transaction};
-use super::{Archive, ArchiveError, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster};
 
 impl Archive {
     /// The newest rows of a lineage that answer the question, in log order.
-    pub async fn show(&mut self, lineage: &Lineage, question: &RowFilter) -> Result<Vec<ArchiveRow>, ArchiveError> {
+    pub async fn show(
+        &mut self,
+        lineage: &ArchivedCluster,
+        question: &RowFilter,
+    ) -> Result<Vec<ArchiveRow>, ArchiveError> {
         newest(&self.begin_read("show rows").await?, lineage.id, question).await
     }
 }

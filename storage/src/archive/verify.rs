@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use consigner_rules::Root;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::codec;
 use consigner_rules::command::HistoryImport;
 use tokio_postgres::Row;
@@ -19,7 +19,7 @@ use super::rows::{Stored, select};
 use super::session::{Parameter, Transaction, column, fixed};
 use super::verify_report::{RowLocation, VerifyReport};
 use super::verify_walk::{Batch, Walk};
-use super::{Archive, ArchiveError, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster};
 
 /// Rows of one table that are fetched at one time; seven tables and some hundred bytes per row make a few megabytes.
 const FETCHED: usize = 2_000;
@@ -44,8 +44,8 @@ const BASELINES: &str = "SELECT t.last_index, t.validator,
 /// deadline of the connection is for each part that is read, not for the whole.
 pub async fn verify(
     archive: &mut Archive,
-    lineage: &Lineage,
-    mark: Option<ArchiveMark>,
+    lineage: &ArchivedCluster,
+    mark: Option<ArchiveCursor>,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
     let transaction = archive.begin_read(WHAT).await?.with_deadline_per_statement();
@@ -77,7 +77,7 @@ pub async fn verify(
 
 fn batch(row: &Row) -> Result<Batch, ArchiveError> {
     let number = |place| unsigned(column(row, place)?);
-    let end = ArchiveMark { index: number(1)?, rows: number(3)?, chain: Root(fixed(row, 5)?) };
+    let end = ArchiveCursor { index: number(1)?, rows: number(3)?, chain: Root(fixed(row, 5)?) };
     Ok(Batch { after: number(0)?, rows: number(2)?, chain_before: Root(fixed(row, 4)?), end, is_gap: column(row, 6)? })
 }
 

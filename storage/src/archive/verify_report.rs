@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 use serde::{Serialize, Serializer};
 
@@ -15,7 +15,7 @@ pub struct VerifyReport {
     /// The cluster whose rows were verified.
     pub lineage: ClusterId,
     /// Where the archive ended when the verification began; `None` if it is empty.
-    pub head: Option<ArchiveMark>,
+    pub head: Option<ArchiveCursor>,
     /// Batches and gaps that were read.
     pub batches: u64,
     /// Rows that were read.

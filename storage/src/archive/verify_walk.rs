@@ -1,12 +1,12 @@
 //! Recomputes the chain from batches and rows in log order. A bad batch does not hide the next: each starts from the
 //! chain that it was written with.
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, Root};
 
-use super::Lineage;
+use super::ArchivedCluster;
 use super::project::Table;
 use super::read::Gap;
 use super::rows::Stored;
@@ -18,7 +18,7 @@ pub(super) struct Batch {
     pub(super) after: u64,
     pub(super) rows: u64,
     pub(super) chain_before: Root,
-    pub(super) end: ArchiveMark,
+    pub(super) end: ArchiveCursor,
     pub(super) is_gap: bool,
 }
 
@@ -30,13 +30,13 @@ impl Batch {
 
 pub(super) struct Walk<'a> {
     pub(super) report: VerifyReport,
-    lineage: &'a Lineage,
+    lineage: &'a ArchivedCluster,
     /// The chain that the rows of this batch give so far.
-    computed: ArchiveMark,
+    computed: ArchiveCursor,
     /// The end that the previous batch states.
-    stated: ArchiveMark,
+    stated: ArchiveCursor,
     /// The cluster's mark, until the walk has passed it.
-    expected: Option<ArchiveMark>,
+    expected: Option<ArchiveCursor>,
     /// Index, ordinal and time of the previous row.
     previous: Option<(i64, i32, i64)>,
     rows_in_batch: u64,
@@ -44,8 +44,8 @@ pub(super) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(lineage: &'a Lineage, expected: Option<ArchiveMark>) -> Self {
-        let begin = ArchiveMark::begin(&lineage.cluster_id);
+    pub(super) fn new(lineage: &'a ArchivedCluster, expected: Option<ArchiveCursor>) -> Self {
+        let begin = ArchiveCursor::begin(&lineage.cluster_id);
         let report = VerifyReport {
             lineage: lineage.cluster_id,
             head: None,
@@ -73,7 +73,7 @@ impl<'a> Walk<'a> {
     pub(super) fn begin_batch(&mut self, batch: &Batch) {
         let at = batch.location();
         let after = batch.after;
-        let ArchiveMark { index: seq, rows, chain } = self.stated;
+        let ArchiveCursor { index: seq, rows, chain } = self.stated;
         match (ChainHead { seq, hash: chain }).link(after, &batch.chain_before) {
             Link::Follows => {}
             Link::Skips => {
@@ -92,7 +92,7 @@ impl<'a> Walk<'a> {
         self.report.batches += 1;
         self.rows_in_batch = 0;
         let rows = batch.end.rows.saturating_sub(batch.rows);
-        self.computed = ArchiveMark { index: after, rows, chain: batch.chain_before };
+        self.computed = ArchiveCursor { index: after, rows, chain: batch.chain_before };
     }
 
     /// Checks a row that lies before the end of `batch`, or after the last batch.
@@ -156,7 +156,7 @@ impl<'a> Walk<'a> {
 
     /// Compares the batches that are gaps with the table `gaps`.
     pub(super) fn finish(mut self, listed: Vec<Gap>) -> VerifyReport {
-        if let Some(ArchiveMark { index, .. }) = self.expected {
+        if let Some(ArchiveCursor { index, .. }) = self.expected {
             let what =
                 format!("the archive ends at log index {}, but it was confirmed up to {index}", self.stated.index);
             self.report.add(RowLocation::default(), format!("{what}: its end was lost"));
@@ -178,7 +178,7 @@ impl<'a> Walk<'a> {
         let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
             format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
         };
-        let Lineage { cluster_id, network, genesis_validators_root, adopted, .. } = self.lineage;
+        let ArchivedCluster { cluster_id, network, genesis_validators_root, adopted, .. } = self.lineage;
         let listed = describe(cluster_id, network, genesis_validators_root);
         let network = if *adopted { network } else { &identity.network };
         let began = describe(&identity.cluster_id, network, &identity.genesis_validators_root);
@@ -191,7 +191,7 @@ impl<'a> Walk<'a> {
     /// Compares with the cluster's mark, once everything up to it has been `passed`.
     fn compare_expected(&mut self, passed: u64) {
         let Some(mark) = self.expected.take_if(|mark| mark.index <= passed) else { return };
-        let ArchiveMark { rows, chain, .. } = self.computed;
+        let ArchiveCursor { rows, chain, .. } = self.computed;
         if rows != mark.rows || chain != mark.chain {
             let known = format!(
                 "at log index {} the cluster knows {} rows with the chain {}",

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use consigner_rules::archive::{ArchiveMark, ArchiveRow};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -14,7 +14,7 @@ use super::columns::{TableRows, signed_index};
 use super::project::{Projection, Table};
 use super::session::{Parameter, column};
 use super::validators::validator_ids;
-use super::{Archive, ArchiveError, ErrorKind, Lineage};
+use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
 /// The most rows of one batch: a transaction of about a second, and some ten megabytes of parameters. A batch is closed
 /// behind the entry that reaches what is configured (at most 50,000), because an entry is never split; so the most that
@@ -42,10 +42,10 @@ impl Archive {
     /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows whether it was written.
     pub async fn write(
         &mut self,
-        lineage: &Lineage,
-        before: &ArchiveMark,
+        lineage: &ArchivedCluster,
+        before: &ArchiveCursor,
         rows: &[ArchiveRow],
-        after: &ArchiveMark,
+        after: &ArchiveCursor,
         node: u64,
     ) -> Result<Written, ArchiveError> {
         check(before, rows, after)?;
@@ -76,7 +76,7 @@ impl Archive {
 }
 
 /// The batch must follow from its own marks: a link that does not would lie in the chain for ever.
-fn check(before: &ArchiveMark, rows: &[ArchiveRow], after: &ArchiveMark) -> Result<(), ArchiveError> {
+fn check(before: &ArchiveCursor, rows: &[ArchiveRow], after: &ArchiveCursor) -> Result<(), ArchiveError> {
     if rows.len() > BATCH_ROWS_MAX {
         return Err(ArchiveError::bad_batch("it has too many rows"));
     }

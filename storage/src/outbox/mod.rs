@@ -19,7 +19,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use crate::disk::{self, Disk, RealDisk, TEMPORARY_EXTENSION};
@@ -49,7 +49,7 @@ pub struct Outbox {
     store: Arc<StateStore>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    lineage: ClusterId,
+    cluster_id: ClusterId,
     /// Held by whoever moves or removes rows, from the first look to the end.
     moving: Mutex<()>,
     /// What lies in the directory. Locked for writing only while rows go from one place to the other, so that a reader
@@ -70,15 +70,15 @@ impl fmt::Debug for Outbox {
 impl Outbox {
     /// Opens the segments in `dir` (`archive` in the data directory; made if missing) beside the rows of `store`. What is
     /// damaged or of another cluster is named in [`Outbox::faults`] and otherwise left as it is.
-    pub fn open(store: Arc<StateStore>, dir: &Path, lineage: ClusterId) -> Result<Self, OutboxError> {
-        Self::open_on(Arc::new(RealDisk), store, dir, lineage)
+    pub fn open(store: Arc<StateStore>, dir: &Path, cluster_id: ClusterId) -> Result<Self, OutboxError> {
+        Self::open_on(Arc::new(RealDisk), store, dir, cluster_id)
     }
 
     pub(crate) fn open_on(
         disk: Arc<dyn Disk>,
         store: Arc<StateStore>,
         dir: &Path,
-        lineage: ClusterId,
+        cluster_id: ClusterId,
     ) -> Result<Self, OutboxError> {
         let io = |action| move |source| SegmentError::Io { action, path: dir.to_path_buf(), source };
         disk::create_dir_durably(&*disk, dir).map_err(io("creating"))?;
@@ -89,10 +89,19 @@ impl Outbox {
         }
         // A killed process may have left a name in the page cache alone; rows leave the store on its account.
         disk.sync_dir(dir).map_err(io("syncing"))?;
-        let catalog = RwLock::new(Catalog::read(&*disk, dir, &lineage)?);
+        let catalog = RwLock::new(Catalog::read(&*disk, dir, &cluster_id)?);
         let damaged = Mutex::default();
         let conflicts = Mutex::default();
-        Ok(Self { store, disk, dir: dir.to_path_buf(), lineage, moving: Mutex::default(), catalog, damaged, conflicts })
+        Ok(Self {
+            store,
+            disk,
+            dir: dir.to_path_buf(),
+            cluster_id,
+            moving: Mutex::default(),
+            catalog,
+            damaged,
+            conflicts,
+        })
     }
 
     /// Up to `max` rows after log index `after`, in log order; empty only if there are no more.
@@ -131,8 +140,8 @@ impl Outbox {
 
     /// This node's own chain over the rows that it has removed; the rows that it still has continue it.
     #[must_use]
-    pub fn base(&self) -> ArchiveMark {
-        self.catalog().base.unwrap_or_else(|| ArchiveMark::begin(&self.lineage))
+    pub fn base(&self) -> ArchiveCursor {
+        self.catalog().base.unwrap_or_else(|| ArchiveCursor::begin(&self.cluster_id))
     }
 
     /// Files, and parts of files, that are not what was written, and rows that contradict a segment.

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 
 use super::{Outbox, OutboxError, lock};
 use crate::segments::{Segment, SegmentError, decode_row, write_base};
@@ -24,7 +24,7 @@ pub struct Retention {
 impl Outbox {
     /// Removes what the archive has confirmed: rows up to `mark`, and segments that end there or before. A segment with
     /// the mark in its middle stays whole. Returns how many segments went.
-    pub fn purge(&self, mark: &ArchiveMark) -> Result<usize, OutboxError> {
+    pub fn purge(&self, mark: &ArchiveCursor) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
         let old: Vec<_> = {
             let mut catalog = self.catalog_mut();
@@ -76,7 +76,7 @@ impl Outbox {
             catalog.base.filter(|_| !catalog.is_base_durable)
         };
         if let Some(base) = unwritten {
-            write_base(&*self.disk, &self.dir, &self.lineage, &base)?;
+            write_base(&*self.disk, &self.dir, &self.cluster_id, &base)?;
             self.catalog_mut().is_base_durable = true;
         }
         Ok(())
@@ -128,7 +128,7 @@ impl Outbox {
     fn remove_segments(
         &self,
         old: &[Arc<Segment>],
-        mark: ArchiveMark,
+        mark: ArchiveCursor,
         is_in_state: bool,
     ) -> Result<usize, OutboxError> {
         if old.is_empty() {
@@ -137,7 +137,7 @@ impl Outbox {
         let is_news = self.catalog().base.is_none_or(|base| base.index <= mark.index);
         let mut is_durable = true;
         if is_news {
-            match write_base(&*self.disk, &self.dir, &self.lineage, &mark) {
+            match write_base(&*self.disk, &self.dir, &self.cluster_id, &mark) {
                 Err(error) if is_in_state && is_full(&error) => is_durable = false,
                 written => written?,
             }
@@ -152,7 +152,7 @@ impl Outbox {
         // Readers do not wait for the disk.
         let removed = self.unlink(old);
         if !is_durable {
-            match write_base(&*self.disk, &self.dir, &self.lineage, &mark) {
+            match write_base(&*self.disk, &self.dir, &self.cluster_id, &mark) {
                 // The next segment brings it, or the purge of the next start.
                 Err(error) if is_full(&error) => {}
                 written => {

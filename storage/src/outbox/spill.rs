@@ -99,8 +99,8 @@ impl Outbox {
     pub(super) fn begin_segment(&self, after: u64) -> Result<SegmentWriter<'_>, SegmentError> {
         // A segment that begins behind the base, read without it, would begin behind a hole.
         self.save_base()?;
-        let mark = self.catalog().mark_before(after, &self.lineage);
-        SegmentWriter::begin(&*self.disk, &self.dir, self.lineage, mark, after)
+        let mark = self.catalog().mark_before(after, &self.cluster_id);
+        SegmentWriter::begin(&*self.disk, &self.dir, self.cluster_id, mark, after)
     }
 
     /// Makes a segment durable and reads it back, every block.
@@ -125,7 +125,7 @@ impl Outbox {
     }
 
     fn open_segment(&self, name: &str) -> Result<Segment, SegmentError> {
-        let opened = Segment::open(&*self.disk, &self.dir, name, &self.lineage)?;
+        let opened = Segment::open(&*self.disk, &self.dir, name, &self.cluster_id)?;
         opened.map_err(|unfit| {
             let why = format!("what was just written is not what is read: {unfit:?}");
             SegmentError::Fault(SegmentFault { name: name.to_owned(), after: 0, upto: 0, why })

@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use super::error::{SegmentError, SegmentFault, io_error};
@@ -23,22 +23,26 @@ const LEN: usize = 84;
 pub(crate) fn write_base(
     disk: &dyn Disk,
     dir: &Path,
-    lineage: &ClusterId,
-    mark: &ArchiveMark,
+    cluster_id: &ClusterId,
+    mark: &ArchiveCursor,
 ) -> Result<(), SegmentError> {
     let body: [&[u8]; 5] =
-        [&[0; 4], lineage.as_bytes(), &mark.index.to_le_bytes(), &mark.rows.to_le_bytes(), mark.chain.as_bytes()];
+        [&[0; 4], cluster_id.as_bytes(), &mark.index.to_le_bytes(), &mark.rows.to_le_bytes(), mark.chain.as_bytes()];
     let path = dir.join(NAME);
     disk::write_file_durably(disk, &path, &seal(MAGIC, &body.concat(), LEN)).map_err(io_error("writing", &path))
 }
 
-pub(super) fn read_base(disk: &dyn Disk, dir: &Path, lineage: &ClusterId) -> Result<Option<ArchiveMark>, SegmentFault> {
+pub(super) fn read_base(
+    disk: &dyn Disk,
+    dir: &Path,
+    cluster_id: &ClusterId,
+) -> Result<Option<ArchiveCursor>, SegmentFault> {
     let fault = |why| SegmentFault { name: NAME.to_owned(), after: 0, upto: 0, why };
     let read = files::read_optional(disk, &dir.join(NAME));
     let Some(bytes) = read.map_err(|error| fault(format!("it cannot be read: {error}")))? else { return Ok(None) };
     check_seal(&bytes, LEN, MAGIC, "content").map_err(fault)?;
     let found = ClusterId(array_at(&bytes, 16));
-    if found != *lineage {
+    if found != *cluster_id {
         return Err(fault(format!("it is of another cluster, {found}")));
     }
     Ok(Some(mark_at(&bytes, 32, 40)))

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use consigner_base::error::one_line;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use super::base::read_base;
@@ -21,23 +21,23 @@ pub(crate) struct Catalog {
     /// The unusable files.
     pub(crate) faults: Vec<SegmentFault>,
     /// The end of the rows that were removed on purpose.
-    pub(crate) base: Option<ArchiveMark>,
+    pub(crate) base: Option<ArchiveCursor>,
     /// Whether the file `base` is up to date.
     pub(crate) is_base_durable: bool,
 }
 
 impl Catalog {
-    pub(crate) fn read(disk: &dyn Disk, dir: &Path, lineage: &ClusterId) -> Result<Self, SegmentError> {
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
         let mut catalog = Self::default();
         for name in disk.list(dir).map_err(io_error("listing", dir))?.iter().filter(|name| name.ends_with(SUFFIX)) {
-            match Segment::open(disk, dir, name, lineage) {
+            match Segment::open(disk, dir, name, cluster_id) {
                 Ok(Ok(segment)) => catalog.segments.push(Arc::new(segment)),
                 Ok(Err(fault)) => catalog.faults.push(fault),
                 Err(error) if error.is_not_found() => {}
                 Err(error) => catalog.faults.push(whole_file_fault(name, one_line(&error))),
             }
         }
-        match read_base(disk, dir, lineage) {
+        match read_base(disk, dir, cluster_id) {
             Ok(base) => catalog.base = base,
             Err(fault) => catalog.faults.push(fault),
         }
@@ -68,10 +68,10 @@ impl Catalog {
     }
 
     /// The chain that rows after `after` continue; it ends at `after`, or before a gap.
-    pub(crate) fn mark_before(&self, after: u64, lineage: &ClusterId) -> ArchiveMark {
+    pub(crate) fn mark_before(&self, after: u64, cluster_id: &ClusterId) -> ArchiveCursor {
         let ends = self.segments.iter().map(|segment| segment.info.end).chain(self.base);
         let newest = ends.filter(|mark| mark.index <= after).max_by_key(|mark| mark.index);
-        newest.unwrap_or_else(|| ArchiveMark::begin(lineage))
+        newest.unwrap_or_else(|| ArchiveCursor::begin(cluster_id))
     }
 
     /// All faults, those found while reading included.

@@ -17,7 +17,7 @@
 
 use bytes::BufMut as _;
 use consigner_rules::Root;
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use super::info::{ENTRY_HEADER, SegmentInfo};
@@ -48,9 +48,9 @@ pub type Row = (u64, Vec<u8>);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Header {
-    pub(super) lineage: ClusterId,
+    pub(super) cluster_id: ClusterId,
     /// The chain at the start of the segment.
-    pub(super) before: ArchiveMark,
+    pub(super) before: ArchiveCursor,
     /// Where the gap starts that `before` skipped; its own index if there was none.
     pub(super) gap_from: u64,
 }
@@ -58,7 +58,7 @@ pub(super) struct Header {
 impl Header {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = vec![0; 4];
-        body.put_slice(self.lineage.as_bytes());
+        body.put_slice(self.cluster_id.as_bytes());
         [self.before.index, self.gap_from, self.before.rows].into_iter().for_each(|word| body.put_u64_le(word));
         body.put_slice(self.before.chain.as_bytes());
         seal(HEADER_MAGIC, &body, HEADER)
@@ -67,7 +67,7 @@ impl Header {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         check_seal(bytes, HEADER, HEADER_MAGIC, "header")?;
         Ok(Self {
-            lineage: ClusterId(array_at(bytes, 16)),
+            cluster_id: ClusterId(array_at(bytes, 16)),
             before: mark_at(bytes, 32, 48),
             gap_from: u64_at(bytes, 40),
         })
@@ -227,7 +227,7 @@ fn split_rows(mut plain: &[u8]) -> Result<Vec<Row>, String> {
 /// Covers the segment's identity too, so that a block of another file does not pass.
 fn block_crc(header: &Header, bytes: &[u8], content: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
-    crc.update(header.lineage.as_bytes());
+    crc.update(header.cluster_id.as_bytes());
     crc.update(&header.before.index.to_le_bytes());
     crc.update(bytes.get(..36).unwrap_or_default());
     crc.update(content);
@@ -264,8 +264,8 @@ pub(super) fn to_u32(count: usize) -> u32 {
 }
 
 /// The chain's hash follows the count of rows.
-pub(super) fn mark_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveMark {
-    ArchiveMark { index: u64_at(bytes, index), rows: u64_at(bytes, rows), chain: Root(array_at(bytes, rows + 8)) }
+pub(super) fn mark_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveCursor {
+    ArchiveCursor { index: u64_at(bytes, index), rows: u64_at(bytes, rows), chain: Root(array_at(bytes, rows + 8)) }
 }
 
 pub(super) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {

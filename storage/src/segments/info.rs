@@ -1,6 +1,6 @@
 //! The summary of a segment. Writing, recovery and verification all compute it from the rows in the same way.
 
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::{Change, codec};
 
 use super::error::SegmentError;
@@ -26,12 +26,12 @@ pub(crate) struct SegmentInfo {
     /// Size of the rows before compression.
     pub(crate) plain_bytes: u64,
     /// The chain at its start and at its end.
-    pub(crate) before: ArchiveMark,
-    pub(crate) end: ArchiveMark,
+    pub(crate) before: ArchiveCursor,
+    pub(crate) end: ArchiveCursor,
 }
 
 impl SegmentInfo {
-    pub(super) fn empty(name: &str, before: ArchiveMark) -> Self {
+    pub(super) fn empty(name: &str, before: ArchiveCursor) -> Self {
         Self {
             name: name.to_owned(),
             after: before.index,

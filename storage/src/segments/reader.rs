@@ -21,7 +21,7 @@ const ATTEMPTS: usize = 100;
 pub struct SegmentReader {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    lineage: ClusterId,
+    cluster_id: ClusterId,
     catalog: Catalog,
     /// The last index that was read; `None` after an error.
     after: Option<u64>,
@@ -32,14 +32,22 @@ pub struct SegmentReader {
 
 impl SegmentReader {
     /// Lists `dir`. Files of other clusters are faults.
-    pub fn open(dir: &Path, lineage: &ClusterId) -> Result<Self, SegmentError> {
-        Self::open_on(Arc::new(RealDisk), dir, lineage)
+    pub fn open(dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
+        Self::open_on(Arc::new(RealDisk), dir, cluster_id)
     }
 
-    pub(super) fn open_on(disk: Arc<dyn Disk>, dir: &Path, lineage: &ClusterId) -> Result<Self, SegmentError> {
-        let catalog = Catalog::read(&*disk, dir, lineage)?;
+    pub(super) fn open_on(disk: Arc<dyn Disk>, dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
+        let catalog = Catalog::read(&*disk, dir, cluster_id)?;
         let page = Vec::new().into_iter();
-        Ok(Self { disk, dir: dir.to_owned(), lineage: *lineage, catalog, after: Some(0), page, earlier_faults: vec![] })
+        Ok(Self {
+            disk,
+            dir: dir.to_owned(),
+            cluster_id: *cluster_id,
+            catalog,
+            after: Some(0),
+            page,
+            earlier_faults: vec![],
+        })
     }
 
     /// How many entries with a row the segments hold.
@@ -65,7 +73,7 @@ impl SegmentReader {
             match page.read(&*self.disk, &self.catalog.segments) {
                 Err(error) if error.is_not_found() => {
                     self.earlier_faults = self.faults();
-                    self.catalog = Catalog::read(&*self.disk, &self.dir, &self.lineage)?;
+                    self.catalog = Catalog::read(&*self.disk, &self.dir, &self.cluster_id)?;
                 }
                 read => return read.and_then(|()| page.finish()),
             }

@@ -32,7 +32,7 @@ impl Segment {
         disk: &dyn Disk,
         dir: &Path,
         name: &str,
-        lineage: &ClusterId,
+        cluster_id: &ClusterId,
     ) -> Result<Result<Self, SegmentFault>, SegmentError> {
         let path = dir.join(name);
         let file = disk.open(&path, OpenMode::Read).map_err(io_error("opening", &path))?;
@@ -41,8 +41,9 @@ impl Segment {
             Ok(header) => header,
             Err(error) => return Ok(Err(whole_file_fault(name, error.into_damage(&path)?))),
         };
-        if header.lineage != *lineage {
-            let why = format!("it is of another cluster, {}: it does not belong into this directory", header.lineage);
+        if header.cluster_id != *cluster_id {
+            let why =
+                format!("it is of another cluster, {}: it does not belong into this directory", header.cluster_id);
             return Ok(Err(SegmentFault { name: name.to_owned(), after: 0, upto: 0, why }));
         }
         let info = SegmentInfo { bytes, ..SegmentInfo::empty(name, header.before) };

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, codec};
 
@@ -24,7 +24,7 @@ fn sim() -> SimDisk {
     sim
 }
 
-fn write(sim: &SimDisk, mark: ArchiveMark, after: u64, upto: u64) -> ArchiveMark {
+fn write(sim: &SimDisk, mark: ArchiveCursor, after: u64, upto: u64) -> ArchiveCursor {
     let mut writer = SegmentWriter::begin(sim, Path::new(DIR), LINEAGE, mark, after).unwrap();
     for index in after + 1..=upto {
         writer.add(index, &row(index)).unwrap();
@@ -40,7 +40,7 @@ fn reader(sim: &SimDisk) -> SegmentReader {
 #[test]
 fn rows_are_read_from_outside_and_damage_is_reported() {
     let sim = sim();
-    let mut mark = ArchiveMark::begin(&LINEAGE);
+    let mut mark = ArchiveCursor::begin(&LINEAGE);
     for (after, upto) in [(0, 10), (10, 20), (25, 30)] {
         mark = write(&sim, mark, after, upto);
     }
@@ -67,7 +67,7 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
 #[test]
 fn files_that_contradict_each_other_are_named() {
     let sim = sim();
-    let begin = ArchiveMark::begin(&LINEAGE);
+    let begin = ArchiveCursor::begin(&LINEAGE);
     write(&sim, begin, 0, 10);
     let mut writer = SegmentWriter::begin(&sim, Path::new(DIR), LINEAGE, begin, 5).unwrap();
     writer.add(8, &row(80)).unwrap();
@@ -82,8 +82,8 @@ fn files_that_contradict_each_other_are_named() {
 #[test]
 fn a_file_that_does_not_continue_the_one_before_is_named() {
     let sim = sim();
-    write(&sim, ArchiveMark::begin(&LINEAGE), 0, 10);
-    let other = ArchiveMark { index: 10, ..ArchiveMark::begin(&LINEAGE) };
+    write(&sim, ArchiveCursor::begin(&LINEAGE), 0, 10);
+    let other = ArchiveCursor { index: 10, ..ArchiveCursor::begin(&LINEAGE) };
     write(&sim, other, 10, 20);
     let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
     assert!(report.damaged.iter().any(|fault| fault.why.contains("does not continue")), "{report:?}");
@@ -92,7 +92,7 @@ fn a_file_that_does_not_continue_the_one_before_is_named() {
 #[test]
 fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
     let sim = sim();
-    let mut mark = ArchiveMark::begin(&LINEAGE);
+    let mut mark = ArchiveCursor::begin(&LINEAGE);
     for (after, upto) in [(0, 10), (10, 20), (20, 30)] {
         mark = write(&sim, mark, after, upto);
     }
@@ -104,7 +104,7 @@ fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
 
 #[test]
 fn a_bomb_is_not_unpacked() {
-    let header = Header { lineage: LINEAGE, before: ArchiveMark::begin(&LINEAGE), gap_from: 0 };
+    let header = Header { cluster_id: LINEAGE, before: ArchiveCursor::begin(&LINEAGE), gap_from: 0 };
     let content = zstd::bulk::compress(&vec![0; 64 * 1024 * 1024], 3).unwrap();
     let extent = Extent { first: 1, last: 1, entries: 1 };
     let block = |plain| BlockHeader { compressed: content.len(), plain, extent, number: 0 };
@@ -121,7 +121,7 @@ fn a_bomb_is_not_unpacked() {
 #[test]
 fn no_changed_byte_goes_unnoticed() {
     let sim = sim();
-    write(&sim, ArchiveMark::begin(&LINEAGE), 0, 3);
+    write(&sim, ArchiveCursor::begin(&LINEAGE), 0, 3);
     let path = Path::new(DIR).join("00000000000000000000-00000000000000000003.seg");
     let good = disk::read_file(&sim, &path).unwrap();
     for at in 0..good.len() {
@@ -144,7 +144,7 @@ fn format_1_is_pinned() {
     let pinned = hex::decode(PINNED.concat()).unwrap();
     // What is written today is the same, but for what another zstd may make of the rows.
     let again = sim();
-    let mark = ArchiveMark { index: 5, rows: 4, ..ArchiveMark::begin(&LINEAGE) };
+    let mark = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&LINEAGE) };
     let mut writer = SegmentWriter::begin(&again, Path::new(DIR), LINEAGE, mark, 5).unwrap();
     writer.add(7, &row(7)).unwrap();
     writer.add(8, &row(8)).unwrap();

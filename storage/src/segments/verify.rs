@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::primitives::ClusterId;
 use serde::Serialize;
 
@@ -47,12 +47,12 @@ pub struct SegmentsReport {
     pub floor: u64,
     /// The chain there, if anything was removed.
     #[serde(skip)]
-    pub base: Option<ArchiveMark>,
+    pub base: Option<ArchiveCursor>,
     /// Entries whose rows are missing.
     pub holes: Ranges,
     /// The chain over all rows and holes.
     #[serde(skip)]
-    pub mark: ArchiveMark,
+    pub mark: ArchiveCursor,
     /// What is not as it was written.
     #[serde(skip)]
     pub damaged: Vec<SegmentFault>,
@@ -68,19 +68,19 @@ impl SegmentsReport {
 /// Verifies `dir`; progress is in bytes. Damage is in the report, and only a failing file system is an error.
 pub fn verify_segments(
     dir: &Path,
-    lineage: &ClusterId,
+    cluster_id: &ClusterId,
     progress: Progress<'_>,
 ) -> Result<SegmentsReport, SegmentError> {
-    verify_on(&RealDisk, dir, lineage, progress)
+    verify_on(&RealDisk, dir, cluster_id, progress)
 }
 
 pub(crate) fn verify_on(
     disk: &dyn Disk,
     dir: &Path,
-    lineage: &ClusterId,
+    cluster_id: &ClusterId,
     progress: Progress<'_>,
 ) -> Result<SegmentsReport, SegmentError> {
-    let catalog = Catalog::read(disk, dir, lineage)?;
+    let catalog = Catalog::read(disk, dir, cluster_id)?;
     let infos = || catalog.segments.iter().map(|segment| &segment.info);
     // If the base lies inside the first segment, the chain starts with that segment.
     let first = infos().next().map(|info| info.before);
@@ -96,7 +96,7 @@ pub(crate) fn verify_on(
         floor: catalog.floor(),
         base: catalog.base,
         holes: Ranges::default(),
-        mark: base.or(first).unwrap_or_else(|| ArchiveMark::begin(lineage)),
+        mark: base.or(first).unwrap_or_else(|| ArchiveCursor::begin(cluster_id)),
         damaged: Vec::new(),
     };
     let mut walk = Walk { disk, progress, hashed: 0, report };
@@ -153,7 +153,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn add_row(&mut self, segment: &Segment, index: u64, row: &[u8], own_chain: &mut ArchiveMark) {
+    fn add_row(&mut self, segment: &Segment, index: u64, row: &[u8], own_chain: &mut ArchiveCursor) {
         let rows: Vec<_> = match decode_row(index, row) {
             Ok((proposed_at_ms, changes)) => archive_rows(index, proposed_at_ms, changes).collect(),
             Err(error) => return self.fault(segment, &error.to_string()),

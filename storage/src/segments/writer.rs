@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use super::error::{SegmentError, io_error};
@@ -37,11 +37,11 @@ impl<'a> SegmentWriter<'a> {
     pub(crate) fn begin(
         disk: &'a dyn Disk,
         dir: &'a Path,
-        lineage: ClusterId,
-        mark: ArchiveMark,
+        cluster_id: ClusterId,
+        mark: ArchiveCursor,
         after: u64,
     ) -> Result<Self, SegmentError> {
-        let mut header = Header { lineage, before: mark, gap_from: mark.index };
+        let mut header = Header { cluster_id, before: mark, gap_from: mark.index };
         header.before.skip(after);
         let temporary = dir.join(format!("{after:020}.{TEMPORARY_EXTENSION}"));
         let mut writer = Self {

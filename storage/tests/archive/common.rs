@@ -1,10 +1,10 @@
 //! A server, two doors to it, and rows to write.
 
-use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{ClusterIdentity, HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ChannelBinding, Lineage, Roles, migrate};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ChannelBinding, Roles, migrate};
 use std::path::Path;
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ impl Servers {
     }
 
     /// A writer that has entered.
-    pub async fn entered(&self, door: Door, database: &str) -> (Archive, Lineage) {
+    pub async fn entered(&self, door: Door, database: &str) -> (Archive, ArchivedCluster) {
         let mut archive = self.writer(door, database).connect().await.unwrap();
         archive.check_schema().await.unwrap();
         let lineage = archive.enter(&identity(1)).await.unwrap();
@@ -143,7 +143,7 @@ pub fn history(validator: u8) -> HistoryImport {
 }
 
 /// The rows of entries that begin behind `before`, and the mark behind them.
-pub fn batch(before: &ArchiveMark, first: u64, entries: Vec<Vec<Change>>) -> (Vec<ArchiveRow>, ArchiveMark) {
+pub fn batch(before: &ArchiveCursor, first: u64, entries: Vec<Vec<Change>>) -> (Vec<ArchiveRow>, ArchiveCursor) {
     let entries = (first..).zip(entries);
     let rows: Vec<ArchiveRow> =
         entries.flat_map(|(index, changes)| archive_rows(index, 1_700_000_000_000, changes)).collect();
@@ -154,6 +154,6 @@ pub fn batch(before: &ArchiveMark, first: u64, entries: Vec<Vec<Change>>) -> (Ve
     (rows, after)
 }
 
-pub fn begin() -> ArchiveMark {
-    ArchiveMark::begin(&identity(1).cluster_id)
+pub fn begin() -> ArchiveCursor {
+    ArchiveCursor::begin(&identity(1).cluster_id)
 }

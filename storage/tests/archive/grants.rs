@@ -72,7 +72,7 @@ async fn reader(
     servers: &Servers,
     database: &str,
     rows: &[consigner_rules::archive::ArchiveRow],
-    after: &consigner_rules::archive::ArchiveMark,
+    after: &consigner_rules::archive::ArchiveCursor,
 ) {
     let db: ArchiveDb = servers.db(READER, database);
     let mut archive = db.connect().await.unwrap();

@@ -1,6 +1,6 @@
 //! Rows that lie beyond the head: harmless if they are the same, a conflict if they are not.
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::Written;
 
 use crate::common::{Servers, batch, begin, one_of_each, vote};
@@ -66,8 +66,8 @@ async fn renumbered(
     servers: &Servers,
     database: &str,
     archive: &mut consigner_storage::archive::Archive,
-    lineage: &consigner_storage::archive::Lineage,
-    head: &ArchiveMark,
+    lineage: &consigner_storage::archive::ArchivedCluster,
+    head: &ArchiveCursor,
 ) {
     servers.postgres.sql(
         database,

@@ -1,8 +1,8 @@
 //! What happens to a database that is used: it turns read-only, fills up, hangs, dies. Nothing is half written, the reason
 //! is precise, and the next attempt succeeds by itself.
 
-use consigner_rules::archive::{ArchiveMark, ArchiveRow};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, Lineage};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster};
 use std::time::{Duration, Instant};
 use tokio_postgres::NoTls;
 
@@ -52,11 +52,11 @@ struct Case<'a> {
     database: &'static str,
     db: ArchiveDb,
     rows: Vec<ArchiveRow>,
-    after: ArchiveMark,
+    after: ArchiveCursor,
 }
 
 impl Case<'_> {
-    async fn write(&self, archive: &mut Archive, lineage: &Lineage) -> Result<u64, ArchiveError> {
+    async fn write(&self, archive: &mut Archive, lineage: &ArchivedCluster) -> Result<u64, ArchiveError> {
         let before = begin();
         archive.write(lineage, &before, &self.rows, &self.after, 1).await.map(|written| written.new)
     }
@@ -68,7 +68,7 @@ impl Case<'_> {
     }
 
     /// On a connection of its own.
-    async fn fresh(&self) -> (Archive, Lineage) {
+    async fn fresh(&self) -> (Archive, ArchivedCluster) {
         let mut archive = self.db.connect().await.unwrap();
         let lineage = archive.enter(&crate::common::identity(1)).await.unwrap();
         (archive, lineage)
@@ -144,7 +144,7 @@ async fn late(case: &Case<'_>) {
 }
 
 /// A connection with so short a deadline that a loaded machine may need another try.
-async fn known(db: &ArchiveDb) -> (Archive, Lineage) {
+async fn known(db: &ArchiveDb) -> (Archive, ArchivedCluster) {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         let refused = match db.connect().await {
@@ -190,7 +190,7 @@ async fn killed(case: &Case<'_>) {
 }
 
 /// A connection that works, as soon as there is one.
-async fn reached(case: &Case<'_>) -> (Archive, Lineage) {
+async fn reached(case: &Case<'_>) -> (Archive, ArchivedCluster) {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         let refused = match case.db.connect().await {

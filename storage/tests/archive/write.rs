@@ -1,6 +1,6 @@
 //! Batches arrive whole, in order, once.
 
-use consigner_rules::archive::ArchiveMark;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::Written;
 
 use crate::common::{Door, Servers, batch, begin, history, identity, one_of_each, vote};
@@ -65,11 +65,11 @@ fn greatest_numbers(servers: &Servers, database: &str) {
     assert_eq!(one("SELECT subject FROM consigner.cluster_events"), "n\\0");
 }
 
-fn links(servers: &Servers, database: &str, marks: &[ArchiveMark]) {
+fn links(servers: &Servers, database: &str, marks: &[ArchiveCursor]) {
     let sql = "SELECT after_index, last_index, rows_after, encode(chain_before, 'hex'), encode(chain_after, 'hex')
         FROM consigner.batches ORDER BY last_index";
     let found = servers.postgres.sql(database, sql);
-    let text = |mark: &ArchiveMark| mark.chain.to_string().trim_start_matches("0x").to_owned();
+    let text = |mark: &ArchiveCursor| mark.chain.to_string().trim_start_matches("0x").to_owned();
     let expected = marks.windows(2).map(|pair| {
         format!("{},{},{},{},{}", pair[0].index, pair[1].index, pair[1].rows, text(&pair[0]), text(&pair[1]))
     });
@@ -145,8 +145,8 @@ async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
     let (mut archive, lineage) = servers.entered(Door::Direct, database).await;
     let (rows, after) = batch(&begin(), 1, vec![vec![vote(1, 1, 2), vote(2, 1, 2)]]);
     let swapped: Vec<_> = rows.iter().rev().cloned().collect();
-    let other = ArchiveMark { rows: 3, ..after };
-    let beyond = ArchiveMark { index: u64::MAX, ..after };
+    let other = ArchiveCursor { rows: 3, ..after };
+    let beyond = ArchiveCursor { index: u64::MAX, ..after };
     for (what, rows, after) in [
         ("swapped", swapped.as_slice(), after),
         ("one is missing", &rows[..1], after),

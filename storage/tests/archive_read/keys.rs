@@ -1,7 +1,7 @@
 //! Which keys the rows of several clusters leave in whose hands.
 
 use consigner_rules::Change;
-use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_storage::archive::migrate;
 
 use crate::common::{Door, Servers, begin, identity, key, vote};
@@ -46,7 +46,7 @@ async fn deleted_keys_and_those_of_another_cluster_are_named() {
     let mut owner = servers.db(OWNER, DATABASE).connect().await.unwrap();
     let second = migrate::adopt(&mut owner, &identity(2).cluster_id).await.unwrap();
     let rows = entries(vec![(7_000, vec![vote(42, 900, 901), vote(45, 900, 901), Change::KeyRemoved(key(41))])]);
-    write(&mut writer, &second, ArchiveMark::begin(&second.cluster_id), &rows, 31, 100).await;
+    write(&mut writer, &second, ArchiveCursor::begin(&second.cluster_id), &rows, 31, 100).await;
     let other = reader.other_writer(&stranger, None).await.unwrap().unwrap();
     assert_eq!((other.cluster_id, other.keys.as_slice()), (second.cluster_id, [key(42), key(43), key(45)].as_slice()));
     assert_eq!(reader.removed_keys(&second).await.unwrap(), [(key(41), Some(7_000), Some(31))]);

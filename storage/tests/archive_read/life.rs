@@ -1,10 +1,10 @@
 //! An archive with some thousand rows of all kinds, and what must come out of it.
 
-use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
-use consigner_storage::archive::{Archive, Lineage};
+use consigner_storage::archive::{Archive, ArchivedCluster};
 
 use crate::common::{Door, Servers, begin, key};
 
@@ -85,12 +85,12 @@ pub fn floor() -> Floor {
 /// Writes rows in batches of about so many rows, whole entries only, up to `upto`; the mark behind them.
 pub async fn write(
     archive: &mut Archive,
-    lineage: &Lineage,
-    before: ArchiveMark,
+    lineage: &ArchivedCluster,
+    before: ArchiveCursor,
     rows: &[ArchiveRow],
     upto: u64,
     about: usize,
-) -> ArchiveMark {
+) -> ArchiveCursor {
     let (mut before, mut rest) = (before, rows);
     while !rest.is_empty() {
         let last = rest[(about - 1).min(rest.len() - 1)].index;
@@ -107,7 +107,10 @@ pub async fn write(
 }
 
 /// A database with a whole life in it; its rows, and the mark behind them.
-pub async fn archived(servers: &Servers, database: &'static str) -> (Archive, Lineage, Vec<ArchiveRow>, ArchiveMark) {
+pub async fn archived(
+    servers: &Servers,
+    database: &'static str,
+) -> (Archive, ArchivedCluster, Vec<ArchiveRow>, ArchiveCursor) {
     servers.migrated(database).await;
     let (mut archive, lineage) = servers.entered(Door::Pooler, database).await;
     let rows = life(ENTRIES);

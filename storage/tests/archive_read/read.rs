@@ -45,7 +45,7 @@ async fn rows_come_back_whole_and_in_order() {
 
 async fn questions(
     archive: &mut consigner_storage::archive::Archive,
-    lineage: &consigner_storage::archive::Lineage,
+    lineage: &consigner_storage::archive::ArchivedCluster,
     rows: &[ArchiveRow],
 ) {
     type Matches = Box<dyn Fn(&ArchiveRow) -> bool>;

@@ -1,10 +1,10 @@
 //! Whatever is changed by somebody who may change everything, the verification says so, and where.
 
 use consigner_rules::Change;
-use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::archive::project::{Projection, Table};
-use consigner_storage::archive::{Archive, Lineage, RowLocation, verify};
+use consigner_storage::archive::{Archive, ArchivedCluster, RowLocation, verify};
 use consigner_storage::records::Finding;
 
 use crate::common::{Door, Servers, begin};
@@ -19,9 +19,9 @@ const OTHERS: [&str; 3] = ["batches", "validators", "clusters"];
 struct Bench {
     servers: Servers,
     archive: Archive,
-    lineage: Lineage,
+    lineage: ArchivedCluster,
     rows: Vec<ArchiveRow>,
-    mark: ArchiveMark,
+    mark: ArchiveCursor,
 }
 
 impl Bench {
@@ -165,7 +165,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
     let mut bench = Bench::new(servers).await;
-    let Lineage { cluster_id, network, genesis_validators_root, .. } = bench.lineage.clone();
+    let ArchivedCluster { cluster_id, network, genesis_validators_root, .. } = bench.lineage.clone();
     let identity = ClusterIdentity { cluster_id, network, genesis_validators_root };
     let began: Vec<ArchiveRow> = archive_rows(ENTRIES + 1, 1, vec![Change::ClusterInitialised(identity)]).collect();
     bench.mark = write(&mut bench.archive, &bench.lineage, bench.mark, &began, ENTRIES + 1, 40).await;

@@ -1,7 +1,7 @@
 //! A sound archive is found sound: by the reader, through the pooler, and while the exporter goes on.
 
 use consigner_rules::Root;
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, verify};
 
 use crate::common::{Door, Servers, begin, vote};
@@ -57,24 +57,24 @@ async fn some_thousand_rows_are_proven_while_more_come() {
 }
 
 /// What the cluster knows: a mark at any entry, another chain, an end that is not there.
-async fn marks(servers: &Servers, mark: ArchiveMark, rows: u64) {
+async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
     let (mut archive, lineage) = servers.entered(Door::Direct, "archive").await;
     let own = archive.rows_after(&lineage, 0, 777, 100_000).await.unwrap();
     let mut within = begin();
     own.iter().for_each(|row| within.add(row));
-    for known in [begin(), within, ArchiveMark { index: 777, ..within }, mark] {
+    for known in [begin(), within, ArchiveCursor { index: 777, ..within }, mark] {
         let report = verify(&mut archive, &lineage, Some(known), |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{known:?}: {:?}", report.faults);
     }
-    let other = ArchiveMark { chain: Root([1; 32]), ..within };
-    let more = ArchiveMark { rows: rows + 1, ..mark };
+    let other = ArchiveCursor { chain: Root([1; 32]), ..within };
+    let more = ArchiveCursor { rows: rows + 1, ..mark };
     for known in [other, more] {
         let report = verify(&mut archive, &lineage, Some(known), |_, _| ()).await.unwrap();
-        let ArchiveMark { index, rows, chain } = known;
+        let ArchiveCursor { index, rows, chain } = known;
         let named = format!("at log index {index} the cluster knows {rows} rows with the chain {chain},");
         assert!(report.faults.len() == 1 && report.faults[0].what.starts_with(&named), "{:?}", report.faults);
     }
-    let ahead = ArchiveMark { index: 1 << 40, ..mark };
+    let ahead = ArchiveCursor { index: 1 << 40, ..mark };
     let report = verify(&mut archive, &lineage, Some(ahead), |_, _| ()).await.unwrap();
     let behind = format!("it was confirmed up to {}: its end was lost", ahead.index);
     assert!(report.faults.len() == 1 && report.faults[0].what.ends_with(&behind), "{:?}", report.faults);

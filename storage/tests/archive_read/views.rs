@@ -1,9 +1,9 @@
 //! Maxima of everything, the views that Web3Signer's tools read, and the queries of the document.
 
 use consigner_rules::Change;
-use consigner_rules::archive::{ArchiveMark, ArchiveRow, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{HighWatermark, HistoryImport};
-use consigner_storage::archive::{Archive, Lineage, migrate, verify};
+use consigner_storage::archive::{Archive, ArchivedCluster, migrate, verify};
 use consigner_storage::web3signer::{self, ServerProof, Web3SignerDb};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::support::postgres::{OWNER, PASSWORD, READER};
 const DATABASE: &str = "archive";
 
 /// Two lineages: a life with imports, and its successor after a restore, which lost something and has a floor.
-async fn two_lives(servers: &Servers) -> (Archive, [Lineage; 2], [Vec<ArchiveRow>; 2], Vec<HistoryImport>) {
+async fn two_lives(servers: &Servers) -> (Archive, [ArchivedCluster; 2], [Vec<ArchiveRow>; 2], Vec<HistoryImport>) {
     servers.migrated(DATABASE).await;
     let (mut archive, first) = servers.entered(Door::Pooler, DATABASE).await;
     let mut old = life(ENTRIES);
@@ -24,7 +24,7 @@ async fn two_lives(servers: &Servers) -> (Archive, [Lineage; 2], [Vec<ArchiveRow
 
     let mut owner = servers.db(OWNER, DATABASE).connect().await.unwrap();
     let second = migrate::adopt(&mut owner, &identity(2).cluster_id).await.unwrap();
-    let mut after = ArchiveMark::begin(&second.cluster_id);
+    let mut after = ArchiveCursor::begin(&second.cluster_id);
     let before = after;
     after.skip(6);
     let lost = HistoryImport { public_key: key(103), ..history(103) };

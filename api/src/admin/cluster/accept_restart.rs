@@ -10,7 +10,7 @@ use crate::json::Json;
 use crate::wire::{FollowedPeer, MemberId, RestartAccepted};
 use axum::extract::Request;
 use consigner_base::error::one_line;
-use consigner_raft::Claim;
+use consigner_raft::MembershipClaim;
 use serde_json::json;
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<RestartAccepted>, ApiError> {
@@ -23,7 +23,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<RestartA
     admin.recheck_locally()?;
     let accepted = admin.audited(Operation::RestartAccept, format!("node {id}"), move |admin| async move {
         let (missing, claim) = admin.app.cluster.accept_restart().map_err(|why| ApiError::Conflict(one_line(&why)))?;
-        let follows = claim.map(|Claim { by, certificate, members, .. }| {
+        let follows = claim.map(|MembershipClaim { by, certificate, members, .. }| {
             let members: Vec<String> = members.into_values().map(|member| member.name).collect();
             FollowedPeer { certificate, id: by, members }
         });

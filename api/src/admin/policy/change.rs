@@ -1,7 +1,7 @@
 //! What changes of the policy and of tokens share: none may lock everybody out, and each is enforced before it is answered.
 
 use crate::admission::Admin;
-use crate::audit::{self, Flood};
+use crate::audit::{self, AuditRateLimit};
 use crate::cluster::wait_until_enforced;
 use crate::error::ApiError;
 use consigner_rules::policy::{AdminVerb, Operation, Policy, TokenRecord};
@@ -34,7 +34,7 @@ pub(super) fn write_access<'a>(
 /// Records a change that would have granted too much, or locked somebody out.
 pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: &ApiError) {
     let (ApiError::Forbidden(why) | ApiError::Conflict(why)) = error else { return };
-    admin.app.audit.record_refusal(Flood::Denied, &admin.actor, operation, why);
+    admin.app.audit.record_refusal(AuditRateLimit::Denied, &admin.actor, operation, why);
 }
 
 /// Waits until no node acts under an older policy.

@@ -102,7 +102,7 @@ fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &Re
 /// `addresses.sign` beside the balancers of this node, whether or not they have called yet.
 fn balancers(app: &App, policy: &Policy) -> Option<String> {
     let bounds = SourceRules::of(policy).ok()?;
-    app.balancers.as_ref()?.doubt(bounds.addresses(Operation::ListKeys), "addresses.sign", "api.balancers")
+    app.balancers.as_ref()?.allowlist_warning(bounds.addresses(Operation::ListKeys), "addresses.sign", "api.balancers")
 }
 
 fn future_slots(network: &Network, policy: &Policy) -> Option<String> {

@@ -7,27 +7,31 @@ use crate::audit::{Operation, Outcome};
 use crate::cluster::COMMIT_DEADLINE;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{ClearHighWatermark, HighChanged, HighMark, SetHighWatermark};
+use crate::wire::{ClearHighWatermark, HighMark, HighWatermarkChanged, SetHighWatermark};
 use axum::extract::Request;
 use consigner_raft::ProposeError;
 use consigner_rules::command::{HighWatermark, Rejection, proposal};
 
 const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true or absent}";
 
-pub(crate) async fn set(admin: Admin, request: Request) -> Result<Json<HighChanged>, ApiError> {
+pub(crate) async fn set(admin: Admin, request: Request) -> Result<Json<HighWatermarkChanged>, ApiError> {
     let SetHighWatermark { epoch, slot, dry_run } = read_json(request, HIGH).await?;
     let epoch = epoch.read("epoch").map_err(ApiError::BadRequest)?;
     let slot = slot.read("slot").map_err(ApiError::BadRequest)?;
     change(admin, Some(HighWatermark { epoch, slot }), dry_run).await
 }
 
-pub(crate) async fn clear(admin: Admin, request: Request) -> Result<Json<HighChanged>, ApiError> {
+pub(crate) async fn clear(admin: Admin, request: Request) -> Result<Json<HighWatermarkChanged>, ApiError> {
     let body = read_body(request, BodyLimits::SMALL, None).await?;
     let dry_run = !body.is_empty() && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true or absent}")?.dry_run;
     change(admin, None, dry_run).await
 }
 
-async fn change(admin: Admin, limit: Option<HighWatermark>, dry_run: bool) -> Result<Json<HighChanged>, ApiError> {
+async fn change(
+    admin: Admin,
+    limit: Option<HighWatermark>,
+    dry_run: bool,
+) -> Result<Json<HighWatermarkChanged>, ApiError> {
     admin.app.barrier().await?;
     admin.key_access()?.every_key()?;
     let (before, refused) = admin.app.cluster.read(|state| {
@@ -56,7 +60,7 @@ async fn change(admin: Admin, limit: Option<HighWatermark>, dry_run: bool) -> Re
         });
         changed.await?;
     }
-    Ok(Json(HighChanged { dry_run, before: before.map(high_mark), after: limit.map(high_mark) }))
+    Ok(Json(HighWatermarkChanged { dry_run, before: before.map(high_mark), after: limit.map(high_mark) }))
 }
 
 pub(super) fn high_mark(limit: HighWatermark) -> HighMark {

@@ -11,7 +11,7 @@ use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::compute;
-use crate::wire::{MarkLine, Watermarks};
+use crate::wire::{ValidatorWatermarks, Watermarks};
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
 use consigner_rules::PublicKey;
@@ -32,7 +32,7 @@ pub(crate) async fn show(mut admin: Admin, RawQuery(query): RawQuery) -> Result<
     });
     admin.recheck_locally()?;
     compute(move || {
-        let line = |(pubkey, marks, held): (PublicKey, Marks, bool)| MarkLine {
+        let line = |(pubkey, marks, held): (PublicKey, Marks, bool)| ValidatorWatermarks {
             pubkey: pubkey.to_string(),
             held,
             marks: marks.to_wire(),

@@ -10,7 +10,7 @@ use crate::error::ApiError;
 use crate::history::{check_future, future_warning, merge, tally};
 use crate::json::Json;
 use crate::offload::compute;
-use crate::wire::{Number, RaiseWatermarks, Raised, RaisedLine};
+use crate::wire::{Number, RaiseWatermarks, Raised, RaisedValidator};
 use axum::extract::Request;
 use consigner_rules::command::{ImportedAttestation, ImportedBlock};
 use consigner_rules::slashing::History;
@@ -113,7 +113,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
         let mut merged = merge(&admin, imports).await?;
         let line =
             |plan: &RaisePlan| line(&admin.app, plan, merged.remove(&plan.public_key).unwrap_or(Ok(false)), false);
-        let lines: Vec<RaisedLine> = plans.iter().map(line).collect();
+        let lines: Vec<RaisedValidator> = plans.iter().map(line).collect();
         let (outcome, reason) = tally("raised", lines.iter().map(|line| line.status.as_str()));
         Ok(Audited::done(lines).outcome(outcome).reason(reason))
     });
@@ -143,7 +143,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
     })
 }
 
-fn line(app: &App, plan: &RaisePlan, result: Result<bool, String>, dry_run: bool) -> RaisedLine {
+fn line(app: &App, plan: &RaisePlan, result: Result<bool, String>, dry_run: bool) -> RaisedValidator {
     let warning = plan.import().and_then(|import| future_warning(app, &import));
     let (status, message) = match result {
         Ok(true) if dry_run => {
@@ -154,7 +154,7 @@ fn line(app: &App, plan: &RaisePlan, result: Result<bool, String>, dry_run: bool
         Err(why) => ("error", why),
     };
     let after = if status == "raised" { plan.after } else { plan.before };
-    RaisedLine {
+    RaisedValidator {
         pubkey: plan.public_key.to_string(),
         status: status.to_owned(),
         before: plan.before.to_wire(),

@@ -44,7 +44,7 @@ async fn records(
 ) -> Result<Records> {
     use consigner_base::error::Error;
     use consigner_raft::restore::{RecordsKind, Removal};
-    use consigner_storage::archive::{ArchiveError, Lineage, check_network};
+    use consigner_storage::archive::{ArchiveError, ArchivedCluster, check_network};
     let name = config.place();
     let failed = |source: ArchiveError| {
         let hint =
@@ -63,7 +63,7 @@ async fn records(
     {
         bail!("{}", same_cluster(new));
     }
-    let is_old = |lineage: &&Lineage| match old {
+    let is_old = |lineage: &&ArchivedCluster| match old {
         Some(old) => lineage.cluster_id == old.cluster_id,
         None => lineage.cluster_id != new.cluster_id,
     };

@@ -18,7 +18,7 @@ use crate::output;
 use crate::run::load;
 use consigner_base::error::Context as _;
 use consigner_base::time::now_ms;
-use consigner_keys::backup::{Resealed, Side, reseal_for};
+use consigner_keys::backup::{ClusterSealers, Resealed, reseal_for};
 use consigner_net::ReloadableClientTls;
 use consigner_net::tls::ALPN_PEER;
 use consigner_node::config::Config;
@@ -130,8 +130,8 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
     let new = sealers::build(&config.keys.sealer, to).await?;
     let data_keys: Vec<_> = combined.state.data_keys().cloned().collect();
     let keys = combined.state.keys().cloned().collect();
-    let old = Side { sealers: &old, cluster: from };
-    let new = Side { sealers: &new, cluster: to };
+    let old = ClusterSealers { sealers: &old, cluster: from };
+    let new = ClusterSealers { sealers: &new, cluster: to };
     Ok(reseal_for(old, new, &data_keys, keys).await.context("the keys cannot be sealed for the new cluster")?)
 }
 

@@ -108,11 +108,11 @@ fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
 mod tests {
     use super::*;
     use crate::doctor::report::Status;
-    use consigner_api::{ArchiveTrouble, ExporterStatus};
+    use consigner_api::{ExportFailure, ExporterStatus};
     use consigner_raft::OutboxStatus;
 
     fn view(lag_seconds: u64, trouble: bool, level: OutboxLevel) -> (String, Option<ArchiveView>) {
-        let trouble = trouble.then(|| ArchiveTrouble {
+        let trouble = trouble.then(|| ExportFailure {
             class: "tls".to_owned(),
             reason: "expired".to_owned(),
             since_ms: 1,

@@ -4,7 +4,7 @@ use crate::doctor::report::Verdict;
 use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
-use consigner_net::tls::{CertificateInfo, Expiry, ServerIdentity, What};
+use consigner_net::tls::{CertificateInfo, Expiry, ExpiryKind, ServerIdentity};
 use consigner_node::config::{Config, Listener};
 use consigner_node::serve::preflight::{host_of, usage_flaws};
 use std::path::PathBuf;
@@ -32,9 +32,9 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
     let left = (unix - now).div_euclid(DAY);
     let fix = "renew it; changed files are noticed while the node runs";
     let what = match what {
-        What::Certificate => "certificate",
-        What::Ca => "CA",
-        What::Crl => {
+        ExpiryKind::Certificate => "certificate",
+        ExpiryKind::Ca => "CA",
+        ExpiryKind::Crl => {
             let name = format!("{listener}: revocation list {subject}");
             return match unix - now {
                 ..=0 => Verdict::fail(format!("{name} ended {} hour(s) ago", (now - unix) / 3600), fix),
@@ -55,7 +55,8 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
 
 /// The certificate that a listener presents: when it ends, and whether it is valid for too long.
 pub fn presented(listener: &str, certificate: &CertificateInfo) -> Verdict {
-    let expiry = Expiry { what: What::Certificate, subject: certificate.name.clone(), unix: certificate.not_after };
+    let expiry =
+        Expiry { what: ExpiryKind::Certificate, subject: certificate.name.clone(), unix: certificate.not_after };
     Verdict::all([ends(listener, &expiry, time::now_secs().cast_signed()), length(listener, certificate, false)])
 }
 
@@ -214,21 +215,21 @@ mod tests {
     #[test]
     fn ends_that_are_near() {
         for (what, days, status) in [
-            (What::Certificate, -1, Fail),
-            (What::Certificate, 6, Fail),
-            (What::Certificate, 8, Warn),
-            (What::Certificate, 29, Warn),
-            (What::Certificate, 30, Pass),
-            (What::Ca, 20, Warn),
-            (What::Crl, -2, Fail),
-            (What::Crl, 0, Fail),
-            (What::Crl, 2, Pass),
+            (ExpiryKind::Certificate, -1, Fail),
+            (ExpiryKind::Certificate, 6, Fail),
+            (ExpiryKind::Certificate, 8, Warn),
+            (ExpiryKind::Certificate, 29, Warn),
+            (ExpiryKind::Certificate, 30, Pass),
+            (ExpiryKind::Ca, 20, Warn),
+            (ExpiryKind::Crl, -2, Fail),
+            (ExpiryKind::Crl, 0, Fail),
+            (ExpiryKind::Crl, 2, Pass),
         ] {
             let expiry = Expiry { what, subject: "CN=x".into(), unix: NOW + days * DAY };
             assert_eq!(ends("api", &expiry, NOW).status, status, "{what:?} {days}");
         }
         for (seconds, status) in [(DAY / 2, Pass), (60, Warn)] {
-            let daily = Expiry { what: What::Crl, subject: "CN=x".into(), unix: NOW + seconds };
+            let daily = Expiry { what: ExpiryKind::Crl, subject: "CN=x".into(), unix: NOW + seconds };
             assert_eq!(ends("api", &daily, NOW).status, status, "{seconds}");
         }
     }

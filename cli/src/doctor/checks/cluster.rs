@@ -15,7 +15,7 @@ const CLOCK_WARN_S: f64 = 1.0;
 pub fn one(endpoints: &[Endpoint]) -> Verdict {
     let ids: Vec<String> =
         endpoints.iter().filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?))).collect();
-    match (admin::are_one(endpoints), ids.first()) {
+    match (admin::are_one_cluster(endpoints), ids.first()) {
         (_, None) => Verdict::skip("no endpoint says its cluster"),
         (true, Some(first)) => Verdict::pass(format!("{} endpoint(s): {first}", ids.len())),
         (false, Some(_)) => Verdict::fail(

@@ -6,7 +6,7 @@ use crate::doctor::offline::examine;
 use crate::doctor::report::Finding;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use crate::doctor::setup::NodeSetup;
-use consigner_keys::source::Reader;
+use consigner_keys::source::FileUser;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
 use rcgen::{CertificateParams, DnType, KeyPair};
@@ -201,7 +201,7 @@ fn owners_and_groups_of_files_count() {
         ("files.owners", 0o600, owner + 1, group, if owner == 0 { Pass } else { Fail }),
     ] {
         std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
-        node.user.reader = Reader { uid, groups: vec![gid] };
+        node.user.reader = FileUser { uid, groups: vec![gid] };
         assert_eq!(finding(id, &node, None).status, expected, "{id} {mode:o} {uid}:{gid}");
     }
 }

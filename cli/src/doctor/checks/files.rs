@@ -2,7 +2,7 @@
 
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
-use consigner_keys::source::{Passwords, Reader};
+use consigner_keys::source::{FileUser, Passwords};
 use consigner_node::config::SourceConfig;
 use consigner_node::files::{FOREIGN_MODE_BITS, loose_mode};
 use consigner_node::user;
@@ -22,10 +22,10 @@ const FILES_MAX: usize = 2 * consigner_keys::source::KEYSTORES_MAX;
 const DEPTH_MAX: usize = 4;
 
 /// The node's user. If nobody was named or found, that is the owner of the data directory.
-fn node_user(node: &NodeSetup) -> Reader {
+fn node_user(node: &NodeSetup) -> FileUser {
     match node.data_dir().and_then(|dir| dir.metadata().ok()) {
         Some(dir) if node.user.found_by.is_none() && dir.uid() != node.user.reader.uid => {
-            Reader { uid: dir.uid(), groups: vec![dir.gid()] }
+            FileUser { uid: dir.uid(), groups: vec![dir.gid()] }
         }
         Some(_) | None => node.user.reader.clone(),
     }
@@ -45,7 +45,7 @@ fn inspect(node: &NodeSetup, what: &str, path: &Path, judge: impl FnOnce(&Metada
 }
 
 /// Judges a secret by the rule of a start, see [`loose_mode`].
-fn secret(node: &NodeSetup, what: &str, path: &Path, reader: Option<&Reader>) -> Verdict {
+fn secret(node: &NodeSetup, what: &str, path: &Path, reader: Option<&FileUser>) -> Verdict {
     inspect(node, what, path, |metadata, mode| match loose_mode(reader, metadata) {
         Some(_) => {
             Verdict::fail(format!("{mode}; others can read or change it"), format!("chmod 600 {}", path.display()))

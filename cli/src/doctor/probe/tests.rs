@@ -2,24 +2,24 @@ use super::*;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use consigner_net::ReloadableTls;
 use consigner_net::ServerTls;
-use consigner_net::tls::{ALPN_API, ClientAuth, DoorTls};
-use consigner_net::{Door, DoorConfig, DoorLimits};
+use consigner_net::tls::{ALPN_API, ClientAuth, ListenerTls};
+use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
 use consigner_node::certs::CertificateDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 /// A listener of `net` that serves nothing; its address. It ends with the token.
-async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop: &CancellationToken) -> String {
+async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut ListenerTls), stop: &CancellationToken) -> String {
     let certificates = CertificateDir::new(dir.to_owned());
     certificates.ensure(std::iter::once("node1")).unwrap();
     let (cert, key, client_ca) = (certificates.cert("node1"), certificates.key("node1"), certificates.cert("ca"));
-    let mut tls: DoorTls = ServerTls { cert, key, client_ca }.into();
+    let mut tls: ListenerTls = ServerTls { cert, key, client_ca }.into();
     change(&mut tls);
-    let door = Door::bind(DoorConfig {
+    let door = HttpListener::bind(ListenerOptions {
         name: "looked-at".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
-        limits: DoorLimits::default(),
+        limits: ListenerLimits::default(),
     })
     .await
     .unwrap();
@@ -34,7 +34,7 @@ async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut DoorTls), stop
 #[tokio::test]
 async fn a_strict_listener_is_seen_to_be_strict_and_a_lax_one_lax() {
     let (dir, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
-    type Change = fn(&mut DoorTls);
+    type Change = fn(&mut ListenerTls);
     let cases: [(Change, Status, Status); 3] = [
         (|_| (), Pass, Pass),
         (|tls| tls.client_auth = ClientAuth::Optional, Fail, Pass),

@@ -6,7 +6,7 @@ use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::history::DbArgs;
 use clap::Args;
-use consigner_api::client::records::{self, Which};
+use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{ClusterClient, keys};
 use consigner_base::bail;
 use consigner_base::error::Result;
@@ -63,7 +63,7 @@ pub(super) async fn signed_here(
     keys: &[PublicKey],
     chain: Option<Root>,
 ) -> Result<Interchange> {
-    let file = records::minimal(client, &Which::These(keys.to_vec())).await?;
+    let file = records::minimal(client, &KeySelection::These(keys.to_vec())).await?;
     let text = serde_json::to_vec(&file)?;
     let signed = Interchange::parse(text)?;
     let ours = signed.genesis_validators_root();

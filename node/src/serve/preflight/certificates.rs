@@ -1,9 +1,9 @@
 //! Loads the TLS files of every listener, and warns of certificates that clients or other nodes will refuse.
 
 use super::logged;
-use crate::config::{Config, Findings, Listener};
+use crate::config::{Config, Diagnostics, Listener};
 use consigner_base::error::one_line;
-use consigner_net::tls::{ALPN_API, ALPN_PEER, OwnCertificate, ServerIdentity, What};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, ExpiryKind, OwnCertificate, ServerIdentity};
 use consigner_net::{ReloadableClientTls, ReloadableTls, TlsError};
 use std::path::Path;
 use std::sync::Arc;
@@ -18,61 +18,61 @@ pub(in crate::serve) struct Certificates {
 
 impl Certificates {
     /// `None` after a refusal.
-    pub(super) fn load(config: &Config, findings: &mut Findings<'_>) -> Option<Self> {
-        let api = listener(&config.api.listener, findings);
+    pub(super) fn load(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Self> {
+        let api = listener(&config.api.listener, diagnostics);
         if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
             let then = "clients that are redirected here cannot connect";
-            check_host("api.advertise-url", url, &api.certificate(), then, findings);
+            check_host("api.advertise-url", url, &api.certificate(), then, diagnostics);
         }
         let mut doors = vec![("api", api.clone())];
         for own in config.client_listeners().into_iter().skip(1) {
             // With the API's files it has the API's problems, which are reported once.
             let is_reported = api.is_none() && own.tls_files() == config.api.listener.tls_files();
-            doors.push((own.section, if is_reported { None } else { listener(own, findings) }));
+            doors.push((own.section, if is_reported { None } else { listener(own, diagnostics) }));
         }
-        let (peer, outgoing) = peers(config, findings)?;
+        let (peer, outgoing) = peers(config, diagnostics)?;
         doors.push(("peer", Some(peer)));
         let doors = doors.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<Vec<_>>>()?;
-        check_chains(&doors, findings);
+        check_chains(&doors, diagnostics);
         Some(Self { doors, outgoing })
     }
 }
 
-fn listener(listener: &Listener, findings: &mut Findings<'_>) -> Option<Arc<ReloadableTls>> {
+fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Arc<ReloadableTls>> {
     let section = listener.section;
     let files = listener.tls_files();
-    let door = loaded(section, &files, findings, || ReloadableTls::load(listener.tls.clone(), ALPN_API))?;
+    let door = loaded(section, &files, diagnostics, || ReloadableTls::load(listener.tls.clone(), ALPN_API))?;
     let certificate = door.certificate();
     for flaw in usage_flaws(&certificate, false) {
-        findings.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
+        diagnostics.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
     }
     if certificate.lacks_tls12_suite {
         let what = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS 1.3 (Teku, Nimbus) \
                     are refused: list a TLS_ECDHE_ECDSA_* suite for an EC key, a TLS_ECDHE_RSA_* suite for an RSA key";
-        findings.warn(&format!("{section}.tls.cipher-suites"), what);
+        diagnostics.warn(&format!("{section}.tls.cipher-suites"), what);
     }
     Some(door)
 }
 
 /// A cluster of one works with any certificate, so whatever the other nodes would refuse is a warning.
-fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
+fn peers(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
     let peer = &config.peer;
-    let (door, outgoing) = loaded("peer", &peer.listener.tls_files(), findings, || {
+    let (door, outgoing) = loaded("peer", &peer.listener.tls_files(), diagnostics, || {
         let door = ReloadableTls::load(peer.listener.tls.clone(), ALPN_PEER)?;
         Ok((door, ReloadableClientTls::load(peer.outgoing.clone(), ALPN_PEER)?))
     })?;
     let certificate = door.certificate();
     for flaw in usage_flaws(&certificate, true) {
-        findings.warn("peer.tls.cert", flaw);
+        diagnostics.warn("peer.tls.cert", flaw);
     }
-    if let Some(why) = door.refusal_of_itself().filter(|_| certificate.may_call) {
+    if let Some(why) = door.rejection_of_own_certificate().filter(|_| certificate.may_call) {
         let what = format!(
             "nodes that trust {} refuse the certificate of {} ({why}): it must come from a CA in that file, be followed \
              by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
             peer.outgoing.files.ca.display(),
             certificate.name
         );
-        findings.warn("peer.tls.cert", what);
+        diagnostics.warn("peer.tls.cert", what);
     }
     if certificate.name != config.node.name {
         let name = &config.node.name;
@@ -80,23 +80,23 @@ fn peers(config: &Config, findings: &mut Findings<'_>) -> Option<(Arc<Reloadable
         let what = format!(
             "is {name}, but the common name of peer.tls.cert is {common}: other nodes refuse this one until they are equal"
         );
-        findings.warn("node.name", what);
+        diagnostics.warn("node.name", what);
     }
-    check_host("peer.advertise", &config.peer.advertise, &certificate, "other nodes cannot connect", findings);
+    check_host("peer.advertise", &config.peer.advertise, &certificate, "other nodes cannot connect", diagnostics);
     Some((door, outgoing))
 }
 
 /// Warns of what is wrong with each listener's chain, by itself and by the CAs and lists of all listeners.
-fn check_chains(doors: &[(&'static str, Arc<ReloadableTls>)], findings: &mut Findings<'_>) {
+fn check_chains(doors: &[(&'static str, Arc<ReloadableTls>)], diagnostics: &mut Diagnostics<'_>) {
     let ends = doors.iter().flat_map(|(_, door)| door.expiries());
-    let authorities: Vec<String> = ends.filter(|end| end.what == What::Ca).map(|end| end.subject).collect();
+    let authorities: Vec<String> = ends.filter(|end| end.what == ExpiryKind::Ca).map(|end| end.subject).collect();
     for (position, (section, door)) in doors.iter().enumerate() {
         let identity = &door.settings().identity;
         if doors[..position].iter().any(|(_, earlier)| earlier.settings().identity == *identity) {
             continue;
         }
         let word = if matches!(identity, ServerIdentity::Pem { .. }) { "cert" } else { "pkcs12" };
-        let mut warn = |what: String| findings.warn(&format!("{section}.tls.{word}"), what);
+        let mut warn = |what: String| diagnostics.warn(&format!("{section}.tls.{word}"), what);
         let certificate = door.certificate();
         let name = &certificate.name;
         certificate.flaws.iter().cloned().for_each(&mut warn);
@@ -118,7 +118,7 @@ fn check_chains(doors: &[(&'static str, Arc<ReloadableTls>)], findings: &mut Fin
                 "the certificate of {name} comes without its issuer {}, which is in no CA file of this node: if that is \
                  an intermediate CA, clients refuse it; append the issuer's certificate{}",
                 issuer.escape_debug(),
-                Findings::NOT_STRICT
+                Diagnostics::NOT_STRICT
             ));
         }
     }
@@ -144,7 +144,7 @@ pub fn host_of(address: &str) -> &str {
 }
 
 /// Warns unless the certificate is issued for the host of `address`.
-fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str, findings: &mut Findings<'_>) {
+fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str, diagnostics: &mut Diagnostics<'_>) {
     let host = host_of(address);
     if !certificate.is_for(host) {
         let hosts = if certificate.hosts.is_empty() { "none".to_owned() } else { certificate.hosts.join(", ") };
@@ -152,7 +152,7 @@ fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str
             "{host} is not among the alternative names of the certificate ({hosts}), so {then}: advertise one of them, \
              or issue it with {host} in subjectAltName"
         );
-        findings.warn(key, what);
+        diagnostics.warn(key, what);
     }
 }
 
@@ -160,21 +160,21 @@ fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str
 fn loaded<T>(
     section: &str,
     files: &[(&'static str, &Path)],
-    findings: &mut Findings<'_>,
+    diagnostics: &mut Diagnostics<'_>,
     load: impl FnOnce() -> Result<T, TlsError>,
 ) -> Option<T> {
     let whole = format!("{section}.tls");
-    let error = match logged::as_warnings(findings, &whole, load) {
+    let error = match logged::as_warnings(diagnostics, &whole, load) {
         Ok(loaded) => return Some(loaded),
         Err(error) => error,
     };
     let text = error.to_string();
     let named = files.iter().find(|(_, file)| text.contains(&file.display().to_string()));
     let key = named.map_or(whole, |(word, _)| format!("{section}.tls.{word}"));
-    if error.is_about_time() {
-        findings.refuse_for_now(&key, one_line(&error));
+    if error.is_outside_validity() {
+        diagnostics.refuse_transient(&key, one_line(&error));
     } else {
-        findings.failed(&key, &error);
+        diagnostics.failed(&key, &error);
     }
     None
 }

@@ -1,6 +1,6 @@
 //! Turns the log lines of a loader into warnings. Loaders log because they also run on reload; a check has no log.
 
-use crate::config::Findings;
+use crate::config::Diagnostics;
 use std::fmt::{Debug, Write as _};
 use std::sync::mpsc::{Sender, channel};
 use tracing::field::Field;
@@ -9,18 +9,22 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 /// Runs `load`; each line that it logs at WARN or ERROR becomes a warning about `key`.
-pub(super) fn as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl FnOnce() -> T) -> T {
+pub(super) fn as_warnings<T>(diagnostics: &mut Diagnostics<'_>, key: &str, load: impl FnOnce() -> T) -> T {
     let (sender, lines) = channel();
     let loaded = tracing::subscriber::with_default(tracing_subscriber::registry().with(WarningCollector(sender)), load);
-    lines.try_iter().for_each(|line| findings.warn(key, line));
+    lines.try_iter().for_each(|line| diagnostics.warn(key, line));
     loaded
 }
 
 /// [`as_warnings`] for a loader that waits.
-pub(super) async fn awaited_as_warnings<T>(findings: &mut Findings<'_>, key: &str, load: impl Future<Output = T>) -> T {
+pub(super) async fn awaited_as_warnings<T>(
+    diagnostics: &mut Diagnostics<'_>,
+    key: &str,
+    load: impl Future<Output = T>,
+) -> T {
     let (sender, lines) = channel();
     let loaded = load.with_subscriber(tracing_subscriber::registry().with(WarningCollector(sender))).await;
-    lines.try_iter().for_each(|line| findings.warn(key, line));
+    lines.try_iter().for_each(|line| diagnostics.warn(key, line));
     loaded
 }
 

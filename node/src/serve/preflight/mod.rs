@@ -14,7 +14,7 @@ pub use places::is_in_memory;
 use super::sealers::{self, SealersError};
 use super::token::TokenFile;
 use super::{import, join_token, network, sources};
-use crate::config::{self, Config, ConfigError, Findings, Settings};
+use crate::config::{self, Config, ConfigError, Diagnostics, Settings};
 use crate::user::{self, User};
 use certificates::Certificates;
 use consigner_base::error::one_line;
@@ -51,30 +51,30 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     // Secrets are read from here on. The node says later whether this worked.
     let _hardening = consigner_keys::harden_process();
     let config = config::resolve(settings)?.config;
-    let mut findings = Findings::new(settings);
-    findings.warnings.clone_from(&settings.warnings);
+    let mut diagnostics = Diagnostics::new(settings);
+    diagnostics.warnings.clone_from(&settings.warnings);
     if let Some(why) = user.obstacle(&settings.file, user::READ) {
-        findings.refuse_for_now("", format!("cannot be read {why}"));
+        diagnostics.refuse_transient("", format!("cannot be read {why}"));
     }
-    config.look_at_files(user, &mut findings);
-    if !findings.problems.is_empty() {
-        return Err(ConfigError(findings.problems));
+    config.check_file_access(user, &mut diagnostics);
+    if !diagnostics.problems.is_empty() {
+        return Err(ConfigError(diagnostics.problems));
     }
-    let chain = network::check(&config, &mut findings);
+    let chain = network::check(&config, &mut diagnostics);
     // Before a passphrase is stretched, whose memory would count as in use.
     for (key, what) in sources::memory::shortages(&config) {
-        findings.warn(key, what);
+        diagnostics.warn(key, what);
     }
-    let secrets = secrets(&config, user, &mut findings).await;
-    places::check(&config, user, &mut findings);
-    allowlists::check(&config, &mut findings);
-    warn(&config, user, &mut findings);
-    for problem in &mut findings.problems {
-        problem.may_pass |= config.has_empty_file(&problem.key);
+    let secrets = secrets(&config, user, &mut diagnostics).await;
+    places::check(&config, user, &mut diagnostics);
+    allowlists::check(&config, &mut diagnostics);
+    warn(&config, user, &mut diagnostics);
+    for problem in &mut diagnostics.problems {
+        problem.is_transient |= config.has_empty_file(&problem.key);
     }
     match (chain, secrets) {
-        (Some(chain), Some(secrets)) => Ok(Prepared { config, warnings: findings.finish()?, chain, secrets }),
-        _ => Err(ConfigError(findings.problems)),
+        (Some(chain), Some(secrets)) => Ok(Prepared { config, warnings: diagnostics.finish()?, chain, secrets }),
+        _ => Err(ConfigError(diagnostics.problems)),
     }
 }
 
@@ -90,17 +90,17 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
 }
 
 /// Warns of what lets a node start, but keeps it from doing all of its work.
-fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
+fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     // It need not be there: it comes before the node joins, and goes afterwards.
     if let Some(file) = config.node.join_token_file.as_deref().filter(|file| file.try_exists().unwrap_or(true)) {
         let unreadable = user.obstacle(file, user::READ).map(|why| format!("{} cannot be read {why}", file.display()));
         if let Some(why) = unreadable.or_else(|| join_token::read(file, &user.reader).err()) {
-            findings.warn("cluster.join-token-file", format!("{why}; the node cannot join with it"));
+            diagnostics.warn("cluster.join-token-file", format!("{why}; the node cannot join with it"));
         }
     }
     // No refusal: the cluster may hold the keys already, and a check may run without the node's variables.
     for (key, what) in crate::source::unusable_logins(&config.keys.source) {
-        findings.warn(key, what);
+        diagnostics.warn(key, what);
     }
     let keys = &config.keys.import;
     let Some(file) = &keys.raw_keys_file else { return };
@@ -109,47 +109,47 @@ fn warn(config: &Config, user: &User, findings: &mut Findings<'_>) {
         Err(error @ import::ImportError::Secret { .. }) => format!("{}; no key of it is imported", one_line(&error)),
         Ok(_) | Err(_) => return,
     };
-    findings.warn("keys.import.raw-keys-file", flaw);
+    diagnostics.warn("keys.import.raw-keys-file", flaw);
 }
 
 /// `None` after a refusal.
-async fn secrets(config: &Config, user: &User, findings: &mut Findings<'_>) -> Option<Secrets> {
-    let certificates = Certificates::load(config, findings);
+async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) -> Option<Secrets> {
+    let certificates = Certificates::load(config, diagnostics);
     let token = config.keymanager.as_ref().and_then(|keymanager| keymanager.token_file.as_deref());
     let token = token.map(|file| TokenFile::open(file, &user.reader)).transpose();
-    let token = token.inspect_err(|error| findings.failed("keymanager.token-file", error));
-    let oauth = oauth(config, findings);
+    let token = token.inspect_err(|error| diagnostics.failed("keymanager.token-file", error));
+    let oauth = oauth(config, diagnostics);
     let sealers = sealers::build(&config.keys.sealer, config.cluster_id);
-    let sealers = logged::awaited_as_warnings(findings, "keys.sealer", sealers).await;
+    let sealers = logged::awaited_as_warnings(diagnostics, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
         SealersError::Local { key, source: source @ KeyFileError::Memory(_) } => {
-            findings.refuse_for_now(&format!("keys.sealer.local.{key}"), one_line(source));
+            diagnostics.refuse_transient(&format!("keys.sealer.local.{key}"), one_line(source));
         }
-        SealersError::Local { key, source } => findings.failed(&format!("keys.sealer.local.{key}"), source),
+        SealersError::Local { key, source } => diagnostics.failed(&format!("keys.sealer.local.{key}"), source),
         // Region and credentials may come from the machine's surroundings, which may not be up yet.
         SealersError::Remote { kind, source } => {
-            findings.refuse_for_now(&format!("keys.sealer.{kind}"), one_line(source));
+            diagnostics.refuse_transient(&format!("keys.sealer.{kind}"), one_line(source));
         }
-        SealersError::NotSetUp(_) => findings.failed("keys.sealer", error),
+        SealersError::NotSetUp(_) => diagnostics.failed("keys.sealer", error),
     });
     Some(Secrets { certificates: certificates?, sealers: sealers.ok()?, token: token.ok()?, oauth: oauth? })
 }
 
 /// `None` after a refusal.
-fn oauth(config: &Config, findings: &mut Findings<'_>) -> Option<Option<Arc<TokenVerifier>>> {
+fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Arc<TokenVerifier>>> {
     let Some(oauth) = &config.oauth else { return Some(None) };
     let (key, file) = match &oauth.keys {
         KeySet::File(file) => ("oauth.jwks-file", Some(file)),
         KeySet::Url { ca, .. } => ("oauth.ca", ca.as_ref()),
     };
-    let verifier = logged::as_warnings(findings, key, || TokenVerifier::new(oauth.clone()));
+    let verifier = logged::as_warnings(diagnostics, key, || TokenVerifier::new(oauth.clone()));
     let refuse = |error: &OAuthError| {
         let file = file.map_or_else(|| "the system's CAs".to_owned(), |file| file.display().to_string());
         let what = format!("{file}: {}", one_line(error));
-        if matches!(error, OAuthError::Tls(why) if why.is_about_time()) {
-            findings.refuse_for_now(key, what);
+        if matches!(error, OAuthError::Tls(why) if why.is_outside_validity()) {
+            diagnostics.refuse_transient(key, what);
         } else {
-            findings.refuse(key, what);
+            diagnostics.refuse(key, what);
         }
     };
     verifier.inspect_err(refuse).ok().map(Some)

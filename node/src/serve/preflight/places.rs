@@ -1,7 +1,7 @@
 //! Whether a node can write where it has to: data directory, audit, pid file. A mount may come later, so nothing found here
 //! is final.
 
-use crate::config::{Config, Findings};
+use crate::config::{Config, Diagnostics};
 use crate::user::{self, User};
 use consigner_base::error::one_line;
 use consigner_storage::{AuditOptions, DataDir, NodeIdentity, RealDisk, audit};
@@ -14,14 +14,14 @@ const MADE_BY_SYSTEMD: [&str; 3] = ["/run", "/var/run", "/var/lib"];
 /// What a start opens for writing below the data directory.
 const WRITTEN: [&str; 5] = ["lock", "log", "snapshots", "state", "state/db"];
 
-pub(super) fn check(config: &Config, user: &User, findings: &mut Findings<'_>) {
+pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     let data_dir = &config.node.data_dir;
     let identity = NodeIdentity { node_id: config.node.id, cluster_id: config.cluster_id.0 };
     let inside = || WRITTEN.iter().map(|name| data_dir.join(name)).find_map(|path| unwritable(&path, user));
     let foreign = || DataDir::inspect(&RealDisk, data_dir, identity).err().map(|error| one_line(&error));
     if let Some(why) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
-        refuse("node.data-dir", data_dir, why, findings);
-        if !findings.problems.is_empty() {
+        refuse("node.data-dir", data_dir, why, diagnostics);
+        if !diagnostics.problems.is_empty() {
             return;
         }
     }
@@ -31,14 +31,14 @@ pub(super) fn check(config: &Config, user: &User, findings: &mut Findings<'_>) {
              signed. Name a directory on a disk",
             data_dir.display()
         );
-        findings.warn("node.data-dir", what);
+        diagnostics.warn("node.data-dir", what);
     }
     if let Some(dir) = config.audit.as_ref().map(|audit| &audit.dir) {
         let options = AuditOptions::new(dir.clone(), identity.node_id, identity.cluster_id);
         if let Err(error) = audit::check_owner(&RealDisk, &options) {
-            findings.refuse_for_now("audit.dir", one_line(&error));
+            diagnostics.refuse_transient("audit.dir", one_line(&error));
         } else if let Some(why) = unusable(dir, user) {
-            findings.warn("audit.dir", format!("{why}; the node signs, but refuses changes of keys and policy"));
+            diagnostics.warn("audit.dir", format!("{why}; the node signs, but refuses changes of keys and policy"));
         }
     }
     let Some(file) = &config.node.pid_file else { return };
@@ -52,17 +52,17 @@ pub(super) fn check(config: &Config, user: &User, findings: &mut Findings<'_>) {
         (!is_made).then(|| format!("the directory of {} is not there: make it", file.display()))
     };
     if let Some(why) = why {
-        refuse("node.pid-file", dir, why, findings);
+        refuse("node.pid-file", dir, why, diagnostics);
     }
 }
 
 /// Only a warning where the directory is missing merely because the service is not running.
-fn refuse(key: &str, dir: &Path, why: String, findings: &mut Findings<'_>) {
+fn refuse(key: &str, dir: &Path, why: String, diagnostics: &mut Diagnostics<'_>) {
     let above = nearest(dir);
     if above != dir && MADE_BY_SYSTEMD.iter().any(|place| above == Path::new(place)) {
-        findings.warn(key, format!("{why}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"));
+        diagnostics.warn(key, format!("{why}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"));
     } else {
-        findings.refuse_for_now(key, why);
+        diagnostics.refuse_transient(key, why);
     }
 }
 

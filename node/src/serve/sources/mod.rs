@@ -13,7 +13,7 @@ use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{AlreadyRunning, BulkLoad, KeyFloor, ReloadState, ReloadStatus, Reloader};
 use consigner_keys::source::KeyConfigSource;
-use consigner_keys::{Custody, DecryptPool};
+use consigner_keys::{DecryptPool, KeyLoader};
 use consigner_raft::Cluster;
 use run::Summary;
 use std::path::PathBuf;
@@ -28,7 +28,7 @@ const POLL_CLUSTER: Duration = Duration::from_millis(100);
 pub struct Sources {
     config: SourceConfig,
     cluster: Cluster,
-    custody: Arc<Custody>,
+    key_loader: Arc<KeyLoader>,
     key_floor: Arc<KeyFloor>,
     decrypt: DecryptPool,
     audit: Auditor,
@@ -69,7 +69,7 @@ impl Sources {
         Arc::new(Self {
             config: config.keys.source.clone(),
             cluster,
-            custody: parts.custody.clone(),
+            key_loader: parts.key_loader.clone(),
             key_floor,
             decrypt: DecryptPool::clone(&parts.decrypt),
             audit: parts.audit.clone(),

@@ -5,7 +5,7 @@
 use super::{Sources, access};
 use crate::source::{self, Gathered, SourceRead};
 use consigner_api::audit::{self, AuditError};
-use consigner_api::{BulkLoad, ImportResult, ImportStatus, Origin, ReloadState, Wish, import_secrets};
+use consigner_api::{BulkLoad, ImportOrigin, ImportPolicy, ImportResult, ImportStatus, ReloadState, import_secrets};
 use consigner_base::error::one_line;
 use consigner_keys::source::{Candidate, Loaded, Loading, Outcome, Progress, SourceError, fetcher};
 use consigner_keys::{KeystoreError, SecretKey};
@@ -110,9 +110,14 @@ impl Sources {
         let (origins, secrets): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|(origin, secret)| (origin, (secret, None))).unzip();
         let actor = audit::Actor::node();
-        let origin = Origin { audit: &self.audit, actor: &actor, reason: "from a source of this node" };
-        let imported =
-            import_secrets(&self.cluster, &self.custody, &self.key_floor, (&Wish::Offered, &origin), secrets);
+        let origin = ImportOrigin { audit: &self.audit, actor: &actor, reason: "from a source of this node" };
+        let imported = import_secrets(
+            &self.cluster,
+            &self.key_loader,
+            &self.key_floor,
+            (&ImportPolicy::Offered, &origin),
+            secrets,
+        );
         let imported = imported.await;
         let results = match imported {
             Ok(results) => results,
@@ -146,7 +151,7 @@ impl Sources {
             let event = audit::Event::new(actor, audit::Operation::KeyImport, outcome, reason);
             audit::Event { log_index: result.log_index, ..event.about(Some(&result.public_key)) }
         });
-        self.audit.conclude_all(events).await
+        self.audit.record_outcomes(events).await
     }
 
     fn was_deleted(&self, public_key: &PublicKey) -> bool {

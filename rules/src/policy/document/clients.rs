@@ -6,7 +6,7 @@ use super::network;
 use super::tree::quoted;
 use super::tree::{Node, Value};
 use crate::policy::model::{CertificateMatch, JwtMatch, PolicyClient, Rate, Role};
-use crate::policy::token::ROLES_OF_ONE_MAX;
+use crate::policy::token::ROLES_PER_CALLER_MAX;
 use crate::primitives::decode_fixed;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,7 @@ fn client(node: &Node, known: &Roles) -> Result<PolicyClient, PolicyError> {
     if certificate.is_none() && jwt.is_none() {
         return Err(fields.at().error("a client must be proved by a \"certificate\", a \"jwt\", or both"));
     }
-    let roles = fields.require("roles")?.distinct("roles", ROLES_OF_ONE_MAX, |item| {
+    let roles = fields.require("roles")?.distinct("roles", ROLES_PER_CALLER_MAX, |item| {
         let name = item.scalar("a role")?;
         let names = || known.keys().map(String::as_str);
         if known.contains_key(name) { Ok(name.to_owned()) } else { Err(item.at.error(unknown("role", name, names()))) }

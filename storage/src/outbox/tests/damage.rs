@@ -106,7 +106,7 @@ fn a_segment_of_another_cluster_is_named_and_left_alone() {
     assert!(faults.len() == 1 && faults[0].why.contains("another cluster"), "{faults:?}");
     assert_eq!(foreign.holes().unwrap(), []);
     foreign.spill(EVERYTHING, 3).unwrap();
-    foreign.purge(&ArchiveMark { index: 100, ..begin() }).unwrap();
+    foreign.purge(&ArchiveCursor { index: 100, ..begin() }).unwrap();
     assert_eq!(bench.indexes().len(), 9);
 }
 

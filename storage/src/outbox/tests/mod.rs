@@ -11,7 +11,7 @@ mod removal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use consigner_rules::archive::{ArchiveMark, archive_rows};
+use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, codec};
 
@@ -109,15 +109,15 @@ fn long_row(index: u64) -> Vec<u8> {
 }
 
 /// The chain over these entries, as whoever writes them to a database computes it.
-fn chain(mut mark: ArchiveMark, indexes: impl IntoIterator<Item = u64>) -> ArchiveMark {
+fn chain(mut mark: ArchiveCursor, indexes: impl IntoIterator<Item = u64>) -> ArchiveCursor {
     for index in indexes {
         archive_rows(index, index * 1000, changes(index)).for_each(|row| mark.add(&row));
     }
     mark
 }
 
-fn begin() -> ArchiveMark {
-    ArchiveMark::begin(&LINEAGE)
+fn begin() -> ArchiveCursor {
+    ArchiveCursor::begin(&LINEAGE)
 }
 
 impl Outbox {

@@ -1,6 +1,6 @@
 //! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart that it lost access.
 
-use super::{Custody, CustodyError};
+use super::{KeyLoader, KeyLoaderError};
 use crate::sealing::Sealer;
 use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
@@ -11,12 +11,12 @@ use std::time::Duration;
 /// A service that hangs takes another 20 s to count as failed, so every failure shows within a minute.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
-impl Custody {
+impl KeyLoader {
     /// Probes every sealer for ever. Open keys stay open whatever the result.
     pub async fn watch(self: Arc<Self>) {
         // Separately, so that one that hangs does not delay another.
         let watch = async |sealer| loop {
-            self.try_sealer(sealer).await;
+            self.probe_sealer(sealer).await;
             tokio::time::sleep(PROBE_INTERVAL).await;
         };
         join_all(self.sealers.iter().map(watch)).await;
@@ -24,12 +24,12 @@ impl Custody {
 
     /// Reads a sealer's files again and has it unwrap every open data key that it wrapped; [`Self::status`] tells the
     /// result. Closed data keys are left to [`Self::run`].
-    pub async fn try_sealer(&self, sealer: &Arc<dyn Sealer>) {
+    pub async fn probe_sealer(&self, sealer: &Arc<dyn Sealer>) {
         let kind = sealer.kind();
         let open = self.index().open_of(kind);
         let tried = open.iter().map(|record| async move {
             let probe_error = match file_fault(sealer, Some(record.clone())).await {
-                None => self.try_data_key(record).await.err().map(|error| one_line(&error)),
+                None => self.probe_data_key(record).await.err().map(|error| one_line(&error)),
                 fault => fault,
             };
             (record.id, probe_error)
@@ -53,24 +53,24 @@ impl Custody {
 
     /// What the last probe found wrong with the sealer in use, apart from its data keys.
     #[must_use]
-    pub fn fault_in_use(&self) -> Option<String> {
+    pub fn sealer_error(&self) -> Option<String> {
         self.index().fault(self.sealers.in_use().kind())
     }
 
     /// Has the sealer unwrap a data key, even if it is open here: the right to make one is not the right to open it.
-    pub async fn try_data_key(&self, record: &DataKey) -> Result<(), CustodyError> {
+    pub async fn probe_data_key(&self, record: &DataKey) -> Result<(), KeyLoaderError> {
         self.unwrap(record).await.map(drop)
     }
 
     /// A master key that wraps nothing yet is tried on a data key that is thrown away.
-    async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), CustodyError> {
+    async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
         if self.status().data_keys.iter().any(|known| known.sealer == sealer.kind() && known.current) {
             // Members compare their master keys, and an alias may move. A start does not depend on this call.
             let _known_as_before = sealer.refresh(&self.cluster_id).await;
             return Ok(());
         }
         let (record, _) = sealer.generate(&self.cluster_id).await?;
-        self.try_data_key(&record).await
+        self.probe_data_key(&record).await
     }
 }
 

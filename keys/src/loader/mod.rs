@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 /// Why a key or data key could not be made or opened.
 #[derive(Debug, thiserror::Error)]
-pub enum CustodyError {
+pub enum KeyLoaderError {
     /// This node's configuration has no sealer of that kind.
     #[error("no sealer of kind {kind:?} is configured on this node; set keys.sealer.{kind}")]
     NoSealer {
@@ -47,7 +47,7 @@ pub enum CustodyError {
 
 /// Which keys are open on this node, and which are not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CustodyStatus {
+pub struct KeyLoaderStatus {
     /// Every data key that the state holds, by id.
     pub data_keys: Vec<DataKeyStatus>,
     /// Keys that are not in the keyring because their data key is not open yet.
@@ -79,7 +79,7 @@ pub struct DataKeyStatus {
     pub error: Option<String>,
 }
 
-impl CustodyStatus {
+impl KeyLoaderStatus {
     /// Keys of the cluster that are not open on this node.
     #[must_use]
     pub const fn closed_keys(&self) -> usize {
@@ -105,7 +105,7 @@ impl CustodyStatus {
 }
 
 /// Keeps a node's keyring in step with the sealed keys of the replicated state.
-pub struct Custody {
+pub struct KeyLoader {
     keyring: Arc<Keyring>,
     sealers: Sealers,
     cluster_id: ClusterId,
@@ -114,7 +114,7 @@ pub struct Custody {
     changed: watch::Sender<()>,
 }
 
-impl Custody {
+impl KeyLoader {
     /// Nothing is opened before [`Self::run`].
     #[must_use]
     pub fn new(keyring: Arc<Keyring>, sealers: Sealers, cluster_id: ClusterId) -> Arc<Self> {
@@ -188,7 +188,7 @@ impl Custody {
 
     /// Makes a data key by the sealer of a kind, or by the one in use, and keeps it open. It is not
     /// reported until the state has it.
-    pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, CustodyError> {
+    pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, KeyLoaderError> {
         let sealer = match kind {
             None => self.sealers.in_use(),
             Some(kind) => self.sealer(kind)?,
@@ -206,7 +206,7 @@ impl Custody {
     }
 
     /// Opens a data key of the state now, if it is not open yet.
-    pub async fn open_data_key(&self, data_key: &DataKey) -> Result<(), CustodyError> {
+    pub async fn open_data_key(&self, data_key: &DataKey) -> Result<(), KeyLoaderError> {
         if self.index().open(&data_key.id).is_some() {
             return Ok(());
         }
@@ -219,15 +219,15 @@ impl Custody {
     }
 
     /// Seals a secret under an open data key.
-    pub fn seal(&self, data_key: &[u8; 16], secret: &SecretKey) -> Result<SealedKey, CustodyError> {
-        seal(&*self.open(data_key)?, &self.cluster_id, secret).map_err(CustodyError::Seal)
+    pub fn seal(&self, data_key: &[u8; 16], secret: &SecretKey) -> Result<SealedKey, KeyLoaderError> {
+        seal(&*self.open(data_key)?, &self.cluster_id, secret).map_err(KeyLoaderError::Seal)
     }
 
     /// Seals keys under another data key. Computes for about 120 us per key: for a blocking thread.
-    pub fn reseal(&self, keys: &[Arc<SealedKey>], to: &[u8; 16]) -> Result<Vec<SealedKey>, CustodyError> {
+    pub fn reseal(&self, keys: &[Arc<SealedKey>], to: &[u8; 16]) -> Result<Vec<SealedKey>, KeyLoaderError> {
         let to = self.open(to)?;
         keys.iter()
-            .map(|sealed| reseal(sealed, &*self.open(&sealed.data_key)?, &to).map_err(CustodyError::Seal))
+            .map(|sealed| reseal(sealed, &*self.open(&sealed.data_key)?, &to).map_err(KeyLoaderError::Seal))
             .collect()
     }
 
@@ -251,7 +251,7 @@ impl Custody {
 
     /// What is open and what waits.
     #[must_use]
-    pub fn status(&self) -> CustodyStatus {
+    pub fn status(&self) -> KeyLoaderStatus {
         let current =
             |data_key: &DataKey| self.sealers.get(&data_key.sealer).is_some_and(|sealer| sealer.is_current(data_key));
         let mut status = self.index().status(current);
@@ -271,16 +271,16 @@ impl Custody {
             .filter(|_| status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty())
     }
 
-    fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, CustodyError> {
-        self.sealers.get(kind).ok_or_else(|| CustodyError::NoSealer { kind: kind.to_owned() })
+    fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {
+        self.sealers.get(kind).ok_or_else(|| KeyLoaderError::NoSealer { kind: kind.to_owned() })
     }
 
-    async fn unwrap(&self, data_key: &DataKey) -> Result<PlainDataKey, CustodyError> {
+    async fn unwrap(&self, data_key: &DataKey) -> Result<PlainDataKey, KeyLoaderError> {
         Ok(self.sealer(&data_key.sealer)?.unwrap(data_key, &self.cluster_id).await?)
     }
 
-    fn open(&self, data_key: &[u8; 16]) -> Result<Arc<PlainDataKey>, CustodyError> {
-        self.index().open(data_key).ok_or(CustodyError::NotOpen { data_key: *data_key })
+    fn open(&self, data_key: &[u8; 16]) -> Result<Arc<PlainDataKey>, KeyLoaderError> {
+        self.index().open(data_key).ok_or(KeyLoaderError::NotOpen { data_key: *data_key })
     }
 
     /// Loads a key if its data key is open; otherwise it waits in the index.
@@ -320,11 +320,11 @@ impl Custody {
             return;
         }
         index.releasing += 1;
-        let custody = Arc::clone(self);
+        let loader = Arc::clone(self);
         tokio::spawn(async move {
             removal.await;
-            custody.index().releasing -= 1;
-            custody.changed.send_replace(());
+            loader.index().releasing -= 1;
+            loader.changed.send_replace(());
         });
     }
 
@@ -334,7 +334,7 @@ impl Custody {
     }
 }
 
-impl fmt::Debug for Custody {
+impl fmt::Debug for KeyLoader {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Custody({:?}, {:?})", self.keyring, self.sealers)
     }

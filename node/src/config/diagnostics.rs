@@ -1,13 +1,13 @@
 //! Problems and warnings about a configuration, collected key by key.
 
-use super::error::{ConfigError, Problem, may_pass};
+use super::error::{ConfigError, Problem, is_transient};
 use super::settings::Settings;
 use consigner_base::error::one_line;
 use std::error::Error;
 
 /// What was found so far. Each entry names the line, variable or flag that set its key.
 #[derive(Debug)]
-pub struct Findings<'s> {
+pub struct Diagnostics<'s> {
     settings: &'s Settings,
     /// Why a node would not start.
     pub problems: Vec<Problem>,
@@ -15,7 +15,7 @@ pub struct Findings<'s> {
     pub warnings: Vec<String>,
 }
 
-impl<'s> Findings<'s> {
+impl<'s> Diagnostics<'s> {
     /// The suffix of a warning that may be a false alarm.
     pub const NOT_STRICT: &'static str = " (--strict lets this pass)";
 
@@ -39,8 +39,8 @@ impl<'s> Findings<'s> {
     }
 
     /// The node does not start now, but may later.
-    pub fn refuse_for_now(&mut self, key: &str, what: impl Into<String>) {
-        self.problems.push(Problem { may_pass: true, ..Problem::new(self.settings.origin(key), key, what.into()) });
+    pub fn refuse_transient(&mut self, key: &str, what: impl Into<String>) {
+        self.problems.push(Problem { is_transient: true, ..Problem::new(self.settings.origin(key), key, what.into()) });
     }
 
     /// The node does not start: for now if a file could not be read, else until it is mended.
@@ -48,8 +48,8 @@ impl<'s> Findings<'s> {
         let said = one_line(error);
         let what = said.strip_prefix(&format!("{key}: ")).unwrap_or(&said);
         let mut causes = std::iter::successors(Some(error), |error| (*error).source());
-        if causes.any(|cause| cause.downcast_ref().is_some_and(may_pass)) {
-            self.refuse_for_now(key, what);
+        if causes.any(|cause| cause.downcast_ref().is_some_and(is_transient)) {
+            self.refuse_transient(key, what);
         } else {
             self.refuse(key, what);
         }

@@ -18,7 +18,7 @@ const CLIENTS: RateLimit = RateLimit { burst: 10_000, per_second: 5 };
 
 /// The kinds of records that are rate-limited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Flood {
+pub enum AuditRateLimit {
     /// Connections refused by their address.
     Connections,
     /// Requests that name a foreign host.
@@ -42,7 +42,7 @@ pub enum Flood {
     Registered,
 }
 
-impl Flood {
+impl AuditRateLimit {
     pub(super) const fn what(self) -> &'static str {
         match self {
             Self::Connections => "connections refused by their address",
@@ -65,7 +65,7 @@ impl Flood {
 
 /// What each kind may still write.
 #[derive(Default)]
-pub(super) struct Budgets(Mutex<BTreeMap<Flood, Budget>>);
+pub(super) struct Budgets(Mutex<BTreeMap<AuditRateLimit, Budget>>);
 
 struct Budget {
     bucket: Bucket,
@@ -76,7 +76,7 @@ struct Budget {
 impl Budgets {
     /// Whether a record may be written; one that may not is counted. Calls `schedule_report` unless a report is due
     /// already; it answers whether it could.
-    pub(super) fn take(&self, kind: Flood, now: Instant, schedule_report: impl FnOnce() -> bool) -> bool {
+    pub(super) fn take(&self, kind: AuditRateLimit, now: Instant, schedule_report: impl FnOnce() -> bool) -> bool {
         let mut budgets = self.lock();
         let full = || Budget { bucket: Bucket::full(kind.rate(), now), left_out: 0, is_report_due: false };
         let budget = budgets.entry(kind).or_insert_with(full);
@@ -89,14 +89,14 @@ impl Budgets {
     }
 
     /// The number of records left out since the last call.
-    pub(super) fn take_left_out(&self, kind: Flood) -> u64 {
+    pub(super) fn take_left_out(&self, kind: AuditRateLimit) -> u64 {
         self.lock().get_mut(&kind).map_or(0, |budget| {
             budget.is_report_due = false;
             std::mem::take(&mut budget.left_out)
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Flood, Budget>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<AuditRateLimit, Budget>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -111,7 +111,7 @@ mod tests {
         let start = Instant::now();
         let budgets = Budgets::default();
         let every = Duration::from_secs(1);
-        let written = |after| (0..1000).filter(|_| budgets.take(Flood::Hosts, start + after, || true)).count();
+        let written = |after| (0..1000).filter(|_| budgets.take(AuditRateLimit::Hosts, start + after, || true)).count();
         assert_eq!(written(Duration::ZERO), STRANGERS.burst as usize);
         assert_eq!(written(every / 2), 0);
         assert_eq!(written(every * 3 / 2), 1);

@@ -1,6 +1,6 @@
 //! The index of data keys: which are open, which keys wait for them, and when to try again.
 
-use super::{CustodyStatus, DataKeyStatus};
+use super::{DataKeyStatus, KeyLoaderStatus};
 use crate::sealing::{PlainDataKey, missing_data_key};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::Error;
@@ -188,7 +188,7 @@ impl DataKeyIndex {
         self.releasing == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }
 
-    pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> CustodyStatus {
+    pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {
         let one = |entry: &DataKeyEntry| DataKeyStatus {
             id: entry.record.id,
             sealer: entry.record.sealer.clone(),
@@ -205,7 +205,7 @@ impl DataKeyIndex {
         let opens_soon = |entry: &DataKeyEntry| {
             entry.open.is_some() || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
         };
-        CustodyStatus {
+        KeyLoaderStatus {
             is_opening: self.data_keys.values().any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),
             sealers: self.sealers.iter().map(sealer).collect(),
             waiting_keys: self.data_keys.values().map(|entry| entry.waiting.len()).sum(),

@@ -71,7 +71,7 @@ fn unreachable_service() -> CallError {
 }
 
 struct Lab {
-    custody: Arc<Custody>,
+    loader: Arc<KeyLoader>,
     sealer: Arc<Switched>,
     folder: TempDir,
 }
@@ -84,36 +84,36 @@ fn lab() -> Lab {
     let sealer =
         Arc::new(Switched { inner: LocalSealer::from_key_file(&path).unwrap(), down, asked: AtomicU32::new(0) });
     let keyring = Arc::new(Keyring::new(&KeyringOptions { threads: 1, ..KeyringOptions::default() }).unwrap());
-    let custody = Custody::new(keyring, Sealers::new(sealer.clone(), Vec::new()), CLUSTER);
-    Lab { custody, sealer, folder }
+    let loader = KeyLoader::new(keyring, Sealers::new(sealer.clone(), Vec::new()), CLUSTER);
+    Lab { loader, sealer, folder }
 }
 
 impl Lab {
     /// A second node with the same key file and nothing open.
-    fn restarted(&self) -> Arc<Custody> {
+    fn restarted(&self) -> Arc<KeyLoader> {
         let keyring = Arc::new(Keyring::new(&KeyringOptions { threads: 1, ..KeyringOptions::default() }).unwrap());
-        Custody::new(keyring, Sealers::new(self.sealer.clone(), Vec::new()), CLUSTER)
+        KeyLoader::new(keyring, Sealers::new(self.sealer.clone(), Vec::new()), CLUSTER)
     }
 
     async fn data_key_with(&self, keys: std::ops::Range<u64>) -> (DataKey, Vec<Arc<SealedKey>>) {
-        let data_key = self.custody.generate_data_key(None).await.unwrap();
-        let seal = |index| Arc::new(self.custody.seal(&data_key.id, &interop_secret(index)).unwrap());
+        let data_key = self.loader.generate_data_key(None).await.unwrap();
+        let seal = |index| Arc::new(self.loader.seal(&data_key.id, &interop_secret(index)).unwrap());
         (data_key.clone(), keys.map(seal).collect())
     }
 }
 
-async fn until(custody: &Custody, what: &str, holds: impl Fn(&CustodyStatus) -> bool) {
-    let mut changed = custody.changed.subscribe();
+async fn until(loader: &KeyLoader, what: &str, holds: impl Fn(&KeyLoaderStatus) -> bool) {
+    let mut changed = loader.changed.subscribe();
     let wait = async {
-        while !holds(&custody.status()) {
+        while !holds(&loader.status()) {
             changed.changed().await.unwrap();
         }
     };
-    tokio::time::timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{what}: {:?}", custody.status()));
+    tokio::time::timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{what}: {:?}", loader.status()));
 }
 
-async fn settled(custody: &Custody) {
-    tokio::time::timeout(LONG, custody.settled()).await.expect("settled");
+async fn settled(loader: &KeyLoader) {
+    tokio::time::timeout(LONG, loader.settled()).await.expect("settled");
 }
 
 fn permit(public_key: PublicKey) -> SignPermit {
@@ -187,30 +187,30 @@ async fn a_key_removed_while_it_waits_does_not_come_back() {
 async fn a_removal_is_settled_only_when_the_signing_calls_have_ended() {
     let lab = lab();
     let (data_key, keys) = lab.data_key_with(0..1).await;
-    lab.custody.replace(vec![data_key], keys.clone());
+    lab.loader.replace(vec![data_key], keys.clone());
     let public_key = keys[0].public_key;
-    let call = lab.custody.keyring().use_of(&public_key).unwrap();
-    lab.custody.remove(&public_key);
-    assert_eq!(lab.custody.keyring().sign(permit(public_key)).await, Err(SignError::UnknownKey));
-    assert!(lab.custody.settled().now_or_never().is_none(), "a signing call still holds the key");
+    let call = lab.loader.keyring().use_of(&public_key).unwrap();
+    lab.loader.remove(&public_key);
+    assert_eq!(lab.loader.keyring().sign(permit(public_key)).await, Err(SignError::UnknownKey));
+    assert!(lab.loader.settled().now_or_never().is_none(), "a signing call still holds the key");
     drop(call);
-    settled(&lab.custody).await;
-    assert!(lab.custody.keyring().is_empty());
+    settled(&lab.loader).await;
+    assert!(lab.loader.keyring().is_empty());
 }
 
 #[tokio::test]
 async fn resealed_keys_open_after_a_restart_under_the_new_data_key_alone() {
     let lab = lab();
     let (_, keys) = lab.data_key_with(0..5).await;
-    let second = lab.custody.generate_data_key(Some("local")).await.unwrap();
-    let moved = lab.custody.reseal(&keys, &second.id).unwrap();
+    let second = lab.loader.generate_data_key(Some("local")).await.unwrap();
+    let moved = lab.loader.reseal(&keys, &second.id).unwrap();
     assert!(moved.iter().all(|sealed| sealed.data_key == second.id));
     let node = lab.restarted();
     tokio::spawn(node.clone().run());
     node.replace(vec![second], moved.into_iter().map(Arc::new).collect());
     settled(&node).await;
     assert_eq!(node.keyring().len(), 5);
-    assert!(matches!(node.reseal(&keys, &[9; 16]), Err(CustodyError::NotOpen { .. })));
+    assert!(matches!(node.reseal(&keys, &[9; 16]), Err(KeyLoaderError::NotOpen { .. })));
 }
 
 #[tokio::test]
@@ -232,19 +232,19 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     let status = node.status();
     assert!(status.failure.as_ref().unwrap().contains("altered"), "{status:?}");
     assert!(status.trouble().unwrap().contains("keys.sealer.vault-transit"), "{:?}", status.trouble());
-    assert!(matches!(node.generate_data_key(Some("aws-kms")).await, Err(CustodyError::NoSealer { .. })));
+    assert!(matches!(node.generate_data_key(Some("aws-kms")).await, Err(KeyLoaderError::NoSealer { .. })));
 }
 
 /// Why the sealer failed, once a whole trial has begun and ended.
-async fn after_a_probe(custody: &Custody) -> Option<String> {
+async fn after_a_probe(loader: &KeyLoader) -> Option<String> {
     tokio::time::sleep(probe::PROBE_INTERVAL * 2).await;
-    custody.status().sealers["local"].clone()
+    loader.status().sealers["local"].clone()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open() {
     let lab = lab();
-    let node = &lab.custody;
+    let node = &lab.loader;
     let file = lab.folder.path().join("key");
     tokio::spawn(node.clone().watch());
     assert_eq!(after_a_probe(node).await, None);

@@ -2,7 +2,7 @@
 //!
 //! It gives up only on a record that can never open: revoked access may be restored.
 
-use super::{Custody, CustodyError};
+use super::{KeyLoader, KeyLoaderError};
 use crate::sealing::{SealerError, unseal_with};
 use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
@@ -20,7 +20,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Longest pause after a refusal that another attempt is unlikely to change.
 const REFUSED_RETRY_MAX: Duration = Duration::from_secs(300);
 
-impl Custody {
+impl KeyLoader {
     /// Opens what waits, for ever; each data key by itself, so that a slow sealer does not hold up another one.
     pub async fn run(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
@@ -93,10 +93,10 @@ impl Custody {
 
 /// The longest pause between attempts, or `None` if the record or the configuration rules out success. A service's
 /// refusal is always retried: it may have been a proxy's error page.
-const fn again(error: &CustodyError) -> Option<Duration> {
+const fn again(error: &KeyLoaderError) -> Option<Duration> {
     match error {
-        CustodyError::Sealer(SealerError::Record(_)) | CustodyError::NoSealer { .. } => None,
-        CustodyError::Sealer(error) if error.is_transient() => Some(RETRY_MAX),
-        CustodyError::Sealer(_) | CustodyError::NotOpen { .. } | CustodyError::Seal(_) => Some(REFUSED_RETRY_MAX),
+        KeyLoaderError::Sealer(SealerError::Record(_)) | KeyLoaderError::NoSealer { .. } => None,
+        KeyLoaderError::Sealer(error) if error.is_transient() => Some(RETRY_MAX),
+        KeyLoaderError::Sealer(_) | KeyLoaderError::NotOpen { .. } | KeyLoaderError::Seal(_) => Some(REFUSED_RETRY_MAX),
     }
 }
