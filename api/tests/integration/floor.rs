@@ -1,0 +1,187 @@
+//! Keys that arrive without a history: whatever way they come, nothing is signed that may have been signed before.
+
+use crate::support;
+use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_keys};
+use crate::support::messages::{EPOCH, attestation, block, mainnet};
+use crate::support::openapi::Document;
+use crate::support::{Node, post, sign_path};
+use consigner_api::audit::Actor;
+use consigner_api::{
+    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, BackfillReport, ExporterStatus, ImportOrigin, ImportPolicy,
+    ImportStatus, KeyFloor, import_secrets,
+};
+use consigner_keys::SecretKey;
+use consigner_keys::development::interop_secret;
+use consigner_raft::Recorded;
+use consigner_rules::command::{HistoryImport, ImportedAttestation};
+use consigner_rules::{Network, PublicKey};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const IMPORT: &str = "/admin/v1/keys/import";
+
+/// Mainnet, begun so that the clock shows this many seconds after the begin of [`EPOCH`].
+fn clock(seconds: i64) -> Network {
+    let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap();
+    let begun = now - seconds - i64::try_from(EPOCH).unwrap() * 384;
+    mainnet().0.with_genesis_time(u64::try_from(begun).unwrap())
+}
+
+fn floor(clock: Option<Network>, archive: Option<Arc<dyn ArchiveAccess>>) -> Arc<KeyFloor> {
+    Arc::new(KeyFloor { clock: clock.map(Arc::new), is_development: false, archive })
+}
+
+/// A cluster of one node, and a router that gives keys this floor.
+async fn with(floor: Arc<KeyFloor>) -> (Node, axum::Router) {
+    let (network, root) = mainnet();
+    let node = Node::lonely(network, root).await;
+    node.initialise(&[&node]).await;
+    node.until_ready().await;
+    let change = |app: &mut App| {
+        enabled(app);
+        app.key_floor = floor;
+    };
+    let router = consigner_api::router(node.app_with(change));
+    (node, router)
+}
+
+async fn signs(node: &Node, key: &SecretKey, message: Value) -> bool {
+    let answer = post(&sign_path(&key.public_key()), message.to_string()).of(node).await;
+    assert!([200, 412].contains(&answer.status), "{}", answer.body);
+    answer.status == 200
+}
+
+/// Imports plain secrets as `consigner keys import` does; the lines of the answer.
+async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Value>) -> Vec<Value> {
+    let keys: Vec<Value> = secrets.iter().map(|secret| json!({"secret": secret.expose_hex().as_str()})).collect();
+    let mut body = json!({ "keys": keys });
+    if let Some(past) = past {
+        body["slashing_protection"] = json!(past.to_string());
+    }
+    let answer = post_keys(IMPORT, &body).through(router).await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    answer.json()["data"].as_array().unwrap().clone()
+}
+
+/// What a key signs that begins with [`EPOCH`] under way: nothing of it, and everything of the next one.
+async fn signs_from_the_next_epoch_on(node: &Node, key: &SecretKey) {
+    assert!(!signs(node, key, attestation(EPOCH - 1, EPOCH, 9)).await);
+    assert!(!signs(node, key, block(EPOCH * 32 + 31, 9)).await);
+    assert!(!signs(node, key, attestation(EPOCH - 2, EPOCH + 1, 9)).await, "it could surround a lost vote");
+    assert!(signs(node, key, attestation(EPOCH, EPOCH + 1, 9)).await);
+    assert!(signs(node, key, block(EPOCH * 32 + 32, 9)).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes() {
+    let floor = floor(Some(clock(60)), None);
+    let (node, router) = with(floor.clone()).await;
+    let keys: Vec<SecretKey> = (0..5).map(interop_secret).collect();
+    let said = format!("signs from epoch {} on", EPOCH + 1);
+
+    let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None)).through(&router).await;
+    let told = json!({"data": [{"status": "imported", "message": format!("without a history: {said}")}]});
+    assert_eq!(answer.json(), told);
+    if let Some(document) = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml") {
+        document.check("post", &answer);
+    }
+    signs_from_the_next_epoch_on(&node, &keys[0]).await;
+
+    let line = &import(&router, &keys[1..2], None).await[0];
+    assert_eq!((&line["status"], &line["message"]), (&json!("imported"), &json!(format!("without a history: {said}"))));
+    signs_from_the_next_epoch_on(&node, &keys[1]).await;
+
+    // As the watched sources of a node do.
+    let origin = ImportOrigin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
+    let (cluster, key_loader, secrets) = (&node.app.cluster, &node.app.key_loader, vec![(interop_secret(2), None)]);
+    let results =
+        import_secrets(cluster, key_loader, &floor, (&ImportPolicy::Offered, &origin), secrets).await.unwrap();
+    assert_eq!(results[0].status, ImportStatus::Imported);
+    cluster.settle(support::LONG).await.unwrap();
+    signs_from_the_next_epoch_on(&node, &keys[2]).await;
+
+    // A validator that is named and nothing more.
+    let mut past = history(mainnet().1, &[keys[3].public_key(), keys[4].public_key()], 7, EPOCH - 9, EPOCH - 8);
+    past["data"][0]["signed_blocks"] = json!([]);
+    past["data"][0]["signed_attestations"] = json!([]);
+    let lines = import(&router, &keys[3..], Some(&past)).await;
+    assert_eq!(lines[0]["message"], format!("without a history: {said}"));
+    signs_from_the_next_epoch_on(&node, &keys[3]).await;
+    assert_eq!((&lines[1]["status"], &lines[1]["message"]), (&json!("imported"), &Value::Null), "it has a history");
+    assert!(signs(&node, &keys[4], attestation(EPOCH - 8, EPOCH - 7, 9)).await);
+
+    // A repeated import does not silence what is held.
+    assert_eq!(import(&router, &keys[4..], None).await[0]["status"], "duplicate");
+    assert!(signs(&node, &keys[4], attestation(EPOCH - 7, EPOCH - 6, 9)).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_none() {
+    let one = [interop_secret(0)];
+    let to_come = clock(-1_000 - 384 * i64::try_from(EPOCH).unwrap());
+    for (clock, says) in [(Some(to_come), None), (None, Some("set genesis-time in the configuration"))] {
+        let (node, router) = with(floor(clock, None)).await;
+        let line = &import(&router, &one, None).await[0];
+        assert_eq!(line["status"], "imported");
+        let message = line["message"].as_str();
+        assert!(says.map_or(message.is_none(), |says| message.is_some_and(|text| text.contains(says))), "{line}");
+        assert!(signs(&node, &one[0], attestation(0, 1, 9)).await);
+    }
+}
+
+/// An archive that knows of a vote, is away, or never answers.
+enum Archive {
+    Knows(u64),
+    Away,
+    Hangs,
+}
+
+impl ArchiveAccess for Archive {
+    fn status(&self) -> ExporterStatus {
+        panic!("an import does not ask")
+    }
+
+    fn recorded(&self, _: u64, _: u64, _: usize) -> ArchiveCall<'_, Vec<Recorded>> {
+        panic!("an import does not ask")
+    }
+
+    fn complete_after(&self) -> ArchiveCall<'_, u64> {
+        panic!("an import does not ask")
+    }
+
+    fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>> {
+        Box::pin(async {
+            let target = match self {
+                Self::Knows(target) => *target,
+                Self::Away => return Err(ArchiveAccessError::Away("it is down".to_owned())),
+                Self::Hangs => std::future::pending().await,
+            };
+            let vote =
+                ImportedAttestation { max_source_epoch: target - 1, max_target_epoch: target, at_max_target: None };
+            Ok(vec![HistoryImport { public_key: keys[0], block: None, attestation: Some(vote) }])
+        })
+    }
+
+    fn backfill(&self, _: bool) -> ArchiveCall<'_, BackfillReport> {
+        panic!("an import does not ask")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
+    let one = [interop_secret(0)];
+    for (archive, first) in [
+        (Archive::Knows(EPOCH + 4), EPOCH + 5),
+        (Archive::Knows(9), EPOCH + 1),
+        (Archive::Away, EPOCH + 1),
+        (Archive::Hangs, EPOCH + 1),
+    ] {
+        let (node, router) = with(floor(Some(clock(60)), Some(Arc::new(archive)))).await;
+        let line = &import(&router, &one, None).await[0];
+        assert_eq!(line["message"], format!("without a history: signs from epoch {first} on"));
+        assert!(!signs(&node, &one[0], attestation(first - 2, first - 1, 9)).await);
+        assert!(!signs(&node, &one[0], block(EPOCH * 32 + 31, 9)).await);
+        assert!(signs(&node, &one[0], attestation(first - 1, first, 9)).await);
+    }
+}

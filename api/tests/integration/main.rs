@@ -1,0 +1,25 @@
+//! The HTTP API over a real cluster. Tests that install a process-wide recorder or log are programs of their own.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod audit_trail;
+mod clients;
+mod deletion;
+mod door;
+mod entrance;
+mod floor;
+mod followers;
+mod history;
+mod key_moves;
+mod keymanager;
+mod limits;
+mod members;
+mod metrics;
+mod permission;
+mod policy;
+mod reload;
+mod rewrap;
+mod sign;
+mod surface;

@@ -1,0 +1,256 @@
+//! `consigner keys take-over` and `hand-back` between a live Web3Signer database and a cluster: killed at each of their
+//! steps, while both signers are asked for the same duties.
+
+use super::dev;
+use super::web3signer::{DATABASE, SCHEMA};
+use crate::common::{START, attestation, consigner, deployment, mainnet, patiently};
+use crate::postgres::{PASSWORD, Postgres, ROLE};
+use consigner_api::client::ClusterClient;
+use consigner_devnet::signing::{Chain, Signed};
+use consigner_keys::SecretKey;
+use consigner_keys::development::interop_secret;
+use consigner_keys::keystore::{Kdf, Keystore, Password};
+use consigner_rules::PublicKey;
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// How Web3Signer decides on an attestation of each validator, one transaction for each: what it has inserted it signs.
+const ATTEST: &str = "
+CREATE PROCEDURE attest(source numeric, target numeric, root bytea) LANGUAGE plpgsql AS $$
+DECLARE validator integer;
+BEGIN
+    FOR validator IN SELECT id FROM validators ORDER BY id LOOP
+        PERFORM pg_advisory_xact_lock(1, validator);
+        IF (SELECT enabled FROM validators WHERE id = validator)
+            AND NOT EXISTS (SELECT FROM metadata WHERE greatest(source, target) >= high_watermark_epoch)
+            AND NOT EXISTS (SELECT FROM low_watermarks WHERE validator_id = validator
+                AND (source < source_epoch OR target < target_epoch))
+            AND NOT EXISTS (SELECT FROM signed_attestations WHERE validator_id = validator
+                AND (target_epoch = target AND signing_root IS DISTINCT FROM root
+                    OR source_epoch < source AND target_epoch > target
+                    OR source_epoch > source AND target_epoch < target))
+        THEN
+            INSERT INTO signed_attestations (validator_id, source_epoch, target_epoch, signing_root)
+                VALUES (validator, source, target, root) ON CONFLICT DO NOTHING;
+            INSERT INTO low_watermarks AS low (validator_id, source_epoch, target_epoch)
+                VALUES (validator, source, target)
+                ON CONFLICT (validator_id) DO UPDATE SET source_epoch = coalesce(low.source_epoch, source),
+                    target_epoch = coalesce(low.target_epoch, target);
+        END IF;
+        COMMIT;
+    END LOOP;
+END $$;
+GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO signer;
+GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO signer;
+REVOKE CREATE ON SCHEMA public FROM PUBLIC;";
+
+/// What Web3Signer is asked to sign; the cluster is asked for something else.
+const THEIRS: &str = "sha256('theirs')";
+
+/// Two signers of the same validators.
+struct Site {
+    dir: String,
+    /// Flags that name the keystores.
+    source: [String; 4],
+    postgres: Postgres,
+    signer: ClusterClient,
+    chain: Chain,
+    keys: Vec<PublicKey>,
+}
+
+type Duties = BTreeSet<(PublicKey, u64)>;
+
+impl Site {
+    fn new(dir: &Path, files: &Path, postgres: Postgres) -> Self {
+        let secrets: Vec<SecretKey> = (0..5).map(|number| interop_secret(2_000 + number)).collect();
+        let write = |name: &str, text: &str| {
+            let file = files.join(name);
+            std::fs::write(&file, text).unwrap();
+            std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
+        };
+        write("password", "correct horse battery");
+        std::fs::create_dir(files.join("keys")).unwrap();
+        for (number, secret) in secrets.iter().enumerate() {
+            let password = Password::new("correct horse battery");
+            let keystore = Keystore::encrypt(secret, &password, "m/12381/3600/0/0/0", Kdf::Pbkdf2 { c: 2 }).unwrap();
+            write(&format!("keys/keystore-{number}.json"), &keystore.to_json());
+        }
+        let keys: Vec<PublicKey> = secrets.iter().map(SecretKey::public_key).collect();
+        let chain = mainnet();
+        let root = chain.network().genesis_validators_root().unwrap();
+        let bytes = |bytes: &[u8]| format!("'\\x{}'", hex::encode(bytes));
+        postgres.sql("postgres", &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"));
+        postgres.sql("postgres", &format!("CREATE DATABASE {DATABASE}"));
+        postgres.sql(DATABASE, SCHEMA);
+        postgres.sql(DATABASE, ATTEST);
+        postgres.sql(DATABASE, &format!("INSERT INTO metadata VALUES (1, {})", bytes(root.as_bytes())));
+        for key in &keys {
+            postgres.sql(DATABASE, &format!("INSERT INTO validators (public_key) VALUES ({})", bytes(key.as_bytes())));
+        }
+        let signer = deployment(dir).signer(1).unwrap().following(true);
+        let text = |path: &Path| path.to_str().unwrap().to_owned();
+        let from = text(&files.join("keys"));
+        let password = text(&files.join("password"));
+        let source = ["--from".to_owned(), from, "--password-file".to_owned(), password];
+        Self { dir: text(dir), source, postgres, signer, chain, keys }
+    }
+
+    fn command(&self, name: &str, more: &[&str]) -> Command {
+        let mut command = consigner();
+        command.args(["keys", name, "--dir", &self.dir, "--web3signer-db", &self.postgres.url(ROLE, DATABASE)]);
+        for (flag, file) in [
+            ("--db-ca", "ca.pem"),
+            ("--db-cert", "signer.pem"),
+            ("--db-key", "signer-key.pem"),
+            ("--db-password-file", "password"),
+        ] {
+            command.arg(flag).arg(self.postgres.path(file));
+        }
+        command.args(more).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs it to its end; exit code and everything it said.
+    fn run(&self, name: &str, more: &[&str]) -> (i32, String) {
+        let output = self.command(name, more).output().unwrap();
+        let said = [output.stdout, output.stderr].concat();
+        (output.status.code().unwrap_or(-1), String::from_utf8(said).unwrap())
+    }
+
+    /// Asks both signers at the same time to attest in an epoch, with every validator; for which the cluster did.
+    async fn attest(self: &Arc<Self>, step: u64) -> Duties {
+        let target = self.target(step);
+        let site = Arc::clone(self);
+        let call = format!("CALL attest({}, {target}, {THEIRS})", target - 1);
+        let there = tokio::task::spawn_blocking(move || site.postgres.sql(DATABASE, &call));
+        let mut here = Duties::new();
+        for key in &self.keys {
+            let answer = patiently(&self.signer, &attestation(&self.chain, *key, step, 1)).await;
+            if matches!(answer, Signed::Signature(_)) {
+                here.insert((*key, target));
+            }
+        }
+        there.await.unwrap();
+        here
+    }
+
+    /// As [`attestation`] counts.
+    fn target(&self, step: u64) -> u64 {
+        self.chain.newest_fork_epoch() + 10 + step
+    }
+
+    /// All that Web3Signer has signed.
+    fn signed_there(&self) -> Duties {
+        let question = format!(
+            "SELECT encode(public_key, 'hex'), target_epoch FROM signed_attestations
+             JOIN validators v ON v.id = validator_id WHERE signing_root = {THEIRS}"
+        );
+        let rows = self.postgres.sql(DATABASE, &question);
+        let row = |line: &str| {
+            let (key, target) = line.split_once(',').unwrap();
+            (key.parse().unwrap(), target.parse().unwrap())
+        };
+        rows.lines().map(row).collect()
+    }
+
+    /// Every validator's duty of an epoch.
+    fn all(&self, step: u64) -> Duties {
+        self.keys.iter().map(|key| (*key, self.target(step))).collect()
+    }
+
+    /// Runs the command while both signers are asked for one epoch after the other, and kills it when it has said one
+    /// line, then two, and so on, until it ends by itself. Answers what the cluster signed, and the next epoch.
+    async fn through_kills(self: &Arc<Self>, step: u64, name: &str, more: &[&str]) -> (Duties, u64) {
+        let ended = Arc::new(AtomicBool::new(false));
+        let stop = Arc::clone(&ended);
+        let site = Arc::clone(self);
+        let duties = tokio::spawn(async move {
+            let mut signed = Duties::new();
+            let mut step = step;
+            while !stop.load(Ordering::Relaxed) {
+                signed.extend(site.attest(step).await);
+                step += 1;
+            }
+            (signed, step)
+        });
+        for lines in 1.. {
+            let mut child = self.command(name, more).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+            let said = BufReader::new(child.stderr.take().unwrap()).lines();
+            let said: Vec<String> = said.take(lines).map(Result::unwrap).collect();
+            let _over_already = child.kill();
+            // No code: it was killed.
+            if let Some(code) = child.wait().unwrap().code() {
+                assert_eq!(code, 0, "{name}: {said:#?}");
+                break;
+            }
+        }
+        ended.store(true, Ordering::Relaxed);
+        tokio::time::timeout(START, duties).await.unwrap().unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = tempfile::tempdir().unwrap();
+    let server = tempfile::tempdir().unwrap();
+    let Some(postgres) = Postgres::start(server.path()) else { return };
+    let _dev = dev(dir.path());
+    let site = Arc::new(Site::new(dir.path(), files.path(), postgres));
+    let source: Vec<&str> = site.source.iter().map(String::as_str).collect();
+    let take_over = [&source[..], &["--yes"]].concat();
+    let mut here = site.attest(0).await;
+    assert_eq!((here.len(), site.signed_there()), (0, site.all(0)));
+
+    let dry_run = [&source[..], &["--dry-run"]].concat();
+    let (code, said) = site.run("take-over", &dry_run);
+    assert_eq!(code, 1, "{said}");
+    let cure = said.lines().find_map(|line| Some(line.split_once("this once: ")?.1)).unwrap();
+    site.postgres.sql(DATABASE, cure);
+    let (code, said) = site.run("take-over", &dry_run);
+    assert!(code == 0 && said.contains("5 moves"), "{code} {said}");
+    let (code, said) = site.run("take-over", &source);
+    assert!(code == 2 && said.contains("--yes"), "nobody can be asked: {code} {said}");
+    assert!(site.attest(1).await.is_empty() && site.signed_there().is_superset(&site.all(1)), "nothing has moved");
+
+    let (signed, step) = site.through_kills(2, "take-over", &take_over).await;
+    here.extend(signed);
+    let last = site.attest(step).await;
+    assert_eq!(last, site.all(step), "every validator signs here");
+    assert!(site.signed_there().is_disjoint(&last), "and none there");
+    here.extend(last);
+
+    // As if the answer to an import had been lost a moment ago.
+    let asked = format!(
+        "INSERT INTO consigner_moves (validator_id, cluster, asked_at) SELECT id, '{}', now() FROM validators
+         ON CONFLICT (validator_id) DO UPDATE SET asked_at = now()",
+        site.signer.instance().unwrap()
+    );
+    site.postgres.sql(DATABASE, &asked);
+    let names: Vec<String> = site.keys.iter().map(ToString::to_string).collect();
+    let hand_back: Vec<&str> = names.iter().map(String::as_str).chain(["--yes"]).collect();
+    let (code, said) = site.run("hand-back", &hand_back);
+    assert!(code == 1 && said.contains("may still bring it to the cluster"), "{code} {said}");
+    assert_eq!(site.attest(step + 1).await, site.all(step + 1), "they sign on here");
+    here.extend(site.all(step + 1));
+    site.postgres.sql(DATABASE, "UPDATE consigner_moves SET asked_at = asked_at - interval '10 minutes'");
+
+    let (signed, step) = site.through_kills(step + 2, "hand-back", &hand_back).await;
+    here.extend(signed);
+    assert!(site.attest(step).await.is_empty(), "none signs here");
+    assert!(site.signed_there().is_superset(&site.all(step)), "and every one there");
+
+    let (code, said) = site.run("take-over", &take_over);
+    assert!(code == 0 && said.contains("5 moved"), "over once more: {code} {said}");
+    let unfinished = site.postgres.sql(DATABASE, "SELECT count(*) FROM consigner_moves WHERE off_since IS NOT NULL");
+    assert_eq!(unfinished.trim(), "0");
+    here.extend(site.attest(step + 1).await);
+    assert!(here.is_superset(&site.all(step + 1)));
+    let both: Vec<_> = site.signed_there().intersection(&here).copied().collect();
+    assert!(both.is_empty(), "signed in both places: {both:?}");
+}

@@ -1,0 +1,32 @@
+//! The program as users run it.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+
+#[cfg(feature = "postgres")]
+#[path = "../../../storage/tests/support/archive_db.rs"]
+mod archive_db;
+mod common;
+#[cfg(feature = "postgres")]
+#[path = "../../../storage/tests/support/pgbouncer.rs"]
+mod pgbouncer;
+#[cfg(feature = "postgres")]
+#[path = "../../../storage/tests/support/postgres.rs"]
+mod postgres;
+
+mod archive;
+mod archive_cli;
+mod audit;
+mod cluster;
+mod connect;
+mod dev;
+mod doctor;
+mod history;
+mod key_floor;
+mod keys;
+mod perimeter_config;
+mod policy;
+mod released;
+mod restore;
+mod restore_archive;
+mod run;
+mod sealers;
+mod tls_reload;

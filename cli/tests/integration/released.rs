@@ -1,0 +1,255 @@
+//! What earlier releases wrote, and what was written for them: their directories open whole, and their commands,
+//! configurations and metrics are still taken and shown.
+//!
+//! They stand in `released` beside this file, and outside the project in `$CONSIGNER_RELEASED`, else in `../shared/released`
+//! beside its root. For each release: `COMMIT.tar.xz`, a cluster of `consigner dev` with an `expected.json` of what it
+//! answered; outside also `COMMIT.commands`, `COMMIT.example.yaml` and `COMMIT.metrics`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
+
+use crate::common;
+use crate::common::{Dev, START, STOP, deployment, output, patiently, until};
+use bytes::Bytes;
+use consigner_api::client::admin;
+use consigner_devnet::deployment::Deployment;
+use consigner_devnet::signing::{Duty, Signed, public_keys};
+use consigner_net::tls::{ALPN_API, client_config};
+use consigner_net::{ClientTls, HttpsClient};
+use consigner_rules::PublicKey;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The files of all releases that end like this; says so if there are none outside.
+fn released(end: &str) -> Vec<PathBuf> {
+    let outside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
+    let outside = std::env::var_os("CONSIGNER_RELEASED").map_or_else(outside, PathBuf::from);
+    let files = |folder: &Path| {
+        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        entries.filter(|path| path.to_string_lossy().ends_with(end)).collect::<Vec<_>>()
+    };
+    let mut found = files(&outside);
+    if found.is_empty() {
+        println!("SKIPPED: no {end} of a release in {} (set CONSIGNER_RELEASED)", outside.display());
+    }
+    found.extend(files(&here()));
+    found
+}
+
+fn here() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
+}
+
+/// One after the other: a directory knows its ports. The one of this version is kept as an archive in the file that
+/// `CONSIGNER_RELEASE_TO` names.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directories_of_all_releases_open_whole() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path().join("consigner");
+    write(&dir).await;
+    if let Some(archive) = std::env::var_os("CONSIGNER_RELEASE_TO") {
+        let mut tar = Command::new("tar");
+        tar.args(["--exclude=node?/log", "--exclude=certs", "-C"]).arg(home.path()).arg("-cJf");
+        assert!(tar.arg(archive).arg("consigner").status().unwrap().success());
+    }
+    opens_whole(&dir, Path::new("none")).await;
+    if Command::new("xz").arg("--version").output().is_err() {
+        println!("SKIPPED the directories of earlier releases: the Debian package xz-utils is missing");
+        return;
+    }
+    for archive in released(".tar.xz") {
+        println!("{}", archive.display());
+        let home = tempfile::tempdir().unwrap();
+        let unpacked = Command::new("tar").arg("-xJf").arg(&archive).arg("-C").arg(home.path()).status();
+        assert!(unpacked.unwrap().success(), "{} cannot be unpacked", archive.display());
+        opens_whole(&home.path().join("consigner"), &archive.with_extension("").with_extension("metrics")).await;
+    }
+}
+
+async fn opens_whole(dir: &Path, metrics: &Path) {
+    let expected: Value = serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
+    files_are_read(dir);
+    let mut dev = Dev::start(dir, &[]);
+    dev.until_ready();
+    let cluster = deployment(dir);
+    keys_and_histories(&cluster, &expected).await;
+    policy_holds(dir);
+    metrics_are_shown(&cluster, metrics).await;
+    dev.signal(rustix::process::Signal::TERM);
+    assert_eq!(dev.ended(STOP).code(), Some(0));
+    files_are_read(dir);
+}
+
+/// Backup and audits; the chains of the audits go on under this version.
+fn files_are_read(dir: &Path) {
+    let text = |name: &str| dir.join(name).display().to_string();
+    let mut commands = vec![vec!["cluster", "backup", "verify"]];
+    let (backup, pass) = (text("backup.consigner"), text("backup.pass"));
+    commands[0].extend([backup.as_str(), "--passphrase-file", &pass]);
+    let nodes = [text("node1/data"), text("node2/data"), text("node3/data")];
+    commands.extend(nodes.iter().map(|data| vec!["audit", "verify", "--data-dir", data]));
+    for command in commands {
+        let (code, stdout, stderr) = output(&command);
+        assert_eq!(code, 0, "{command:?}: {stdout}{stderr}");
+    }
+}
+
+async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
+    let (signer, admin) = (cluster.signer(1).unwrap(), cluster.admin().unwrap());
+    let keys: BTreeSet<PublicKey> = serde_json::from_value(expected["keys"].clone()).unwrap();
+    assert_eq!(public_keys(&signer).await.unwrap().into_iter().collect::<BTreeSet<_>>(), keys);
+    let exported: Value = serde_json::from_slice(&admin::export(&admin).await.unwrap()).unwrap();
+    assert_eq!(by_key(&exported), by_key(&expected["history"]));
+
+    let signed = ["votes", "blocks"].iter().flat_map(|kind| expected[kind].as_array().unwrap());
+    let histories = by_key(&expected["history"]);
+    for entry in signed {
+        let public_key: PublicKey = serde_json::from_value(entry[0].clone()).unwrap();
+        let duty = |body: &Value| Duty { public_key, body: Bytes::from(body.to_string()) };
+        let mut rival = entry[1].clone();
+        let head = ["/attestation/beacon_block_root", "/beacon_block/block_header/body_root"];
+        let head = head.into_iter().find(|path| rival.pointer(path).is_some()).unwrap();
+        *rival.pointer_mut(head).unwrap() = Value::String(format!("0x{}", "77".repeat(32)));
+        let again = patiently(&signer, &duty(&entry[1])).await;
+        let rival = patiently(&signer, &duty(&rival)).await;
+        if !keys.contains(&public_key) {
+            let is_gone = |answer: &Signed| matches!(answer, Signed::Other(http::StatusCode::NOT_FOUND, _));
+            assert!(is_gone(&again) && is_gone(&rival), "{public_key} was deleted: {again:?}, {rival:?}");
+            continue;
+        }
+        assert!(matches!(rival, Signed::Refused(_)), "{public_key}: {rival:?}");
+        // A later history that was imported knows of no roots.
+        if histories[entry[0].as_str().unwrap()].to_string().contains("signing_root") {
+            let Signed::Signature(signature) = again else { panic!("{public_key}: {again:?}") };
+            assert_eq!(signature.to_string(), entry[2].as_str().unwrap());
+        } else {
+            assert!(matches!(again, Signed::Refused(_)), "{public_key}: {again:?}");
+        }
+    }
+    for key in keys {
+        let next = patiently(&signer, &common::attestation(&common::mainnet(), key, 50_000, 1)).await;
+        assert!(matches!(next, Signed::Signature(_)), "{key}: {next:?}");
+    }
+}
+
+fn by_key(interchange: &Value) -> BTreeMap<String, Value> {
+    let data = interchange["data"].as_array().unwrap().iter();
+    data.map(|history| (history["pubkey"].as_str().unwrap().to_owned(), history.clone())).collect()
+}
+
+/// The policy that was applied is the one in the file.
+fn policy_holds(dir: &Path) {
+    let dir_text = dir.display().to_string();
+    let file = dir.join("policy.yaml").display().to_string();
+    let (code, stdout, stderr) = output(&["policy", "apply", &file, "--dir", &dir_text, "--dry-run"]);
+    assert_eq!(code, 0, "{stdout}{stderr}");
+    assert!(stdout.contains("no change"), "{stdout}");
+}
+
+async fn metrics_are_shown(cluster: &Deployment, list: &Path) {
+    let Ok(list) = std::fs::read_to_string(list) else { return };
+    let identity =
+        ClientTls { cert: cluster.client_cert.clone(), key: cluster.client_key.clone(), ca: cluster.ca.clone() };
+    let client = HttpsClient::new(client_config(&identity, ALPN_API).unwrap(), 1);
+    until("every metric of that release", START, async || {
+        let mut shown = BTreeSet::new();
+        for node in &cluster.nodes {
+            let answer = client.request(http::Method::GET, &node.metrics_url, &[], Bytes::new(), START).await.unwrap();
+            let text = String::from_utf8(answer.body.to_vec()).unwrap();
+            let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+            shown.extend(types.map(str::to_owned));
+        }
+        let missing: Vec<&str> = list.lines().filter(|line| !shown.contains(*line)).collect();
+        println!("not shown: {missing:?}");
+        missing.is_empty()
+    })
+    .await;
+}
+
+#[test]
+fn commands_and_flags_of_an_earlier_release_are_still_taken() {
+    for list in released(".commands") {
+        let mut helps = BTreeMap::new();
+        let text = std::fs::read_to_string(&list).unwrap();
+        let missing = text.lines().filter(|line| {
+            let (command, flag) = line.split_once(" --").unwrap_or((line, ""));
+            let help = helps.entry(command.to_owned()).or_insert_with(|| {
+                let mut arguments: Vec<&str> = command.split(' ').skip(1).collect();
+                arguments.push("--help");
+                let (code, stdout, stderr) = output(&arguments);
+                assert_eq!(code, 0, "{command}: {stderr}");
+                stdout.split([' ', '\n', '[', ']', ',', '=']).map(str::to_owned).collect()
+            });
+            let help: &BTreeSet<String> = help;
+            !flag.is_empty() && !help.contains(&format!("--{flag}"))
+        });
+        assert_eq!(missing.collect::<Vec<_>>(), Vec::<&str>::new(), "{}", list.display());
+    }
+}
+
+/// The example has every key that there was; the files that it names are not here.
+#[test]
+fn the_configuration_of_an_earlier_release_is_still_read() {
+    for example in released(".example.yaml") {
+        let (_, _, stderr) = output(&["config", "check", "--config", &example.display().to_string()]);
+        let other: Vec<&str> = stderr.lines().filter(|line| !line.contains("cannot be read")).collect();
+        assert_eq!(other, Vec::<&str>::new(), "{}", example.display());
+    }
+}
+
+/// A cluster that has signed, deleted a key and taken a policy; and what it answered.
+async fn write(dir: &Path) {
+    let text = |name: &str| dir.join(name).display().to_string();
+    let base_port = common::free_base_port(3).to_string();
+    let mut dev = Dev::start(dir, &["--nodes", "3", "--validators", "8", "--base-port", &base_port]);
+    dev.until_ready();
+    let cluster = deployment(dir);
+    let chain = common::mainnet();
+    let (signer, admin) = (cluster.signer(1).unwrap(), cluster.admin().unwrap());
+    let mut keys = public_keys(&signer).await.unwrap();
+    let (mut votes, mut blocks) = (Vec::new(), Vec::new());
+    for (step, key) in (1..).zip(&keys) {
+        let vote = common::attestation(&chain, *key, step, 1);
+        let block = Duty { public_key: *key, body: chain.block(chain.first_slot(chain.newest_fork_epoch()) + step, 1) };
+        for (duty, signed) in [(vote, &mut votes), (block, &mut blocks)] {
+            let Signed::Signature(signature) = patiently(&signer, &duty).await else { panic!("not signed") };
+            signed.push((*key, serde_json::from_slice::<Value>(&duty.body).unwrap(), signature.to_string()));
+        }
+    }
+    let deleted = keys.pop().unwrap();
+    let dir_text = dir.display().to_string();
+    let gone = deleted.to_string();
+    let pass = text("backup.pass");
+    let backup = text("backup.consigner");
+    let history = text("deleted.json");
+    std::fs::write(&pass, "correct horse battery staple\n").unwrap();
+    std::fs::set_permissions(&pass, std::fs::Permissions::from_mode(0o600)).unwrap();
+    std::fs::write(text("policy.yaml"), POLICY).unwrap();
+    for command in [
+        &["keys", "delete", &gone, "--slashing-protection-out", &history][..],
+        &["policy", "apply", &text("policy.yaml")],
+        &["cluster", "backup", "--to", &backup, "--passphrase-file", &pass],
+    ] {
+        let (code, stdout, stderr) = output(&[command, &["--dir", &dir_text]].concat());
+        assert_eq!(code, 0, "{command:?}: {stdout}{stderr}");
+    }
+    let history: Value = serde_json::from_slice(&admin::export(&admin).await.unwrap()).unwrap();
+    let expected = serde_json::json!({
+        "keys": keys, "deleted": deleted, "votes": votes, "blocks": blocks, "history": history
+    });
+    std::fs::write(text("expected.json"), expected.to_string()).unwrap();
+    dev.signal(rustix::process::Signal::TERM);
+    assert_eq!(dev.ended(STOP).code(), Some(0));
+}
+
+const POLICY: &str = "\
+version: 1
+roles:
+  all:
+    keys: all
+    operations: [duties, list-keys, VOLUNTARY_EXIT, VALIDATOR_REGISTRATION, 'keymanager.*', 'admin.*']
+clients:
+  - {name: dev-client, certificate: {common-name: dev-client}, roles: [all]}
+  - {name: dev-admin, certificate: {common-name: dev-admin}, roles: [all]}
+";

@@ -1,0 +1,17 @@
+//! Clusters in one process, over real sockets and disks.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod cluster;
+mod disk;
+mod elections;
+mod keys;
+mod links;
+mod membership;
+mod outbox;
+mod policy;
+mod restore;
+mod rollback;
+mod rules;

@@ -1,0 +1,16 @@
+//! The rules against vectors, oracles and random input.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+
+mod message_support;
+mod slashing_common;
+
+mod brute_force;
+mod eip3076;
+mod format_1;
+mod importers;
+mod interchange_malformed;
+mod message_fuzz;
+mod message_requests;
+mod network_files;
+mod properties;
+mod signing_kat;
