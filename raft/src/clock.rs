@@ -1,4 +1,4 @@
-//! A monotonic clock that counts suspend (a lease must not outlive a nap of the machine).
+//! A monotonic clock that counts suspend: a lease must expire while the machine sleeps.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
@@ -18,7 +18,7 @@ impl Instant {
         Self { since_boot: read(ClockId::Boottime), wall: read(ClockId::Realtime) }
     }
 
-    /// Time since then; zero if it lies ahead.
+    /// Time since this reading; zero if it is in the future.
     pub fn elapsed(self) -> Duration {
         read(ClockId::Boottime).saturating_sub(self.since_boot)
     }
@@ -34,7 +34,7 @@ impl Instant {
         Self { since_boot: self.since_boot.saturating_sub(by), wall: self.wall.saturating_sub(by) }
     }
 
-    /// What a machine remembers that was put back by so much: only the wall clock went on.
+    /// This reading as seen by a machine that was rolled back by `by`: only the wall clock has advanced.
     #[cfg(test)]
     pub fn put_back(self, by: Duration) -> Self {
         Self { wall: self.wall.saturating_sub(by), ..self }

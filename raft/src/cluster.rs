@@ -51,15 +51,15 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Gets a permit to sign. `peer` is the authenticated client's name; `admit` says whether the applied state lets it
-    /// have this signature.
+    /// Gets a permit to sign. `peer` is the authenticated client's name; `admit` checks that the applied state allows
+    /// it this signature.
     ///
-    /// What must be agreed is admitted under the policy version that the record is made under: a change of the policy
-    /// that is ordered before the record makes it stale, and `admit` is asked again. Anything else is admitted by a node
-    /// with a live lease, before and, in [`Cluster::may_release`], after it was signed.
+    /// A request that needs consensus is admitted under the policy version that its record carries: a policy change
+    /// ordered before the record makes it stale, and `admit` runs again. Any other request is admitted by a node with a
+    /// live lease, before signing and again afterwards, in [`Cluster::may_release`].
     ///
     /// # Errors
-    /// [`AuthorizeError`]; nothing was signed, and only `Refused` is for ever.
+    /// Nothing was signed. Only `Refused` is permanent.
     #[expect(clippy::disallowed_methods, reason = "the one place where permits are minted from committed verdicts")]
     pub async fn authorize(
         &self,
@@ -81,7 +81,7 @@ impl Cluster {
         self.consensus.applied.read(read)
     }
 
-    /// Who leads.
+    /// The current leader.
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         let metrics = self.consensus.raft.metrics();
@@ -89,7 +89,7 @@ impl Cluster {
         leadership(&now, self.liveness.is_stopping() || self.liveness.elections.is_suspended())
     }
 
-    /// As [`Cluster::leadership`], by the word of Raft alone: also where this node leads without a quorum.
+    /// Like [`Cluster::leadership`], but according to Raft alone, even if this node leads without a quorum.
     pub(crate) fn leadership_in_raft(&self) -> Leadership {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();

@@ -1,4 +1,4 @@
-//! What this node says about itself.
+//! This node's own identity.
 
 use crate::status::description::{Describe, JoinTokenHash};
 use crate::types::Member;

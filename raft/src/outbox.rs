@@ -1,4 +1,4 @@
-//! Reads what each entry changed out of this node's outbox.
+//! Reads each entry's changes from this node's outbox.
 
 use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
@@ -8,7 +8,7 @@ use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::{Arc, PoisonError};
 
-/// What one entry of the log changed.
+/// The changes made by one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recorded {
     /// Index of the entry.
@@ -33,7 +33,7 @@ pub enum RecordedError {
     Row {
         /// Its entry.
         index: u64,
-        /// What is wrong.
+        /// The cause.
         #[source]
         source: codec::DecodeError,
     },
@@ -47,9 +47,8 @@ impl Cluster {
         rows.into_iter().map(|(index, row)| decoded(index, &row)).collect()
     }
 
-    /// The log index after which no recorded change is missing on this node: 0 since its birth, else up to where rows were
-    /// purged or a snapshot took the place of the entries, unless the members gave them back. Not known: `u64::MAX`.
-    /// Blocking.
+    /// The log index after which this node has every recorded change; `u64::MAX` if unknown. It is 0 until rows are
+    /// purged or a snapshot replaces entries, unless members supplied those rows again. Blocking.
     pub fn recorded_since(&self) -> Result<u64, RecordedError> {
         Ok(self.outbox()?.since()?)
     }
@@ -76,8 +75,8 @@ impl Cluster {
         outbox.ok_or_else(|| Unavailable::because("the node is stopping"))
     }
 
-    /// Entries that wait here, in store and segments, as the keeper saw them last: the outbox itself may wait for a disk
-    /// that hangs, and statuses are told on async threads.
+    /// Rows waiting in the store and in segments, as the keeper last counted them. Cached because the outbox may block
+    /// on a hung disk, and statuses are built on async threads.
     pub(crate) fn outbox_rows(&self) -> u64 {
         self.outbox.status().rows
     }
@@ -95,7 +94,7 @@ impl Cluster {
     }
 }
 
-/// A row as it lies in the outbox.
+/// Decodes a stored outbox row.
 pub(crate) fn decoded(index: u64, row: &[u8]) -> Result<Recorded, RecordedError> {
     let (proposed_at_ms, changes) = codec::decode(row).map_err(|source| RecordedError::Row { index, source })?;
     Ok(Recorded { index, proposed_at_ms, changes })

@@ -15,8 +15,8 @@ pub struct Member {
     pub peer_addr: String,
     /// Where clients reach it, `https://host:port`, without a trailing slash; empty if it must not be redirected to.
     pub api_url: String,
-    /// Which life of its disk was admitted, 32 hexadecimal digits; empty in memberships from before there was one. Left
-    /// out of the encoded form when empty: old entries keep their bytes.
+    /// The admitted incarnation of its disk, 32 hexadecimal digits; empty in older memberships. Omitted from the
+    /// encoding when empty, so that old entries keep their bytes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub incarnation: String,
 }
@@ -30,7 +30,7 @@ pub struct Timing {
     pub election_min: Duration,
     /// Upper bound of the election timeout; for [`Election::Builtin`].
     pub election_max: Duration,
-    /// How long a node may sign unslashable messages after it last heard of a leader with a quorum.
+    /// How long a node may release signatures after it last heard of a leader with a quorum.
     pub lease: Duration,
     /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up at 3 s).
     pub leader_wait: Duration,
@@ -55,7 +55,7 @@ impl Timing {
     #[must_use]
     pub fn voter_lease(&self) -> Duration {
         match self.election {
-            // Longer than openraft's ticks (1.5 heartbeats) are apart, and no longer: it bounds every failover.
+            // Just longer than openraft's tick (1.5 heartbeats), because it bounds every failover.
             Election::Driver => self.heartbeat * 8 / 5,
             Election::Builtin => self.election_max,
         }
@@ -85,7 +85,7 @@ impl Default for Timing {
     }
 }
 
-/// What a node is to its cluster right now.
+/// A node's current role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -117,14 +117,14 @@ pub enum Leadership {
     Unknown,
 }
 
-/// What one node knows about itself; what `cluster status` prints per member.
+/// One node's own status, which `cluster status` prints for each member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// The node.
     pub id: u64,
     /// How it advertises itself.
     pub member: Member,
-    /// What it is right now.
+    /// Its current role.
     pub role: Role,
     /// Raft term.
     pub term: u64,
@@ -150,11 +150,11 @@ pub struct NodeStatus {
     pub version: String,
     /// Ids of the voting members as it knows them.
     pub voters: Vec<u64>,
-    /// The rules by which its applied state judges.
+    /// The rules version of its applied state.
     #[serde(default)]
     pub rules: u32,
-    /// The newest rules to which it lets the cluster rise: those that its binary knows, unless an operator holds them. 0
-    /// from a binary that does not say.
+    /// The newest rules version to which it lets the cluster upgrade: its binary's, unless an operator holds it back. 0
+    /// if the binary does not report one.
     #[serde(default)]
     pub rules_max: u32,
     /// Which start of its data directory this is, counted from 1.
@@ -166,10 +166,10 @@ pub struct NodeStatus {
     /// Rows that wait for the archive.
     #[serde(default)]
     pub outbox_rows: u64,
-    /// Why it agrees to nothing, although it answers: it was not let in yet, or its disk is full.
+    /// Why it acknowledges nothing although it answers: it is not admitted yet, or its disk is full.
     #[serde(default)]
     pub agrees_to_nothing: Option<String>,
-    /// What the process around it knows.
+    /// The surrounding process's description.
     #[serde(default)]
     pub description: Description,
 }
@@ -189,7 +189,7 @@ pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 /// See [`crate::ClusterOptions::on_policy`].
 pub type OnPolicy = Arc<dyn Fn(&State) + Send + Sync>;
 
-/// The cluster could not, within the deadline.
+/// The cluster could not complete the request within the deadline.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{reason}")]
 pub struct Unavailable {

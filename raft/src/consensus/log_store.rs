@@ -15,13 +15,13 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
-/// Most bytes of entries in one append: it has to cross a slow link before the leader gives it up and sends it again.
+/// Size limit of one append: it must cross a slow link before the leader times out and resends it.
 pub const APPEND_BYTES_MAX: usize = consigner_rules::command::COMMAND_BYTES_MAX;
 
-/// Most bytes that one read of the log for `apply` or for recovery returns at once.
+/// Size limit of one log read for `apply` or for recovery.
 const READ_BYTES_MAX: usize = usize::MAX;
 
-/// What a purge waits for: the position that durable snapshots cover.
+/// The position that durable snapshots cover. A purge waits for it.
 pub type DurableSnapshot = watch::Receiver<Option<LogPosition>>;
 
 /// The log as openraft sees it.
@@ -40,13 +40,13 @@ impl LogStore {
         Self { wal, durable, past: None, flushed }
     }
 
-    /// The last entry that is known to be on the disk, from its next write on; newer ones may follow in the log.
+    /// The last entry known to be on disk, set from the next write on. The log may hold newer ones.
     pub fn flushed(&self) -> watch::Receiver<Option<LogPosition>> {
         self.flushed.subscribe()
     }
 
-    /// Writes `past` once the first record is durable, before it is acknowledged: a crash in between leaves a log that
-    /// is not empty, which says the same.
+    /// Writes `past` once the first record is durable, before it is acknowledged. A crash in between leaves a non-empty
+    /// log, which proves the same.
     #[must_use]
     pub fn with_past(self, past: Arc<PastMarker>) -> Self {
         Self { past: Some(past), ..self }
@@ -100,8 +100,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        // Who was voted for is on the disk already. That a quorum agreed need not be: after a start the next append says so.
-        // On slow disks an election is shorter by two writes.
+        // The vote itself is already on disk. Its committed flag need not be: after a restart the next append restores
+        // it. This saves two writes per election on slow disks.
         let saved = read_vote(&self.wal).map_err(|error| StorageIOError::read_vote(&error))?;
         if vote.is_committed() && saved.is_some_and(|saved| saved.leader_id() == vote.leader_id()) {
             return Ok(());
@@ -172,7 +172,7 @@ pub fn read_vote(wal: &Wal) -> Result<Option<Vote>, codec::DecodeError> {
     wal.vote().map(|bytes| codec::decode(&bytes)).transpose()
 }
 
-/// Waits until the writer thread reports one request.
+/// Waits until the writer thread has completed one request.
 async fn written(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(), WalError> {
     let (report, reported) = oneshot::channel();
     request(Box::new(move |result| {

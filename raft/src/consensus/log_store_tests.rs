@@ -11,7 +11,7 @@ fn open(disk: &SimDisk) -> Arc<Wal> {
     Arc::new(Wal::open(Arc::new(disk.clone()), Path::new(DIR), WalOptions::default()).unwrap())
 }
 
-/// A disk of which the power is cut the moment a call returns.
+/// Cuts the disk's power as soon as the write returns, and reopens the log.
 async fn survives(write: impl AsyncFnOnce(LogStore)) -> Arc<Wal> {
     let disk = Arc::new(SimDisk::new(7));
     disk.create_dir(Path::new(DIR)).unwrap();

@@ -66,13 +66,13 @@ impl Consensus {
         }
     }
 
-    /// The newest vote of this node, which may still be on its way to the disk.
+    /// This node's newest vote, which may not be on disk yet.
     pub fn voted(&self) -> Option<Voted> {
         let vote = log_store::read_vote(&self.wal).ok().flatten()?;
         Some(Voted { vote, last: self.wal.last() })
     }
 
-    /// How far this disk has come, and in which term it voted last.
+    /// The last position on this disk, and the term of its last vote.
     pub fn disk_position(&self) -> (Option<LogPosition>, u64) {
         let applied = *self.applied.watch_index().borrow();
         let vote = log_store::read_vote(&self.wal).ok().flatten();

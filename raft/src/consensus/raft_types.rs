@@ -15,7 +15,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal(pub Arc<CommandBatch>);
 
-/// What applying an entry answers: one outcome per command, none for blank and membership entries.
+/// The result of applying an entry: one outcome per command, none for blank and membership entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcomes(pub Vec<Outcome>);
 
@@ -62,7 +62,7 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
     codec::encode(&entry.payload).into()
 }
 
-/// Back from [`encode_entry`].
+/// The inverse of [`encode_entry`].
 pub fn decode_entry(position: &LogPosition, bytes: &[u8]) -> Result<Entry, DecodeError> {
     let payload: EntryPayload<TypeConfig> = codec::decode(bytes)?;
     Ok(Entry { log_id: log_id(position), payload })

@@ -1,8 +1,8 @@
-//! Tokio for openraft, but for the deadlines of its calls.
+//! The Tokio runtime for openraft, with longer call timeouts.
 //!
-//! openraft gives an append as long as its heartbeats are apart, and a vote its shortest election timeout. Both are short
-//! here, and a far peer or a slow disk needs more. How long a peer gets is decided by [`crate::peer::latency`];
-//! openraft's own deadline only ends what that one missed.
+//! openraft gives an append one heartbeat interval, and a vote its shortest election timeout. Both are too short here
+//! for a distant peer or a slow disk. [`crate::peer::latency`] sets the real timeouts; openraft's own are only a
+//! backstop.
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;

@@ -32,7 +32,7 @@ const DIGESTS_KEPT: usize = 4_096;
 const UNWRITABLE: &str = "the snapshot cannot be written";
 const STORE_FAILED: &str = "the state store cannot take the snapshot";
 
-/// What is stored beside the records: where in the log the state stands. Format version in [`codec`].
+/// The log position and membership of the state, stored beside its records. [`codec`] adds the format version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedMeta {
     /// Last applied entry.
@@ -52,9 +52,9 @@ struct AppliedState {
     state: State,
     applied_meta: AppliedMeta,
     digests: VecDeque<(u64, Root)>,
-    /// When a node was last seen to leave the membership, or may have left it unseen.
+    /// When a node last left the membership, or may have left it unnoticed.
     left: clock::Instant,
-    /// The operator says that up to this index the digest here is right, whatever a proposer wrote.
+    /// The operator has declared the local digest correct up to this index, whatever a proposer wrote.
     accepted: Option<u64>,
 }
 
@@ -88,7 +88,7 @@ impl SharedState {
         self.lock_read().digests.back().map(|(index, digest)| Checkpoint { index: *index, digest: *digest })
     }
 
-    /// For how long no node has left the membership, as far as this node can know.
+    /// Time since a node last left the membership, as far as this node knows.
     pub fn since_a_node_left(&self) -> Duration {
         self.lock_read().left.elapsed()
     }
@@ -109,7 +109,7 @@ impl SharedState {
     }
 }
 
-/// What the machine needs besides the state.
+/// The dependencies of the state machine, other than the state.
 pub struct MachineParts {
     /// Where records are kept.
     pub store: Arc<StateStore>,
@@ -117,9 +117,9 @@ pub struct MachineParts {
     pub snapshots: Arc<SnapshotStore>,
     /// Published after a snapshot is durable.
     pub durable: watch::Sender<Option<LogPosition>>,
-    /// Told of keys before the index that brought them is published.
+    /// Called with key changes before their index is published.
     pub on_keys: OnKeys,
-    /// Told of the policy and the tokens, likewise.
+    /// Called likewise with changes to the policy and the tokens.
     pub on_policy: OnPolicy,
     /// One snapshot is written at a time, so that an older one never follows a newer one.
     pub writing: Mutex<()>,
@@ -132,7 +132,7 @@ impl MachineParts {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes that snapshots cover `position`; never takes back what was covered.
+    /// Publishes that snapshots cover `position`. The published position never decreases.
     fn covered(&self, position: Option<LogPosition>) {
         self.durable.send_if_modified(|durable| {
             let rises = *durable < position;
@@ -152,7 +152,7 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Puts the machine together; feeds the keys and the policy of the loaded state.
+    /// Builds the state machine and passes the loaded keys and policy to the callbacks.
     pub fn new(shared: Arc<SharedState>, parts: MachineParts) -> Self {
         let applied = shared.read_with_meta(|_, applied_meta| applied_meta.applied.map_or(0, |applied| applied.index));
         if let Err(error) = parts.store.outbox_begins(applied) {
@@ -183,7 +183,7 @@ impl StateMachine {
         })
     }
 
-    /// A panic in `apply` is a bug that the next entry must not be built upon.
+    /// A panic in `apply` stops the node: the next entry must not build on its result.
     fn apply_or_stop(&self, entry: &Entry) -> Result<Outcomes, StorageError> {
         let applied = std::panic::catch_unwind(AssertUnwindSafe(|| self.apply_entry(entry)));
         applied.unwrap_or_else(|_| {
@@ -192,7 +192,7 @@ impl StateMachine {
         })
     }
 
-    /// Applies one entry and answers its outcomes.
+    /// Applies one entry and returns its outcomes.
     fn apply_entry(&self, entry: &Entry) -> Result<Outcomes, StorageError> {
         let applied = {
             let mut applied = self.shared.lock_write();
@@ -226,7 +226,7 @@ impl StateMachine {
             .context("the snapshot holds a record that cannot be read")?;
         let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership.clone() };
         let position = meta.last_log_id.as_ref().map(raft_types::position);
-        // The entries that the snapshot stands for leave no rows here.
+        // The entries that the snapshot replaces leave no outbox rows on this node.
         let applied =
             self.shared.read_with_meta(|_, applied_meta| applied_meta.applied.map_or(0, |applied| applied.index));
         self.parts.store.outbox_misses(applied, position.map_or(0, |position| position.index)).context(STORE_FAILED)?;
@@ -270,12 +270,12 @@ pub enum ApplyError {
         /// The proposer's.
         there: Root,
     },
-    /// Applying it by older rules would part this node from the others, unseen until the next checkpoint.
+    /// Applying the entry under older rules would make this node diverge, unnoticed until the next checkpoint.
     #[error(transparent)]
     TooNew(#[from] TooNew),
 }
 
-/// What applying one entry brought.
+/// The effects of applying one entry.
 #[derive(Default)]
 struct Step {
     answer: Outcomes,
@@ -406,7 +406,7 @@ impl SnapshotBuilder {
         if newest > position
             && let Some(snapshot) = parts.snapshots.latest().context(UNWRITABLE)?
         {
-            // One was installed while this one was built.
+            // A newer snapshot was installed while this one was being built.
             let meta = codec::decode(&snapshot.meta).context("the snapshot's description cannot be decoded")?;
             return Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(snapshot.body)) });
         }

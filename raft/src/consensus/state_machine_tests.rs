@@ -1,4 +1,4 @@
-//! When a node stops rather than applies, and the bytes of entries that old logs hold.
+//! When a node stops instead of applying an entry, and the encoding of entries in old logs.
 
 use crate::consensus::log_store::LogStore;
 use crate::consensus::raft_types::{self, Entry, LogId, Proposal, TypeConfig};
@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// A state machine on a disk of its own, and what it said when it stopped.
+/// A state machine on its own disk, and its fatal errors.
 struct Bench {
     dir: TempDir,
     shared: Arc<SharedState>,
@@ -91,7 +91,7 @@ async fn a_node_whose_digest_differs_from_the_proposers_stops() {
     let before = bench.applied();
     let same = Some(Checkpoint { index: 1, digest: before.3 });
     assert!(bench.apply(2, same, vec![Command::RenewPolicy]).await);
-    // Of an index that is not known any more nothing can be said.
+    // A checkpoint for an index that is no longer known cannot be checked.
     assert!(bench.apply(3, Some(Checkpoint { index: 0, digest: Root([9; 32]) }), Vec::new()).await);
     assert_eq!(bench.last_words(), Vec::<String>::new());
 

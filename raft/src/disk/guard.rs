@@ -13,14 +13,14 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Marks of a node's disk, and what bounds its log.
+/// Disk usage thresholds and the size limit of the log.
 #[derive(Clone)]
 pub struct DiskOptions {
-    /// From this use on the node warns, percent.
+    /// Usage in percent at which the node warns.
     pub warn_percent: u8,
-    /// From this use on it takes no proposals and does not lead, percent.
+    /// Usage in percent at which the node stops taking proposals and leading.
     pub stop_percent: u8,
-    /// Bytes of log after which a snapshot is made, and that are kept behind the newest at most.
+    /// Log bytes that trigger a snapshot; also the most that is kept behind the newest snapshot.
     pub snapshot_bytes: u64,
     /// How the file system is measured.
     pub probe: SpaceProbe,
@@ -33,22 +33,22 @@ pub enum DiskLevel {
     /// There is room.
     #[default]
     Fine,
-    /// Past the warning mark.
+    /// Past the warning threshold.
     Warned,
     /// No proposals, no leadership.
     Stopped,
 }
 
-/// What a node knows about its disk.
+/// The last measurement of a node's disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskStatus {
-    /// What follows from it.
+    /// The resulting level.
     pub level: DiskLevel,
     /// Use of the file system, percent, as `df` prints it.
     pub used_percent: u8,
-    /// What this process may still write, bytes.
+    /// Bytes available to this process.
     pub free_bytes: u64,
-    /// What the file system holds in all, bytes.
+    /// Size of the file system, bytes.
     pub total_bytes: u64,
     /// The log's segments, bytes.
     pub log_bytes: u64,
@@ -65,14 +65,14 @@ pub struct DiskStatus {
     pub outbox_rows: u64,
 }
 
-/// Free room below which a node stops whatever the percentage says: four segments of the log, for a segment that is
-/// begun, a snapshot, and what sled writes behind.
+/// Free space below which a node stops whatever the percentage: four log segments, enough for a new segment, a snapshot
+/// and sled's background writes.
 pub(crate) const STOP_FREE: u64 = 32 * 1024 * 1024;
 
-/// Free room below which a node takes no appends: the next segment might not fit any more.
+/// Free space below which a node refuses appends: the next segment might not fit.
 pub(crate) const STARVED_FREE: u64 = 12 * 1024 * 1024;
 
-/// Points of use below a mark at which it is left again, so that one snapshot more or less does not decide who leads.
+/// Hysteresis in percentage points, so that one snapshot more or less does not decide who leads.
 pub(crate) const MARGIN: u8 = 3;
 
 /// About two seconds of a leader that is as busy as a slow disk allows.
@@ -112,12 +112,12 @@ impl DiskOptions {
     }
 }
 
-/// Whether a mark is reached; with a margin, whether it is not left yet.
+/// Whether usage is at or above `mark` minus `margin`.
 const fn is_reached(used: u8, mark: u8, margin: u8) -> bool {
     if margin == 0 { used >= mark } else { used > mark.saturating_sub(margin) }
 }
 
-/// The disk of this node as it was last seen.
+/// The last measured state of this node's disk.
 pub(crate) struct DiskGuard {
     pub(crate) options: DiskOptions,
     pub(crate) dir: PathBuf,
@@ -127,14 +127,14 @@ pub(crate) struct DiskGuard {
 }
 
 impl DiskGuard {
-    /// Has not looked yet.
+    /// A guard without a measurement.
     pub(crate) fn new(options: DiskOptions, dir: PathBuf) -> Self {
         let is_stopped = AtomicBool::new(false);
         let is_starved = AtomicBool::new(false);
         Self { options, dir, seen: Mutex::default(), is_stopped, is_starved }
     }
 
-    /// Takes in what was measured; returns the level before and the one now.
+    /// Records a measurement. Returns the previous and the new level.
     pub(crate) fn saw(&self, space: &DiskSpace, data: Option<&DataUse>, outbox_rows: u64) -> (DiskLevel, DiskLevel) {
         let mut seen = self.lock();
         let before = seen.level;
@@ -155,7 +155,7 @@ impl DiskGuard {
         (before, seen.level)
     }
 
-    /// As it was last seen.
+    /// The last measurement.
     pub(crate) fn status(&self) -> DiskStatus {
         self.lock().clone()
     }
@@ -165,14 +165,14 @@ impl DiskGuard {
         self.is_stopped.load(Ordering::Relaxed)
     }
 
-    /// Whether not even what others decide can be written safely.
+    /// Whether the disk is too full even for replicated entries.
     pub(crate) fn is_starved(&self) -> bool {
         self.is_starved.load(Ordering::Relaxed)
     }
 
-    /// Whether what other members hold for this node may be added: not so close to the stop mark that the addition itself
-    /// would end this node's leadership. The warning alone is no reason: these rows would lie here anyway, had nothing
-    /// been lost, and a copy that is missing on a disk that stays at 85 % would be missing for good.
+    /// Whether there is room for rows fetched from other members: adding them must not reach the stop threshold and end
+    /// this node's leadership. The warning level does not prevent it: the rows would be here anyway had nothing been
+    /// lost, and a disk that stays at 85 % would never get its copy.
     pub(crate) fn has_room_for_repair(&self) -> bool {
         let seen = self.lock();
         let is_near = is_reached(seen.used_percent, self.options.stop_percent, MARGIN);

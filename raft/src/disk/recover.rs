@@ -20,7 +20,7 @@ use consigner_storage::{
 use std::path::Path;
 use std::sync::Arc;
 
-// What could not be used; the cause follows.
+// Error prefixes; the cause follows.
 const DATA_DIR: &str = "data directory refused";
 const LOG: &str = "log refused";
 const SNAPSHOTS: &str = "snapshots refused";
@@ -31,7 +31,7 @@ const UNREADABLE_STATE: &str = "stored state cannot be read by this version";
 /// Nothing is ever applied without a vote, and a log never becomes empty again.
 const VOTE_MISSING: &str = "this node has a past but no vote in its log: the log was lost; replace this node";
 
-/// Where segments lie in the data directory.
+/// The subdirectory for outbox segments.
 const OUTBOX_DIR: &str = "archive";
 
 /// The data directory, opened and checked.
@@ -46,17 +46,17 @@ pub struct Recovered {
     pub snapshots: Arc<SnapshotStore>,
     /// The state store, equal to `state`.
     pub store: Arc<StateStore>,
-    /// What the store's outbox rows and the segments hold together.
+    /// The store's outbox rows and the segments.
     pub outbox: Arc<Outbox>,
     /// The applied state.
     pub state: State,
-    /// Where in the log it stands.
+    /// The log position and membership of `state`.
     pub applied_meta: AppliedMeta,
     /// This start, counted on the disk.
     pub boot: Boot,
-    /// The newest starts of the others.
+    /// The newest known start of each peer.
     pub incarnations: Arc<PeerIncarnations>,
-    /// Who must vouch for this node's disk.
+    /// The members that must vouch for this node's disk.
     pub rejoin_quorum: RejoinQuorum,
 }
 
@@ -97,7 +97,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let outbox =
         Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(OUTBOX_DIR), cluster_id).context("outbox refused")?);
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
-    // Counted only once everything is found good: a start that is refused uses up no number.
+    // The boot counter advances only after all checks, so a refused start uses no number.
     let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
     let boot = dir.next_boot().context(DATA_DIR)?;
     let past = Arc::new(past);
@@ -128,14 +128,14 @@ fn open_store(dir: &DataDir, wal: &Wal, snapshots: &SnapshotStore) -> Result<(St
     let (store, opened) = StateStore::open(&dir.state_dir()).context(STORE)?;
     Ok(match opened {
         Opened::Clean(loaded) => match verified(&loaded) {
-            // An empty store beside a log with a past is not clean but lost, between two steps of an earlier rebuild.
+            // An empty store beside a log with history means that an earlier rebuild was interrupted.
             Ok((_, applied_meta)) if applied_meta.applied.is_none() && has_past(wal, snapshots) => {
                 tracing::warn!("the state store is empty; rebuilding from snapshot and log");
                 (store, None)
             }
             Ok(base) => (store, Some(base)),
             Err(Unverified::Newer(newer)) => {
-                // As clean as it was found: a newer binary goes on from here.
+                // Close cleanly, so that a newer binary can continue from here.
                 store.close().context(STORE)?;
                 return Err(newer).context(UNREADABLE_STATE);
             }
@@ -152,13 +152,13 @@ type Base = (State, AppliedMeta);
 
 /// Why a stored state is not used.
 enum Unverified {
-    /// It is whole, but newer than this binary: neither touched nor rebuilt, which would end in the same place.
+    /// Intact, but newer than this binary. It is left untouched: a rebuild would fail in the same way.
     Newer(CorruptRecord),
     /// It can be rebuilt from snapshot and log.
     Damaged(String),
 }
 
-/// The state that was stored, if its digest over all records is the stored one.
+/// The stored state, if its records match the stored digest.
 fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
     let records = loaded.records.iter().map(|(key, value)| (key, value));
     let state = State::from_records(records).map_err(|error| match error {
@@ -203,12 +203,12 @@ fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, Error>
     Ok((state, applied_meta))
 }
 
-/// Replaces, durably, the vote under which this node led by one for nobody in the next term.
+/// If this node led when it stopped, durably replaces its vote with a vote for nobody in the next term.
 ///
-/// openraft 0.9 would make it a leader again at once, in the old term, if the vote says that a quorum agreed.
-/// After a disk rollback it would propose new entries at old indexes, which followers skip by log id and acknowledge: a
-/// "quorum" without the record. An election compares logs first. The vote is for node 0, which no node is,
-/// so that it ranks below every real vote of that term: a successor elected meanwhile is not deposed by our return.
+/// With a committed vote, openraft 0.9 would make it leader again at once, in the old term. After a disk rollback it
+/// would propose new entries at old indexes, which followers skip by log id and acknowledge: a "quorum" without the
+/// record. An election compares logs first. The new vote is for node 0, which does not exist, so it ranks below every
+/// real vote of that term and does not depose a successor elected meanwhile.
 pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
     let Some(vote) = log_store::read_vote(wal).context(UNREADABLE_DATA)? else { return Ok(()) };
     let leader = vote.leader_id();

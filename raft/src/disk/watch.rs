@@ -11,23 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the file system is asked: a disk fills by some hundred MiB a second at most, and the marks leave room.
+/// Measurement interval. A disk fills by a few hundred MiB per second at most, and the thresholds allow for that.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// After this many measurements the parts of the data directory are summed up, which reads all its directories.
+/// Measurements between two size scans of the data directory, which read all its subdirectories.
 const LOOKS_PER_SUM: u32 = 10;
 
-/// A file system that takes longer than this to answer is counted as not answering.
+/// Timeout for one measurement.
 const LOOK_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long one try to hand leadership over may take; the next measurement tries again.
+/// Timeout for one leader transfer; the next measurement tries again.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
 
-/// A snapshot that was asked for and did not come within this time is asked for again.
+/// A requested snapshot that has not appeared after this time is requested again.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    /// What this node knows about its disk.
+    /// The last measurement of this node's disk.
     #[must_use]
     pub fn disk(&self) -> DiskStatus {
         self.disk.status()
@@ -38,7 +38,7 @@ impl Cluster {
         self.disk.refusal().map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
     }
 
-    /// Looks and acts for ever.
+    /// Measures the disk and acts on the result. Runs until it is cancelled.
     pub(crate) async fn watch_disk(self) {
         let mut tick = clock::ticker(LOOK_EVERY);
         let mut looks = 0_u32;
@@ -77,7 +77,7 @@ impl Cluster {
                 }
                 publish(&self.disk());
             }
-            // What was seen last still holds.
+            // The previous measurement stays in effect.
             Err(error) => tracing::warn!(%error, "the free space of the data directory cannot be measured"),
         }
     }
@@ -94,7 +94,7 @@ impl Cluster {
                 let stop_percent = options.stop_percent;
                 let data = self.disk();
                 tracing::warn!(used_percent, free_bytes, stop_percent, ?data, "the disk fills up");
-                // What a snapshot lets go of is free before the disk is full.
+                // A snapshot frees log space before the disk is full.
                 self.consensus.make_snapshot().await;
             }
             DiskLevel::Stopped => tracing::error!(
@@ -106,8 +106,8 @@ impl Cluster {
         }
     }
 
-    /// sled writes in the background, and reports a failure with the next write. A starved node makes none: it would end
-    /// just when the operator has made room.
+    /// sled writes in the background and reports a failure with the next write. A starved node makes no writes, so
+    /// without this check it would stop just when the operator has freed space.
     async fn check_store(&self) {
         let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else { return };
         let flush = tokio::task::spawn_blocking(move || store.flush_durable());
@@ -127,7 +127,7 @@ impl Cluster {
         }
     }
 
-    /// A snapshot when enough log has gathered behind the newest one; and no more log behind a snapshot than that.
+    /// Takes a snapshot when enough log has accumulated, and limits the log kept behind it to the same size.
     async fn bound_log(&self, bound: &mut LogBound) {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
@@ -151,7 +151,7 @@ impl Cluster {
     }
 }
 
-/// Remembers for which snapshot a successor was asked, and when.
+/// The newest snapshot at the time another was last requested, and that time.
 #[derive(Debug, Default)]
 struct LogBound(Option<(Option<u64>, Instant)>);
 

@@ -1,8 +1,8 @@
-//! A cluster that goes on although records may be lost raises every history to the running epoch before it signs.
+//! A cluster that continues although records may be lost raises every history to the current epoch before it signs.
 //!
-//! That is so when a quorum came back of which nobody can know whether its disks are the newest: one member is gone and
-//! another was away or put back. Whatever was signed is of the past by then, so that nothing at or below the floor can be
-//! a rival, at the price of one epoch of duties.
+//! This happens when a quorum restarts and none of its nodes can know that it has the newest log: one member is gone,
+//! and another was down or rolled back. Everything signed earlier is in the past by then and cannot conflict with a
+//! signature above the floor. The cost is one epoch of duties.
 
 pub mod raise;
 
@@ -15,36 +15,32 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-/// The name of the file that remembers it through a restart.
+/// The file that keeps a due floor across restarts.
 pub const FLOOR_DUE: &str = "floor-due";
 
-/// A floor lies so far ahead of the clock by which it is made. Among clocks that differ by more, none is made.
+/// A floor is computed this far ahead of the clock. If clocks differ by more, none is set.
 pub const CLOCKS_APART_MAX: Duration = Duration::from_secs(12);
 
-/// Why a request is answered "not now" meanwhile.
+/// The reason given for refusing requests while a floor is due.
 pub const FLOOR_IS_DUE: &str =
     "records may be lost: the histories of all validators are being raised to the running epoch";
 
-/// The floor under which nothing may be signed by a time, milliseconds since the Unix epoch; `None` when the network's
-/// genesis time is not known.
+/// Maps a time in Unix milliseconds to the floor for that time; `None` if the network's genesis time is unknown.
 pub type FloorAt = Arc<dyn Fn(u64) -> Option<Floor> + Send + Sync>;
 
-/// The floor that this node must see raised before it signs as a leader.
+/// The floor to which this node must raise all histories before it signs as leader.
 pub struct DueFloor {
     floor_at: FloorAt,
     note: Note,
     due: RwLock<Option<Floor>>,
     /// Held while the file changes.
     writing: Mutex<()>,
-    /// The newest that each member has taken from this node.
+    /// The newest floor that each member has accepted from this node.
     announced: Mutex<BTreeMap<u64, Floor>>,
 }
 
 impl DueFloor {
-    /// What an earlier start left undone.
-    ///
-    /// # Errors
-    /// The file is there and cannot be read.
+    /// Loads the floor that an earlier start left due, if any.
     pub fn open(note: Note, floor_at: FloorAt) -> io::Result<Self> {
         let due =
             note.read()?.map(|body| parse(&body).ok_or_else(|| io::Error::other("it holds no floor"))).transpose()?;
@@ -56,13 +52,13 @@ impl DueFloor {
         self.get().is_some()
     }
 
-    /// The floor by this machine's clock, so many times [`CLOCKS_APART_MAX`] ahead of it.
+    /// The floor for this machine's time plus `margins` times [`CLOCKS_APART_MAX`].
     fn by_clock(&self, margins: u64) -> Option<Floor> {
         let margin = clock::millis(CLOCKS_APART_MAX);
         (self.floor_at)(now_ms().saturating_add(margin.saturating_mul(margins)))
     }
 
-    /// From now on the histories must reach this, also after a restart. Blocks for a disk write.
+    /// Durably records that the histories must reach `floor`. Blocks for a disk write.
     fn demand(&self, floor: Floor) -> io::Result<()> {
         let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let due = self.get().map_or(floor, |held| higher(held, floor));
@@ -78,7 +74,7 @@ impl DueFloor {
         *self.due.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Unless a higher one became due meanwhile. Blocks for a disk write.
+    /// Clears the due floor, unless a higher one became due meanwhile. Blocks for a disk write.
     fn done(&self, raised: Floor) -> io::Result<()> {
         let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         if self.get() == Some(raised) {

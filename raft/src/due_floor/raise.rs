@@ -1,4 +1,4 @@
-//! Raises the histories to a floor that is due, and tells the other members of it.
+//! Raises the histories to a floor that is due, and announces it to the other members.
 
 use crate::cluster::Cluster;
 use crate::due_floor::{FLOOR_IS_DUE, higher};
@@ -16,10 +16,10 @@ use std::time::Duration;
 /// How often a node checks whether it leads and has a floor to raise.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// For one chunk of histories, an election included.
+/// Timeout for one chunk of histories, including an election.
 const RAISE_DEADLINE: Duration = Duration::from_secs(20);
 
-/// For a disk write of another member.
+/// Timeout for an announcement, which includes the peer's disk write.
 const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Histories in one proposal.
@@ -37,7 +37,7 @@ pub async fn raise_due_floor(cluster: Cluster) {
         }
         match cluster.leadership() {
             Leadership::This => cluster.raise(cluster.read(|state| below(state, floor))).await,
-            // It may not know yet.
+            // The leader may not know of the floor yet.
             Leadership::Other { id, member } => drop(cluster.announce_floor(id, &member).await),
             Leadership::Unknown => {}
         }
@@ -51,14 +51,14 @@ fn is_below(validator: &Validator, floor: Floor) -> bool {
         || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
 }
 
-/// What raises the validators whose history does not reach the floor.
+/// The commands that raise every history that is below the floor.
 fn below(state: &State, floor: Floor) -> Vec<Command> {
     let names = state.validators().filter(|(_, validator)| is_below(validator, floor)).map(|(name, _)| *name);
     names.map(|name| Command::ImportHistory(floor.as_import(name))).collect()
 }
 
 impl Cluster {
-    /// Why this node cannot say what was signed last, if it cannot.
+    /// Why this node cannot report what was signed last, if it cannot.
     #[must_use]
     pub fn lacks_records(&self) -> Option<&'static str> {
         if self.read(State::awaiting_floor) {
@@ -70,7 +70,7 @@ impl Cluster {
         self.floor.is_due().then_some(FLOOR_IS_DUE)
     }
 
-    /// Whether all histories do. The state says nothing while entries are still to be applied.
+    /// Whether all histories have reached the floor. The state proves nothing while entries remain to be applied.
     fn has_reached(&self, floor: Floor) -> bool {
         self.liveness.lease.is_alive()
             && !self.read(|state| state.validators().any(|(_, validator)| is_below(validator, floor)))
@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// A node that cannot remember what is due must not take part.
+    /// A node that cannot store the due floor must not take part.
     fn wrote_floor(&self, written: Result<io::Result<()>, tokio::task::JoinError>) -> bool {
         match written {
             Ok(Ok(())) => return true,
@@ -107,8 +107,8 @@ impl Cluster {
         false
     }
 
-    /// From now on this node raises the histories to the present before it signs as a leader: durable before anybody relies
-    /// on it. Whether it could.
+    /// Durably commits this node to raising the histories to the present before it signs as leader. Returns whether
+    /// that succeeded.
     pub(crate) async fn demand_floor(&self) -> bool {
         let Some(floor) = self.floor.by_clock(1) else {
             tracing::error!(
@@ -124,7 +124,8 @@ impl Cluster {
         self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await)
     }
 
-    /// A member says what is due; an older version leaves it to each node's clock. Whether this node sees to it, too.
+    /// Accepts a member's due floor; older versions send none, and the local clock decides. Returns whether it was
+    /// stored.
     pub(crate) async fn take_floor(&self, floor: Option<Floor>) -> bool {
         let Some(floor) = floor else { return self.demand_floor().await };
         if self.has_reached(floor) {
@@ -138,7 +139,8 @@ impl Cluster {
         self.remember_floor(floor).await
     }
 
-    /// Tells a member what is due here. Whether it sees to it; one of an older version cannot, and lets in by its own rule.
+    /// Announces the due floor and returns whether the member accepts it. Older versions cannot, and admit by their own
+    /// rule.
     pub(crate) async fn announce_floor(&self, node: u64, member: &Member) -> bool {
         let Some(floor) = self.floor.get() else { return true };
         let is_accepted =
@@ -153,8 +155,9 @@ impl Cluster {
         is_accepted
     }
 
-    /// Whether a candidate would see the histories raised before it signs. One that ran on may have heard nothing of it: it
-    /// is told, and has this node's vote when it asks again. A vote has no time for a call.
+    /// Whether a candidate would raise the histories before it signs. One that never restarted may not know of the
+    /// floor: it is notified in the background, since a vote has no time for a call, and gets the vote when it asks
+    /// again.
     pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else { return true };
         if self.floor.announced().get(&candidate).is_some_and(|announced| higher(*announced, floor) == *announced) {

@@ -15,15 +15,15 @@ use consigner_base::backoff::Backoff;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A loop that is so late was frozen, or starved: what it did not hear meanwhile says nothing about the leader.
+/// A loop this late was frozen or starved, so the silence meanwhile says nothing about the leader.
 pub const LATE: Duration = Duration::from_millis(100);
 
-/// How often in a row lateness excuses silence; a machine that is always late must elect somebody, too. Peers guard
-/// against haste.
+/// How many times in a row lateness excuses silence: a machine that is always late must still elect a leader. The
+/// peers' pre-votes prevent a hasty election.
 const EXCUSES_MAX: u32 = 3;
 
-/// How long a vote for a candidate without a result is waited for, and a start without any leader. This and the times
-/// below are for nodes side by side; [`RaftView::pace`] is added for those that are not.
+/// How long to wait for the result of a vote, or for a leader after a start. This and the times below assume nearby
+/// nodes; [`RaftView::pace`] is added for distant ones.
 const LEADERLESS: Duration = Duration::from_millis(250);
 
 /// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead leader some
@@ -35,22 +35,22 @@ const QUICK_ROUNDS: u32 = 12;
 /// Pauses after failed elections.
 const RESTS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(800));
 
-/// Longest pause between rounds over a distance: a cluster that heals finds its leader within a second.
+/// Longest pause between rounds on slow links: a reconnected cluster finds its leader within a second.
 const ROUND_MAX: Duration = Duration::from_millis(200);
 
-/// A suspicion must be so old before a node stands: two rounds, in which a better candidate notices, too.
+/// Minimum age of a suspicion before a node stands: two rounds, so that a better candidate notices too.
 const SETTLE: Duration = Duration::from_millis(20);
 
-/// Answers to questions older than this count no more.
+/// Answers to older pre-votes are ignored.
 const FRESH: Duration = Duration::from_millis(300);
 
-/// What a better candidate is given to stand by itself: a round of questions and an election.
+/// Head start for a better candidate: one round of pre-votes and an election.
 const DEFER: Duration = Duration::from_millis(120);
 
-/// How long an election may take before it has failed: two fsyncs and two round trips on a busy machine.
+/// Election timeout: two fsyncs and two round trips on a busy machine.
 const STAND: Duration = Duration::from_millis(300);
 
-/// openraft's lease is over strictly after its end, and travels in microseconds.
+/// openraft's lease expires strictly after its end, and is sent in microseconds.
 const LEASE_MARGIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,11 +95,11 @@ pub struct Driver {
     jitter: u64,
 }
 
-/// What a peer said last.
+/// A peer's last answer.
 #[derive(Debug, Clone, Copy)]
 struct Answered {
     asked: Now,
-    /// Its lease is counted from here: that is later than the peer counts, never earlier.
+    /// The peer's lease is counted from here, so it never ends earlier than the peer thinks.
     received: Now,
     answer: PreVote,
 }
@@ -108,7 +108,7 @@ struct Answered {
 struct Chance {
     /// When enough voters' leases are over.
     from: Now,
-    /// Whether nobody who agrees would make a better leader.
+    /// Whether no agreeing peer would make a better leader.
     is_best: bool,
 }
 
@@ -141,7 +141,7 @@ impl Driver {
         }
     }
 
-    /// Takes one step. What is merely heard asks for no action before the next look.
+    /// Takes one step. Inputs that only report a message cause no action before the next poll.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
         match input {
             Input::Look(view) => return self.look(now, view),
@@ -149,9 +149,9 @@ impl Driver {
                 self.answers.insert(node, Answered { asked, received: now, answer });
                 return self.act(now);
             }
-            // Only until answers can have come: a question does not prove that its sender hears this node.
+            // Only until answers can have arrived: a pre-vote does not prove that its sender hears this node.
             Input::Asked { node, answer } if self.dropped.is_some_and(|(_, since)| now <= since + self.view.pace) => {
-                // Its lease need not be waited for: a peer that asks in this way holds a request for its vote until then.
+                // No need to wait for its lease: such a peer holds a vote request until the lease ends.
                 let answer = PreVote { lease_left_us: 0, ..answer };
                 self.answers.insert(node, Answered { asked: now, received: now, answer });
             }
@@ -167,7 +167,7 @@ impl Driver {
         Vec::new()
     }
 
-    /// When the next step is due at the latest, if that is sooner than the next look.
+    /// The deadline of the next step, if it is before the next poll.
     pub const fn wake(&self) -> Option<Now> {
         self.wake
     }
@@ -182,7 +182,7 @@ impl Driver {
         self.called.is_some_and(|called| now <= called + self.settings.silence)
     }
 
-    /// Answers a peer's question.
+    /// Answers a peer's pre-vote.
     pub fn answer(&self, now: Now) -> PreVote {
         let is_late = self.looked.is_none_or(|looked| now.saturating_sub(looked) > LATE);
         let left = self.lease_end().saturating_sub(now).as_micros();
@@ -194,7 +194,7 @@ impl Driver {
         }
     }
 
-    /// From when openraft grants a vote here.
+    /// The time from which openraft grants a vote here.
     fn lease_end(&self) -> Now {
         match self.view.leader {
             Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
@@ -212,10 +212,10 @@ impl Driver {
             self.heard = now;
             self.changed = now;
         }
-        // Missed deadlines raise the pace: a leader that has fallen silent waits for an answer, not for more patience.
+        // Missed deadlines raise the pace, so a leader that fell silent resumes on an answer, not on a longer timeout.
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.follow(now, view);
-        // On slow disks, or far away, a quorum answers late: one round is on its way, and the next one waits for it.
+        // With slow disks or links a quorum answers late: one round is in flight, and the next waits for it.
         let time_limit = self.settings.silence + (self.view.pace * 2).min(CALL_TIMEOUT_MAX);
         let wanted = self.view.quorum_silence.is_none_or(|silence| may_lead && silence <= time_limit);
         let mut actions = self.act(now);
@@ -253,7 +253,7 @@ impl Driver {
     fn hear(&mut self, now: Now, (leader, term): (u64, u64), arrived: Now, accepted: bool) {
         self.called = Some(now);
         let is_ours = self.view.leader == Some(leader) && self.view.term == term;
-        // openraft may know a newer leader than the last look.
+        // openraft may know a newer leader than the last poll showed.
         let is_newer = accepted && term >= self.view.term;
         if !is_ours && !is_newer {
             return;
@@ -353,7 +353,7 @@ impl Driver {
 
     fn ask(&mut self, now: Now) -> Vec<Action> {
         let pause = ROUNDS.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
-        // Over a distance a row of questions fills TCP's window, and the request for votes waits behind them.
+        // On a long link a burst of pre-votes fills the TCP window and delays the vote request.
         let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
         let due = self.asked.map_or(now, |asked| asked + pause);
         if due > now {
@@ -385,7 +385,7 @@ impl Driver {
             .collect();
         willing.sort_unstable();
         let mut granted = BTreeSet::from([self.settings.me]);
-        // A leader that lives is heard again within the lease.
+        // A live leader is heard again within the lease.
         let mut from = self.lease_end();
         for (lease_end, node) in willing {
             if is_quorum(&self.view.voters, &granted) {
@@ -405,7 +405,7 @@ impl Driver {
         vec![Action::Elect]
     }
 
-    /// An election failed: so long this node leaves the field to others.
+    /// How long this node waits after a failed election.
     fn rest(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
         let longest = RESTS.pause_after(self.failures);
@@ -424,7 +424,7 @@ impl Driver {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
 
-    /// Something from nothing up to `most`; no more random than two nodes need to get out of step.
+    /// A duration from zero to `most`, just random enough to put two nodes out of step.
     fn jitter(&mut self, most: Duration) -> Duration {
         self.jitter ^= self.jitter << 13;
         self.jitter ^= self.jitter >> 7;

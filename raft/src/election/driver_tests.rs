@@ -7,7 +7,7 @@ fn set(ids: &[u64]) -> BTreeSet<u64> {
     ids.iter().copied().collect()
 }
 
-/// A network in which somebody leads; the leader, and the others.
+/// A cluster with a leader. Also returns the leader and the followers.
 fn led(voters: u64) -> (Sim, u64, Vec<u64>) {
     let mut sim = Sim::new(voters);
     let all: Vec<u64> = (1..=voters).collect();
@@ -142,7 +142,7 @@ fn a_flapping_connection_deposes_nobody() {
     assert_eq!(sim.stood, []);
 }
 
-/// REJECT in a firewall looks like a closed door, for as long as it stands.
+/// A firewall's REJECT looks like a closed port.
 #[test]
 fn a_firewall_that_refuses_one_link_deposes_nobody() {
     for voters in [3, 5] {

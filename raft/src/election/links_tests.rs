@@ -3,7 +3,7 @@
 use crate::tests::simulation::{Sim, ms};
 use std::collections::BTreeMap;
 
-/// Of the networks of five nodes that lose single messages, every so many is played, unless `CONSIGNER_ALL_NETWORKS` is set.
+/// Only every n-th five-node network with one-way loss is played, unless `CONSIGNER_ALL_NETWORKS` is set.
 const STRIDE: usize = 151;
 
 /// The links that work, one bit for each direction.
@@ -65,7 +65,7 @@ fn permutations(items: &[u64]) -> Vec<Vec<u64>> {
     items.iter().flat_map(with_first).collect()
 }
 
-/// A cluster that is led, and its leader.
+/// A cluster with a leader, and that leader.
 fn led(nodes: u64) -> (Sim, u64) {
     let all: Vec<u64> = (1..=nodes).collect();
     let mut sim = Sim::new(nodes);
@@ -95,7 +95,7 @@ fn networks(nodes: u64) -> Vec<Network> {
     found
 }
 
-/// A cluster that is led loses all links but these. If anybody reaches a quorum, one node leads then, and goes on leading.
+/// Cuts all links but these. If any node reaches a quorum, one node must become leader and stay leader.
 fn play(network: Network) -> Option<u64> {
     let (mut sim, _) = led(network.nodes);
     sim.cut = network.pairs().filter(|(from, to)| !network.has(*from, *to)).collect();

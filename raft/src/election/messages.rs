@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Time since the driver started, on a clock that counts suspend.
 pub type Now = Duration;
 
-/// What does not change while the process runs.
+/// Settings that are fixed for the life of the process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// This node.
@@ -19,11 +19,11 @@ pub struct Settings {
     pub lease: Duration,
     /// Whether this node campaigns by this driver; if not, openraft's own timers do.
     pub campaigns: bool,
-    /// Beginning of the jitter.
+    /// Seed of the jitter.
     pub seed: u64,
 }
 
-/// What openraft says right now.
+/// openraft's current state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RaftView {
     /// Term of the stored vote.
@@ -40,9 +40,9 @@ pub struct RaftView {
     pub last: Option<LogPosition>,
     /// Whether this node may campaign and vote at all: its peers know that its disk is the newest of its id.
     pub may_vote: bool,
-    /// Whether its log lacks entries that it must reach first: it votes for who has them, and does not stand.
+    /// Whether its log must catch up first. If so, it votes only for nodes that have the entries, and does not stand.
     pub lags: bool,
-    /// How long no quorum has taken an append of this node, if it leads.
+    /// Time since a quorum acknowledged an append, if this node leads.
     pub quorum_silence: Option<Duration>,
     /// How long the nearest quorum takes to answer, writes to the disk included.
     pub pace: Duration,
@@ -64,7 +64,7 @@ pub enum Input {
         /// Whether openraft has accepted it: its lease runs from now on.
         accepted: bool,
     },
-    /// This node closed its connection. It may have died; whether a new one is refused takes a round trip to know.
+    /// The given node closed its connection. It may have died; finding out takes a round trip.
     Dropped(u64),
     /// That node answers on a new connection, and still leads.
     Reconnected,
@@ -76,7 +76,7 @@ pub enum Input {
         node: u64,
         /// When it was asked.
         asked: Now,
-        /// What it said.
+        /// Its answer.
         answer: PreVote,
     },
     /// A peer sent a pre-vote with its own answer in it, which spares this node half a round trip.
@@ -90,11 +90,11 @@ pub enum Input {
     Stand,
     /// This node stops, or has no room to lead: it votes, but stands no more.
     Retire,
-    /// It stands again.
+    /// This node may stand again.
     Return,
 }
 
-/// What is to be done.
+/// An action that the driver requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Ask these nodes whether they, too, hear no leader.

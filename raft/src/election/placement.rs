@@ -16,20 +16,20 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// In how many checks in a row the same node must be better: a machine that is busy for a moment looks far away.
 const LOOKS: u32 = 3;
 
-/// How long the leadership may take to move.
+/// Timeout for moving leadership.
 const MOVE: Duration = Duration::from_secs(5);
 
 /// How much nearer the quorum of another must be: moving costs a pause, and distances vary.
 const GAIN_MIN: Duration = Duration::from_millis(10);
 
-/// Members call each other several times in this time, by a tunnel if need be. Whoever is not called by a quorum refuses
-/// it, by a clock or trust of its own that has gone wrong, say.
+/// Members call each other several times in this period, through a tunnel if necessary. A node that no quorum calls is
+/// refusing them, for example because its clock or trust settings are wrong.
 const DEAF: Duration = Duration::from_millis(1_200);
 
 /// How often a leader checks who calls it.
 const LISTEN_EVERY: Duration = Duration::from_millis(200);
 
-/// How well a node suits as the leader.
+/// How suitable a node is as leader.
 #[derive(Debug, Clone, Copy)]
 struct Suitability {
     is_preferred: bool,
@@ -57,7 +57,7 @@ impl Suitability {
     }
 }
 
-/// Whom a leader should let lead, by what the voters say of themselves.
+/// The voter that should lead instead, judging by the status that each reports.
 fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
     let own = said.get(&me)?;
     let voters = &own.voters.iter().copied().collect();
@@ -71,7 +71,7 @@ fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
         .map(|(_, node)| node)
 }
 
-/// Moves the leadership to a better place while this node leads. Runs until it is cancelled.
+/// Moves leadership to a better node while this node leads. Runs until it is cancelled.
 pub async fn place_leader(cluster: Cluster) {
     let mut tick = clock::ticker(LOOK_EVERY);
     let mut found = (None, 0);
@@ -87,7 +87,7 @@ pub async fn place_leader(cluster: Cluster) {
         let better = better_leader(cluster.node_id(), &said);
         found = (better, if better == found.0 { found.1 + 1 } else { 1 });
         let (Some(node), LOOKS..) = found else { continue };
-        // A change of the membership goes on where it began.
+        // A membership change finishes on the leader that started it.
         let Ok(_turn) = cluster.proposals.membership_change.try_lock() else { continue };
         tracing::info!(node, "moving leadership to a preferred or nearer member");
         if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
@@ -103,7 +103,7 @@ impl Cluster {
         let links = &self.peers.links;
         let membership = self.consensus.membership();
         let voters = membership.get_joint_config();
-        // Followers ask for their lease several times in its length.
+        // Followers renew their lease several times per lease length.
         let deaf = DEAF.max(self.liveness.lease.length());
         let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
         let others = || membership.voter_ids().filter(|node| *node != self.node_id());
@@ -113,8 +113,8 @@ impl Cluster {
     }
 }
 
-/// Resigns if the others cannot call this leader. A leader transfer would not do: it counts on this node's vote, which
-/// nobody can ask for. Runs until it is cancelled.
+/// Resigns if the others cannot call this leader. A leader transfer would not work: it needs this node's vote, which
+/// nobody can request. Runs until it is cancelled.
 pub async fn resign_if_unreachable(cluster: Cluster) {
     let mut led_since = Instant::now();
     loop {

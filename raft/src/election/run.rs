@@ -15,26 +15,26 @@ use tokio::time::Instant;
 /// How often the driver polls openraft: short against the lease, and cheap for the processor.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// No sleep is shorter: the timer of the runtime counts milliseconds.
+/// Shortest sleep: the runtime's timer counts milliseconds.
 const WAKE_MIN: Duration = Duration::from_millis(1);
 
-/// How long a peer may take to answer a pre-vote, at least.
+/// Minimum timeout for a pre-vote.
 const ASK_MIN: Duration = Duration::from_millis(60);
 
-/// After a connection dropped, new ones are tried for so long: the kernel closes connections before the listener.
+/// How long to reconnect after a connection drops: the kernel closes connections before the listener.
 const PROBE: Duration = Duration::from_millis(100);
 
 /// Deadline of one try.
 const PROBE_TRY: Duration = Duration::from_millis(40);
 
-/// Pause between two.
+/// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(3);
 
-/// Who leads is looked at so often even if nothing seems to change.
+/// The leader is checked this often even without a change notification.
 const LED_LOOK: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Asked by the leader, which leaves: stand at once, whatever is heard of it.
+    /// Stands at once, at the request of a departing leader, even if that leader is still heard.
     pub(crate) fn stand_for_election(&self, is_wanted: bool) -> bool {
         let actions = self.liveness.elections.step(Input::Stand);
         let stands = actions.contains(&Action::Elect);
@@ -44,7 +44,7 @@ impl Cluster {
         stands
     }
 
-    /// Whether this node stands for elections; it votes in any case.
+    /// Sets whether this node stands for election. It votes either way.
     pub(crate) fn stand_for_elections(&self, stands: bool) {
         if self.liveness.elections.is_leaving.load(Ordering::Relaxed) {
             return;
@@ -56,13 +56,13 @@ impl Cluster {
             .elect(stands && self.rejoin.guard.is_open() && self.liveness.timing.election == Election::Builtin);
     }
 
-    /// A peer stops.
+    /// Handles a peer's notice that it is stopping.
     pub(crate) fn peer_said_goodbye(&self, node: u64) {
         tracing::info!(node, "a peer is stopping or has lost its quorum");
         self.liveness.elections.gone(node);
     }
 
-    /// Looks, asks and stands for ever.
+    /// Runs the election driver until it is cancelled.
     pub(crate) async fn drive_elections(self) {
         let mut server = self.consensus.raft.server_metrics();
         let mut linked = None;
@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     fn view(&self) -> (RaftView, Option<(u64, Member)>) {
-        // It borrows the metrics itself, which must not happen twice at one time.
+        // `pace` borrows the metrics too, and the two borrows must not overlap.
         let pace = self.pace();
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
@@ -151,7 +151,7 @@ impl Cluster {
                         tracing::warn!(
                             "this leader has heard of no quorum for too long: it refuses requests until it does"
                         );
-                        // Whoever still hears it must not wait for it, nor keep others from an election.
+                        // Peers that still hear this leader must not wait for it or block an election.
                         let cluster = self.clone();
                         tokio::spawn(async move { cluster.say_goodbye().await });
                     }
@@ -173,21 +173,21 @@ impl Cluster {
                 if let Ok(answer) = answered {
                     let actions = cluster.liveness.elections.step(Input::Answered { node, asked, answer });
                     cluster.perform(actions);
-                    // It may have set an earlier time to wake at.
+                    // The step may have set an earlier wake-up time.
                     cluster.liveness.elections.news.notify_one();
                 }
             });
         }
     }
 
-    /// Notices that the connection to the leader dropped. Returns the leader to which one stands.
+    /// Detects a dropped connection to the leader. Returns the leader that this node is connected to.
     fn watch_link(&self, linked: Option<u64>, leader: Option<(u64, Member)>) -> Option<u64> {
         let (id, member) = leader?;
         if self.peers.links.is_connected(id) {
             return Some(id);
         }
         if linked == Some(id) && !self.liveness.elections.is_probing.swap(true, Ordering::Relaxed) {
-            // A leader that is only slow keeps its whole time.
+            // A leader that is merely slow gets its full timeout.
             if !self.peers.links.fell_silent(id) {
                 self.liveness.elections.note(Input::Dropped(id));
                 self.liveness.elections.news.notify_one();
@@ -201,7 +201,7 @@ impl Cluster {
         None
     }
 
-    /// Whether a dropped connection means a dead process: its port is closed, too.
+    /// Checks whether a dropped connection means a dead process, whose port is closed too.
     async fn probe(&self, id: u64, member: &Member) {
         let until = Instant::now() + PROBE + self.pace();
         while Instant::now() < until {
@@ -222,7 +222,7 @@ impl Cluster {
         }
     }
 
-    /// Keeps everybody who waits for a leader informed, and the new leader's lease.
+    /// Notifies tasks that wait for a leader, and starts a new leader's lease.
     pub(crate) async fn watch_leader(self) {
         let mut server = self.consensus.raft.server_metrics();
         let mut metrics = self.consensus.raft.metrics();
@@ -243,7 +243,7 @@ impl Cluster {
                 }
                 elections.led.send_replace(leader);
             }
-            // Between election and the first applied entry of the term every turn of openraft counts.
+            // Between the election and the term's first applied entry, every openraft update matters.
             let applies = is_leading && leader.is_none();
             tokio::select! {
                 changed = server.changed() => if changed.is_err() { return },
@@ -253,8 +253,8 @@ impl Cluster {
         }
     }
 
-    /// The first entry of a leader's term is proposed after it stood for election; a quorum has acknowledged it when it
-    /// is applied. That says as much as a confirmation that was asked for when it stood.
+    /// A term's first entry is proposed after the leader stood for election, and applied once a quorum has acknowledged
+    /// it. That equals a quorum confirmation requested at the time it stood.
     fn begin_lease(&self) {
         let stood = *self.liveness.elections.stood();
         if let Some(stood) = stood {

@@ -1,4 +1,4 @@
-//! The election driver behind its lock, and what follows from its decisions.
+//! The election driver behind its lock, and the state that follows from its decisions.
 
 use crate::clock;
 use crate::consensus::raft_types::Vote;
@@ -14,27 +14,27 @@ use tokio::sync::{Notify, watch};
 pub struct Elections {
     driver: Mutex<Driver>,
     origin: clock::Instant,
-    /// Something happened that the task should look at now.
+    /// Wakes the election task.
     pub(super) news: Notify,
-    /// The leader that this node is, or used to be, stands without a quorum.
+    /// This node is, or was, a leader without a quorum.
     pub(super) without_quorum: AtomicBool,
     /// Leadership is being transferred: nothing new is proposed meanwhile.
     pub handing_over: AtomicBool,
-    /// This node stops: it stands no more, whatever else it is told.
+    /// This node is stopping and never stands again.
     pub(super) is_leaving: AtomicBool,
     has_resigned: AtomicBool,
     pub(super) is_probing: AtomicBool,
-    /// An operator wants this node to lead: it is not moved to a better place.
+    /// An operator chose this node as leader, so placement does not move leadership away.
     pub is_wanted: AtomicBool,
     /// When this node last stood for election.
     stood: Mutex<Option<clock::Instant>>,
-    /// When a quorum last took an append of this leader; at first, when it began to lead.
+    /// When a quorum last acknowledged an append of this leader; initially, when it became leader.
     quorum_acked: Mutex<Option<clock::Instant>>,
     pub(super) led: watch::Sender<Option<u64>>,
 }
 
 impl Elections {
-    /// Knows nothing yet.
+    /// The state at startup.
     pub fn new(me: u64, timing: &Timing) -> Self {
         let mut seed = [0; 8];
         // Without randomness the ids alone keep nodes out of step.
@@ -67,12 +67,12 @@ impl Elections {
         self.origin.elapsed()
     }
 
-    /// Whether a leader here must not propose or vouch: it is alone, or about to hand over.
+    /// Whether a leader here must not propose or vouch: it has no quorum, or is transferring leadership.
     pub fn is_suspended(&self) -> bool {
         self.lacks_quorum() || self.is_handing_over()
     }
 
-    /// Whether this node leads, by the word of Raft, without a quorum.
+    /// Whether Raft considers this node the leader although it has no quorum.
     pub fn lacks_quorum(&self) -> bool {
         self.without_quorum.load(Ordering::Relaxed)
     }
@@ -87,7 +87,7 @@ impl Elections {
         self.handing_over.load(Ordering::Relaxed)
     }
 
-    /// While it has resigned, a leader falls silent as if it had no quorum, and does not stand again.
+    /// A resigned leader falls silent as if it had no quorum, and does not stand again.
     pub fn resign(&self, resigns: bool) {
         self.has_resigned.store(resigns, Ordering::Relaxed);
     }
@@ -97,19 +97,19 @@ impl Elections {
         self.has_resigned.load(Ordering::Relaxed)
     }
 
-    /// Changes whenever another node, or none, is known to lead and ready to.
+    /// Changes whenever a different node, or none, is the established leader.
     pub fn watch_leader(&self) -> watch::Receiver<Option<u64>> {
         self.led.subscribe()
     }
 
-    /// A quorum took an append of this leader that was sent after `since`.
+    /// Records that a quorum acknowledged an append sent after `since`.
     pub fn quorum_acked(&self, since: clock::Instant) {
         let mut quorum_acked = self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner);
         *quorum_acked = quorum_acked.map(|before| before.max(since));
     }
 
-    /// How long no quorum has taken an append of this leader. The lease does not tell: openraft may hang on a disk while
-    /// voters still name this node as their leader.
+    /// Time since a quorum acknowledged an append of this leader. The lease does not show this: openraft may hang on
+    /// the disk while voters still name this node as their leader.
     pub(super) fn quorum_silence(&self) -> Duration {
         if self.has_resigned() {
             return Duration::MAX;
@@ -143,7 +143,7 @@ impl Elections {
         self.answer()
     }
 
-    /// Holds a request for a vote while openraft would refuse it for the sake of a leader that this node has given up.
+    /// Delays a vote request while openraft would refuse it in favour of a leader that this node has given up on.
     pub async fn outwait_lease(&self) {
         let PreVote { agrees, lease_left_us, .. } = self.answer();
         if agrees && lease_left_us > 0 {
@@ -155,7 +155,7 @@ impl Elections {
         self.lock().answer(self.now())
     }
 
-    /// This node stops: it stands no more.
+    /// Stops standing for election, because this node is shutting down.
     pub fn retire(&self) {
         self.is_leaving.store(true, Ordering::Relaxed);
         self.note(Input::Retire);

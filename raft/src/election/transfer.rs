@@ -15,45 +15,45 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a successor may take to answer that it stands. Nodes far apart get [`Cluster::pace`] on top, here and below.
+/// Timeout for a successor to confirm that it stands. [`Cluster::pace`] is added to this and the times below.
 const ASK: Duration = Duration::from_millis(200);
 
-/// How long it may take from there until this node follows it: two fsyncs and three messages on a busy machine.
+/// Timeout from then until this node follows it: two fsyncs and three messages on a busy machine.
 const TAKE_OVER: Duration = Duration::from_millis(400);
 
 /// Pause between two tries.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// Beyond the lease of the voters, which runs from when each took the last append.
+/// Added to the voters' lease, which runs from when each accepted the last append.
 const LEASE_MARGIN: Duration = Duration::from_millis(5);
 
-/// How long a peer may take to hear that this node stops.
+/// Timeout for notifying a peer that this node is stopping.
 const GOODBYE: Duration = Duration::from_millis(100);
 
-/// Why leadership did not move. This node leads on, if it did.
+/// Why leadership did not move. If this node was the leader, it still is.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// Another node leads, or none.
     #[error("this node does not lead")]
     NotLeader,
-    /// It is being done already.
+    /// A transfer is already in progress.
     #[error("leadership is being handed over already")]
     InProgress,
-    /// The wanted successor has no vote.
+    /// The requested successor is not a voter.
     #[error("node {0} is no other voter of this cluster")]
     NotAVoter(u64),
     /// There is no other voter.
     #[error("this node is the only voter")]
     NobodyElse,
-    /// Every other voter stops itself, may not lead, or is gone.
+    /// Every other voter is stopping, may not lead, or is gone.
     #[error("no other node may take over: they stop, may not lead yet, or are gone")]
     Refused,
-    /// No successor was level, reachable and elected in time.
+    /// No successor was caught up, reachable and elected in time.
     #[error("no other node took over in time")]
     Late,
 }
 
-/// Held while leadership moves; gives back what was switched off.
+/// Held during a transfer; restores on drop what the transfer switched off.
 struct TransferGuard<'c>(&'c Cluster);
 
 impl<'c> TransferGuard<'c> {
@@ -77,15 +77,12 @@ impl Drop for TransferGuard<'_> {
 type Successor = (u64, Member);
 
 impl Cluster {
-    /// Moves leadership from this node to `to`, or to the voter that has caught up first. Returns who leads.
-    ///
-    /// # Errors
-    /// [`TransferError`]; this node leads on, if it did.
+    /// Moves leadership from this node to `to`, or to the first voter that has caught up. Returns the new leader.
     pub async fn hand_over(&self, to: Option<u64>, deadline: Duration) -> Result<u64, TransferError> {
         self.transfer_leadership(false, to, deadline).await
     }
 
-    /// As [`Cluster::hand_over`]; whom an operator wants to lead stays the leader.
+    /// Like [`Cluster::hand_over`]; a leader that an operator chose stays the leader.
     pub(crate) async fn transfer_leadership(
         &self,
         is_wanted: bool,
@@ -148,7 +145,7 @@ impl Cluster {
         futures::future::join_all(told).await;
     }
 
-    /// `None`: all of them refuse.
+    /// Returns `None` if all successors refuse.
     async fn until_succeeded(&self, is_wanted: bool, successors: Vec<Successor>) -> Option<u64> {
         // With no entry in flight and no new one proposed, the end of the log stays where it is.
         let _pause = self.proposals.batcher.pause().await;
@@ -161,7 +158,7 @@ impl Cluster {
         };
         while may_yet(&refused) {
             let Some((id, member)) = self.caught_up_successor(&successors, &mut tried).await else {
-                // Deposed, perhaps by a successor that was given up too early: whoever leads has taken over.
+                // Deposed, perhaps by a successor that seemed to have timed out: the transfer is done.
                 match self.successor().await {
                     Some(leader) => return Some(leader),
                     None => continue,
@@ -186,15 +183,15 @@ impl Cluster {
                 Err(error) => tracing::debug!(node = id, error = one_line(&error), "a successor was not reached"),
             }
             tried.insert(id);
-            // Whoever is asked next must have caught up, and for that it must hear this leader.
+            // The next successor must catch up, which needs heartbeats.
             self.consensus.raft.runtime_config().heartbeat(true);
             tokio::time::sleep(AGAIN).await;
         }
         None
     }
 
-    /// The first voter that holds all of this leader's log; those that failed before come last. `None` when this node does
-    /// not lead any more: it knows nobody's log then.
+    /// The first voter that holds this leader's whole log, preferring those not yet tried. `None` if this node no
+    /// longer leads, because it then knows no other log.
     async fn caught_up_successor(&self, successors: &[Successor], tried: &mut BTreeSet<u64>) -> Option<Successor> {
         let mut metrics = self.consensus.raft.metrics();
         loop {
@@ -218,7 +215,7 @@ impl Cluster {
         }
     }
 
-    /// The other node that leads now, if one came to it in time.
+    /// The new leader, if another node was elected in time.
     async fn successor(&self) -> Option<u64> {
         let me = self.node_id();
         let mut metrics = self.consensus.raft.metrics();

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// See [`crate::ClusterOptions::on_settle`].
 pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// Calls of other nodes that may wait here at once; more are told to come again. Each is one sleeping task.
+/// Limit on peer calls waiting here at once, each a sleeping task; further callers must retry.
 const WAITERS_MAX: usize = 64;
 
 /// How long a member waits for its own keyring before it answers "not yet": a slow member must not look like a dead one.

@@ -13,7 +13,7 @@ pub type OnKeys = Arc<dyn Fn(KeyringUpdate<'_>) + Send + Sync>;
 
 /// How the set of keys changed.
 pub enum KeyringUpdate<'a> {
-    /// One key was added, or sealed anew.
+    /// One key was added or resealed.
     Added {
         /// The key.
         sealed: &'a SealedKey,
@@ -30,9 +30,9 @@ pub enum KeyringUpdate<'a> {
     Replaced(&'a State),
 }
 
-/// Tells of what became of the keys that a batch touched, each once: what counts is the state after the batch.
+/// Reports each key that a batch touched, once, according to the state after the batch.
 ///
-/// Data keys come before the keys under them and go after them.
+/// A data key is added before the keys sealed under it, and removed after them.
 pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &TouchedKeys) {
     for data_key in touched.data_keys.iter().filter_map(|id| state.data_key(id)) {
         on_keys(KeyringUpdate::DataKeyAdded(data_key));

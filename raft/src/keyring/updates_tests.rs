@@ -1,4 +1,4 @@
-//! What keyrings are told of one batch.
+//! The keyring updates that one batch causes.
 
 use super::*;
 use consigner_rules::command::{ClusterIdentity, ResealedKey};
@@ -25,7 +25,7 @@ fn delete_key(public_key: PublicKey) -> Command {
     Command::DeleteKey { public_key, deletions_seen: u64::MAX }
 }
 
-/// Applies one batch and answers what the keyrings are told.
+/// Applies one batch and returns the keyring updates.
 fn told(state: &mut State, commands: Vec<Command>) -> Vec<String> {
     let applied = state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
     let told = Mutex::new(Vec::new());

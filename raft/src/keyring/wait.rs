@@ -17,18 +17,18 @@ use consigner_rules::PublicKey;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Who has applied what was committed and whose keyring follows it.
+/// The members that have applied a change and updated their keyrings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settlement {
     /// The log index that was waited for.
     pub index: Option<u64>,
-    /// Members, by node id, that have applied it and whose keyrings hold what it asks for.
+    /// Ids of the members that have applied it and updated their keyrings.
     pub settled: Vec<u64>,
     /// Members, by node id, that gave no answer. After a strict settlement their leases have run out.
     pub unreached: Vec<u64>,
 }
 
-/// How long the answer of a member may take beyond its turn; who needs longer counts as not reached.
+/// Time allowed for a member's answer beyond its own wait; after that it counts as unreached.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 
 /// Pause between tries at one member.
@@ -37,7 +37,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Lease lengths after which a member that was not reached releases nothing from before the barrier; see above.
 pub const LEASES_WAITED: u32 = 2;
 
-/// Until when a member that gives no answer is tried again, by the clock that leases run on.
+/// How long an unresponsive member is retried, on the clock that leases use.
 #[derive(Clone, Copy)]
 struct Grace {
     since: clock::Instant,
@@ -71,7 +71,7 @@ impl Cluster {
         let grace = self.peers.links.longest_lease() * LEASES_WAITED;
         let until = Instant::now() + deadline;
         let settlement = self.wait_for_members(deadline, grace).await?;
-        // A node that left just before is asked by nobody, and may still have a lease.
+        // A node that has just left is not asked, but may still hold a lease.
         let left = self.consensus.applied.since_a_node_left();
         if left < grace {
             let over = Instant::now() + (grace - left);
@@ -83,12 +83,12 @@ impl Cluster {
         Ok(settlement)
     }
 
-    /// Whether a signature of this key may leave now: the lease is alive, the key is still held, and who asked for it is
-    /// still admitted.
+    /// Whether a signature of this key may be released now: the lease is alive, the key is still held, and the client
+    /// is still admitted.
     ///
-    /// The order is what counts: with a live lease this node has applied every deletion and every change of the policy
-    /// whose acknowledgement may have been given, so a process that was frozen between signing and answering finds the
-    /// key, or the right, gone.
+    /// The order of the checks matters. With a live lease, this node has applied every deletion and policy change that
+    /// may have been acknowledged. So a process that was frozen between signing and responding finds the key or the
+    /// right gone.
     ///
     /// # Errors
     /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
@@ -136,7 +136,7 @@ impl Cluster {
         grace: Grace,
     ) -> Result<bool, String> {
         loop {
-            // The turn fits into what is left: a member that only has to wait still answers in time.
+            // The wait fits into the remaining time, so a member that only has to wait still answers in time.
             let turn = until.saturating_duration_since(Instant::now()).min(TURN);
             let answered = if id == self.node_id() {
                 Ok(self.keyring.wait_until_applied(&self.consensus, index, turn).await)

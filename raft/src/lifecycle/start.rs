@@ -58,7 +58,7 @@ const _: () = assert!(APPEND_BYTES_MAX < wire::BODY_BYTES_MAX / 2, "an append mu
 impl Cluster {
     /// Opens and checks the data directory, and starts Raft. An error says why this node must not take part.
     pub fn open(options: ClusterOptions) -> BoxFuture<'static, Result<(Self, PeerService), Error>> {
-        // Boxed here: otherwise each crate that opens a cluster, every test too, compiles openraft anew.
+        // Boxed so that crates and tests that open a cluster do not each compile openraft again.
         Self::open_parts(options).boxed()
     }
 

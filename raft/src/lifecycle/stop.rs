@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a node that stops waits for a successor before it stops all the same; the usual time is some 20 ms, and it
-/// has tried before.
+/// How long a stopping node waits for a successor. A transfer usually takes about 20 ms, and this is the second
+/// attempt.
 const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
 
-/// How long a node that stops waits for the end of what still reads or writes its store: one segment is written in less.
+/// How long a stopping node waits for the last users of its store. Writing one segment takes less.
 const LAST_USE: Duration = Duration::from_secs(5);
 
-/// Pause between two checks whether that has ended.
+/// Polling interval for that wait.
 const LAST_USE_PAUSE: Duration = Duration::from_millis(5);
 
 impl Cluster {
@@ -50,11 +50,11 @@ impl Cluster {
     }
 }
 
-/// Gives everything up in the right order: the marker of a clean stop is the last write.
+/// Closes the storage in order: the clean-shutdown marker is the last write.
 pub async fn close(recovered: Recovered) {
     let Recovered { dir, store, outbox, wal, snapshots, .. } = recovered;
     drop((outbox, wal, snapshots));
-    // The outbox may be in use on a thread of its own: by its keeper, by a reader.
+    // The outbox keeper or a reader may still be using the store on another thread.
     let until = Instant::now() + LAST_USE;
     while Arc::strong_count(&store) > 1 && Instant::now() < until {
         tokio::time::sleep(LAST_USE_PAUSE).await;

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 /// How often metrics are published.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a leader that hears its quorum may fail to commit what is in its log. openraft's replication tasks can end
-/// without a word; another leader starts with new ones.
+/// How long a leader that hears its quorum may fail to commit its log. openraft's replication tasks can end silently; a
+/// new leader starts new ones.
 const STUCK_MAX: Duration = Duration::from_secs(10);
 
 pub async fn publish_metrics(cluster: Cluster) {
@@ -41,7 +41,7 @@ struct StallDetector {
 }
 
 impl StallDetector {
-    /// For how long nothing has moved.
+    /// How long the commit index has been stuck.
     fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
         let waits = status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
         if !waits {
@@ -70,7 +70,7 @@ pub async fn watch_raft(cluster: Cluster) {
             return;
         }
         if metrics.changed().await.is_err() {
-            // The core is gone without a word: it panicked.
+            // The core ended without an error: it panicked.
             if !cluster.liveness.is_stopping() {
                 (cluster.tasks.on_fatal)("raft's core ended unexpectedly");
             }

@@ -19,7 +19,7 @@ pub struct Lease {
 struct Renewal {
     /// Last instant at which a quorum was known to stand behind the leader this node follows (or is).
     renewed: Option<Instant>,
-    /// The leader that the renewal spoke of.
+    /// The leader of the last renewal.
     leader: Option<u64>,
 }
 
@@ -48,13 +48,13 @@ impl Lease {
         state.renewed.is_some_and(|renewed| renewed.age() < self.length)
     }
 
-    /// How long it has not been renewed.
+    /// Time since the last renewal.
     pub fn silence(&self) -> Duration {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.renewed.unwrap_or(self.began).elapsed()
     }
 
-    /// Whether `leader` answered lately enough to send a client to it.
+    /// Whether `leader` answered recently enough to redirect a client to it.
     pub fn vouches_for(&self, leader: u64) -> bool {
         self.overdue(leader) == Some(Duration::ZERO)
     }

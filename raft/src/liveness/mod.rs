@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// Pause between two checks of a lease that is not alive; short against an election.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
-/// The timers, and what they have found out about the leader.
+/// The timers, the lease and the election state.
 pub struct Liveness {
     pub timing: Timing,
     pub lease: Lease,

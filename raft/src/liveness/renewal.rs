@@ -22,19 +22,19 @@ const PINGS_PER_DEAD_LEASE: u32 = 50;
 /// Renewals in flight at once.
 const RENEWALS_MAX: usize = 8;
 
-/// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. Every renewal counts from
-/// before the question was sent.
+/// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. A renewal counts from before
+/// its request was sent.
 ///
-/// The leader's confirmations are appends of their own, beside the replication streams: openraft sends no heartbeat to
-/// a follower while a snapshot is on its way to it, and only these keep such a follower from standing for election.
+/// The leader's confirmations are separate appends, outside the replication streams. openraft sends no heartbeats to a
+/// follower that is receiving a snapshot, and only these appends keep it from standing for election.
 pub async fn keep_lease(cluster: Cluster) {
     let lease = cluster.liveness.lease.length();
     let mut leader = cluster.liveness.elections.watch_leader();
     let mut next = Instant::now();
-    // Over a distance the next question is asked before the last one is answered.
+    // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
     loop {
-        // A new leader is asked at once: who vouches for it sends clients there.
+        // A new leader is pinged at once, because clients are only redirected to a leader that has answered.
         tokio::select! {
             Some(()) = renewals.next() => continue,
             () = tokio::time::sleep_until(next) => {}
@@ -43,7 +43,7 @@ pub async fn keep_lease(cluster: Cluster) {
         if renewals.len() < RENEWALS_MAX {
             renewals.push(renew_lease(&cluster));
         }
-        // A leader that hears nobody need not ask as often as somebody who waits for a leader.
+        // A leader without a quorum need not retry as often as a node that waits for a leader.
         let is_urgent = !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
         let is_far = cluster.link_qualities().values().any(|link| link.round_trip > Some(lease / 4));
         let pings = if is_urgent {

@@ -42,12 +42,12 @@ impl Cluster {
         if view.is_learner(old) {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
         }
-        // Before anything is changed. The new node, which is no member yet and so not asked, will be there: it is level.
+        // Checked before any change. The new node is not a member yet and is not asked; it will have caught up.
         self.check_live_quorum(&successors(&view, old, new.node), &view.nodes).await?;
         if old == self.node_id() && view.voters.len() > 1 {
             return self.step_down().await;
         }
-        // The only voter gives the new one a vote and the lead first; this is the second half.
+        // A sole voter first gives the new node a vote and the leadership; this is the second half.
         let is_second_half = view.voters == BTreeSet::from([old, new.node]);
         let member = match view.nodes.get(&new.node) {
             Some(member) if is_second_half && member.peer_addr == new.peer_addr => member.clone(),
@@ -94,11 +94,11 @@ impl Cluster {
         self.make_voters(nodes).await
     }
 
-    /// The last step, one for all: the others must have a quorum with them, and they count from here on.
+    /// The last step, for all nodes at once. The resulting voters must have a live quorum.
     async fn make_voters(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         for node in &nodes {
-            // A replacement that was cut off leaves a learner with the certificate of a voter: no machine gets two votes.
+            // An interrupted replacement leaves a learner with a voter's certificate; no machine may get two votes.
             check_distinct(&view.without(&[*node]), view.member(*node)?)?;
         }
         let after = view.voters.union(&nodes).copied().collect();
@@ -106,7 +106,7 @@ impl Cluster {
         self.agree_members(ChangeMembers::AddVoterIds(nodes)).await
     }
 
-    /// Whether nobody has or had the id.
+    /// Checks that no node has or had the id.
     pub(super) fn check_id_is_free(&self, node: u64) -> Result<(), MembershipRefusal> {
         let view = MembersView::of(&self.consensus);
         if node == 0 {
@@ -126,9 +126,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// From an address to a learner. A change that was cut off goes on from the learner that it left.
+    /// Adds the node at an address as a learner. An interrupted change continues with the learner that it left.
     ///
-    /// `gone` is the member that it replaces, whose address and name it may have.
+    /// `gone` is the member being replaced, whose address and name the new node may reuse.
     async fn add_learner(
         &self,
         new: &AddMember,
@@ -156,7 +156,7 @@ impl Cluster {
         let incarnation = incarnation(&member.incarnation)?;
         let held = self.read(|state| state.node_record(new.node).map(|record| record.incarnation));
         match held {
-            // Admitted before, by a leader that did not come to the second step.
+            // Already admitted by a leader that did not reach the second step.
             Some(Some(held)) if held == incarnation => {}
             Some(_) => return Err(MembershipRefusal::IdUsed { node: new.node }.into()),
             None => {
@@ -178,7 +178,7 @@ impl Cluster {
         self.propose_one(proposal::admit_node(node, member.name.clone(), incarnation, token)).await
     }
 
-    /// From an address to a learner that has caught up. One that is late goes again, unless it was a learner before.
+    /// Adds a learner and waits for it to catch up. On timeout it is removed again, unless it was a learner before.
     async fn add_learner_and_catch_up(
         &self,
         new: &AddMember,
@@ -200,7 +200,7 @@ impl Cluster {
         Err(at.into_error(node, new.catch_up, then))
     }
 
-    /// What a new voter is still about: its keys open by its own sealers, and adding does not wait for them.
+    /// Why a new voter is not ready yet: it opens its keys with its own sealers, and adding does not wait for that.
     async fn not_ready_yet(&self, node: u64, member: &Member) -> Option<String> {
         let why = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
@@ -210,7 +210,7 @@ impl Cluster {
     }
 }
 
-/// The voters after one took the place of another.
+/// The voters after `new` has replaced `old`.
 fn successors(view: &MembersView, old: u64, new: u64) -> BTreeSet<u64> {
     view.voters.iter().copied().filter(|voter| *voter != old).chain([new]).collect()
 }
@@ -239,7 +239,7 @@ pub(super) fn check_not_taken(
     }
 }
 
-/// What the node says about itself against what the operator says about it.
+/// Compares the node's own description with the operator's.
 fn check_identity(new: &AddMember, identified: &Identified) -> Result<Member, MembershipRefusal> {
     let node = new.node;
     let member = &identified.member;

@@ -36,10 +36,10 @@ impl CatchUp {
 }
 
 impl Cluster {
-    /// Waits until the learner has caught up, at most for `catch_up`; else answers where it stood.
+    /// Waits up to `catch_up` for the learner to catch up; on timeout, returns its progress.
     ///
     /// # Errors
-    /// This node no longer leads: the change goes on at the next leader.
+    /// This node no longer leads: the change continues at the next leader.
     pub(super) async fn await_caught_up(
         &self,
         node: u64,
@@ -59,7 +59,7 @@ impl Cluster {
             if looks == LOOKS {
                 return Ok(Ok(()));
             }
-            // By the word of Raft: a leader that misses its quorum for a moment goes on.
+            // According to Raft alone: a leader that briefly misses its quorum continues.
             if self.leadership_in_raft() != Leadership::This {
                 return Err(MembershipError::NotLeader { node: self.node_id() });
             }

@@ -1,4 +1,4 @@
-//! Forwards a change of the membership to the leader, which makes one change at a time.
+//! Forwards a membership change to the leader, which makes one change at a time.
 
 use super::quorum::warning;
 use super::{MembershipError, VOTERS_MAX};
@@ -17,16 +17,16 @@ use tokio::time::Instant;
 /// How long a change waits for a leader while none is known.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
 
-/// How long a change waits for its turn: the leader's check for interrupted changes holds it for a moment.
+/// How long a change waits for the lock, which the leader's check for interrupted changes holds briefly.
 const TURN_WAIT: Duration = Duration::from_millis(250);
 
 /// Pause between two checks for a leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Everything about a change but the wait for a learner: identification, two agreements of each kind, a hand-over.
+/// Timeout for a change, excluding catch-up: identification, two commits of each kind, a leader transfer.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// How long one entry of the membership may take to be agreed; openraft waits for ever.
+/// Timeout for committing one membership entry; openraft has none.
 const AGREE_DEADLINE: Duration = Duration::from_secs(15);
 
 impl Change {
@@ -41,7 +41,7 @@ impl Change {
 }
 
 impl Cluster {
-    /// Makes a change at whoever leads.
+    /// Makes a change on the leader, forwarding it if necessary.
     pub async fn change(&self, mut change: Change) -> Result<MembershipChange, MembershipError> {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()
@@ -49,7 +49,7 @@ impl Cluster {
             new.peer_addr.clone_from(&MembersView::of(&self.consensus).member(*old)?.peer_addr);
         }
         if let Change::Move { node, peer_addr } = &change {
-            // Here first: where all have moved there is no leader before they find each other.
+            // Apply it locally first: if all members have moved, there is no leader until they find each other.
             self.follow_move(*node, peer_addr, true).await?;
             if let Some(reason) = self.entry_waits_for() {
                 let alone = format!("only this node knows it so far, until there is a leader; {reason}");
@@ -67,9 +67,9 @@ impl Cluster {
                 Leadership::Unknown => Err(MembershipError::NotLeader { node: self.node_id() }),
             };
             match tried {
-                // The leadership moves, perhaps because the change asks for it; it goes on at the next leader.
+                // Leadership is moving, perhaps because of this change, which continues at the next leader.
                 Err(MembershipError::NotLeader { .. }) => {}
-                // What was noted here may just be written down without having been asked for.
+                // The leader may already be committing the move that was noted here.
                 Err(MembershipError::Busy)
                     if matches!(change, Change::Move { .. }) && began.elapsed() < AGREE_DEADLINE => {}
                 answered => return answered,
@@ -93,13 +93,13 @@ impl Cluster {
         let called = self.peers.links.call((leader, member), wire::MEMBERSHIP, change, deadline).await;
         match called {
             Ok(answer) => answer,
-            // Certainly not begun there.
+            // The request certainly did not arrive.
             Err(error) if error.is_unreachable() => Err(MembershipError::NotLeader { node: leader }),
             Err(error) => Err(MembershipError::Unavailable(one_line(&error))),
         }
     }
 
-    /// Makes a change here, to its end: a caller that goes away must not leave it half made.
+    /// Makes a change on this node. It runs to completion even if the caller goes away.
     pub(crate) async fn change_here(&self, change: Change) -> Result<MembershipChange, MembershipError> {
         let cluster = self.clone();
         let made = tokio::spawn(async move { cluster.change_alone(change).await });
@@ -157,7 +157,7 @@ impl Cluster {
     /// Proposes one change to openraft (two entries if voters change) and waits until it is agreed.
     pub(super) async fn agree_members(&self, change: ChangeMembers<u64, Member>) -> Result<(), MembershipError> {
         let late = |_| MembershipError::Unavailable("no quorum agreed on the membership in time".to_owned());
-        // Whom a change drops from the voters, it drops altogether.
+        // Nodes dropped from the voters do not stay as learners.
         let agreed = tokio::time::timeout(AGREE_DEADLINE, self.consensus.raft.change_membership(change, false)).await;
         agreed.map_err(late)?.map(drop).map_err(|error| self.refused_by_raft(error))
     }

@@ -3,13 +3,13 @@
 use super::VOTERS_MAX;
 use serde::{Deserialize, Serialize};
 
-/// Why a change of the membership was not made, or is not known to be made.
+/// Why a membership change failed, or why its outcome is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum MembershipError {
-    /// It must not be made; nothing was changed.
+    /// The change is not allowed; nothing was changed.
     #[error(transparent)]
     Refused(#[from] MembershipRefusal),
-    /// The node asked does not lead (any more); the call goes on at the one that does.
+    /// The node is not the leader; the call continues at the leader.
     #[error("node {node} does not lead")]
     NotLeader {
         /// The node that was asked.
@@ -25,17 +25,17 @@ pub enum MembershipError {
         node: u64,
         /// Where it was asked.
         address: String,
-        /// What happened.
+        /// The cause.
         why: String,
     },
-    /// The node never caught up; it is no member (any more), or still a learner if it was one before.
+    /// The node did not catch up. It is not a member, unless it was a learner before.
     #[error(
         "node {node} did not catch up within {seconds} s: it has applied {applied} of {committed} entries{why}; {then}"
     )]
     NotLevel {
         /// The node.
         node: u64,
-        /// How long it was waited for.
+        /// How long the leader waited.
         seconds: u64,
         /// Its last applied index.
         applied: u64,
@@ -43,7 +43,7 @@ pub enum MembershipError {
         committed: u64,
         /// Why it could not be asked, if so.
         why: String,
-        /// What became of it.
+        /// What happened to the node afterwards.
         then: String,
     },
     /// The leadership did not move.
@@ -54,20 +54,20 @@ pub enum MembershipError {
     Unavailable(String),
 }
 
-/// Why a change of the membership must not be made.
+/// Why a membership change is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum MembershipRefusal {
     /// Ids begin at 1.
     #[error("node ids begin at 1")]
     IdZero,
-    /// It is a member.
+    /// The node is already a member.
     #[error("node {node} is a member already ({role}); {way_out}")]
     IsMember {
         /// The node.
         node: u64,
         /// `voter` or `learner`.
         role: String,
-        /// What can be done.
+        /// The remedy.
         way_out: String,
     },
     /// Ids are used once.
@@ -82,36 +82,36 @@ pub enum MembershipRefusal {
          {member}, stop that one and use `consigner cluster replace --id {member} --with NEW_ID`"
     )]
     Taken {
-        /// Who has it.
+        /// The member that has the value.
         member: u64,
         /// `name`, `peer address` or `API URL`.
         what: String,
         /// The value.
         value: String,
     },
-    /// There are enough.
+    /// The cluster already has the maximum number of voters.
     #[error("a cluster has at most {VOTERS_MAX} voters")]
     TooManyVoters,
-    /// Somebody else answers there.
+    /// A different node answers at the address.
     #[error("at {address} another node answers than node {node}: {why}")]
     OtherIdentity {
-        /// Who was meant.
+        /// The expected node.
         node: u64,
-        /// Where.
+        /// The address.
         address: String,
-        /// Who it is.
+        /// How the answering node differs.
         why: String,
     },
-    /// It is configured otherwise.
+    /// The node's configuration differs from the request.
     #[error("node {node} is configured with the {what} {configured}, not {asked}: change one of the two")]
     Configured {
         /// The node.
         node: u64,
         /// `peer.advertise` or `api.advertise-url`.
         what: String,
-        /// Its configuration's.
+        /// The configured value.
         configured: String,
-        /// The operator's.
+        /// The requested value.
         asked: String,
     },
     /// Its data directory is not empty.
@@ -123,19 +123,19 @@ pub enum MembershipRefusal {
         /// The node.
         node: u64,
     },
-    /// It could not apply what the cluster orders.
+    /// The node's binary is too old for the cluster's rules.
     #[error("node {node} runs {version}, which knows rules up to {knows}; the cluster judges by {needed}: upgrade it")]
     RulesTooOld {
         /// The node.
         node: u64,
         /// Its binary.
         version: String,
-        /// What it knows.
+        /// The newest rules version that it knows.
         knows: u32,
-        /// What the cluster uses.
+        /// The cluster's rules version.
         needed: u32,
     },
-    /// It shows nothing.
+    /// The node has no join token.
     #[error(
         "node {node} shows no join token: make one with `consigner cluster join-token --id {node}` and name its file \
          in the node's cluster.join-token-file; if the file is there, the node cannot use it (owner, mode): the node's \
@@ -145,7 +145,7 @@ pub enum MembershipRefusal {
         /// The node.
         node: u64,
     },
-    /// What it shows is not held.
+    /// The cluster does not hold the node's join token.
     #[error(
         "the join token of node {node} is not known: it was used, revoked or never made here; make another with \
          `consigner cluster join-token --id {node}`"
@@ -154,28 +154,28 @@ pub enum MembershipRefusal {
         /// The node.
         node: u64,
     },
-    /// Too late.
+    /// The join token has expired.
     #[error("the join token of node {node} has expired; make another with `consigner cluster join-token --id {node}`")]
     TokenExpired {
         /// The node.
         node: u64,
     },
-    /// Made for another.
+    /// The join token belongs to another node.
     #[error("node {node} shows the join token of node {owner}: every node needs its own")]
     TokenOfOther {
         /// The node.
         node: u64,
-        /// For whom it was made.
+        /// The node that the token was made for.
         owner: u64,
     },
     /// A lifetime out of bounds.
     #[error("a join token lives for {min} to {max} seconds, not {asked}")]
     TokenLifetime {
-        /// Least.
+        /// Minimum, in seconds.
         min: u64,
-        /// Most.
+        /// Maximum, in seconds.
         max: u64,
-        /// Wanted.
+        /// Requested, in seconds.
         asked: u64,
     },
     /// There is no such member.
@@ -183,7 +183,7 @@ pub enum MembershipRefusal {
     NotMember {
         /// The node.
         node: u64,
-        /// Who is.
+        /// The current members.
         members: String,
     },
     /// It has no vote.
@@ -192,13 +192,13 @@ pub enum MembershipRefusal {
         /// The node.
         node: u64,
     },
-    /// Nobody would be left.
+    /// The last voter cannot be removed.
     #[error("node {node} is the only voter; add another node first, or stop this one for good")]
     LastVoter {
         /// The node.
         node: u64,
     },
-    /// Too few of those that would vote are there.
+    /// Too few of the resulting voters are up.
     #[error(
         "afterwards {needed} of the voters {voters} would have to be up, and {down}; bring them back, or remove or \
          replace the ones that are gone first"
@@ -206,12 +206,12 @@ pub enum MembershipRefusal {
     QuorumLost {
         /// The voters afterwards.
         voters: String,
-        /// How many of them it takes.
+        /// The size of their quorum.
         needed: usize,
-        /// Who is not, and why.
+        /// The voters that are down, with reasons.
         down: String,
     },
-    /// The state machine says no.
+    /// The state machine rejected the command.
     #[error("{0}")]
     Rejected(String),
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Completes the last change of voters, if it is half made.
+    /// Completes an interrupted change of voters, if there is one.
     pub(super) async fn finish_joint(&self) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         if !view.joint {
@@ -20,8 +20,7 @@ impl Cluster {
         self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters)).await
     }
 
-    /// Retires the ids of nodes that took part and are no members any more: whoever removed them may have died before
-    /// it could, or have been refused.
+    /// Retires the ids of former members. The leader that removed them may have died first, or been refused.
     async fn retire_removed_nodes(&self) {
         let view = MembersView::of(&self.consensus);
         if view.joint {
@@ -41,12 +40,12 @@ impl Cluster {
     }
 }
 
-/// Does so whenever nobody else changes anything here.
+/// Finishes interrupted changes whenever no other change is running on this node.
 pub(crate) async fn finish_joint_changes(cluster: Cluster) {
     let mut tick = tokio::time::interval(LOOK_EVERY);
     let mut leader = cluster.liveness.elections.watch_leader();
     loop {
-        // Where members have moved is written at once: the next one may be stopped as soon as this one is ready.
+        // A member's new address is committed at once: the next member may be stopped as soon as this one is ready.
         tokio::select! {
             _ = tick.tick() => {}
             () = cluster.peers.links.moved.news.notified() => {}

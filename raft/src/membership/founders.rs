@@ -1,5 +1,5 @@
-//! The first members of a cluster: asked who they are before the membership is written, so that each is bound to its
-//! disk from the beginning.
+//! Initialises a cluster. The first members are identified before the membership is written, so that each is bound to
+//! its disk from the start.
 
 use super::MembershipError;
 use super::identify::Identified;
@@ -33,10 +33,8 @@ pub enum InitialiseError {
 const INITIALISE_DEADLINE: Duration = Duration::from_secs(20);
 
 impl Cluster {
-    /// The members, each with the incarnation of its disk.
-    ///
-    /// # Errors
-    /// One gives no answer yet, or is not who the list says, or has a past.
+    /// The members, each with the incarnation of its disk. Fails if one does not answer, is not the listed node, or is
+    /// not fresh.
     async fn identify_founders(
         &self,
         members: BTreeMap<u64, Member>,
@@ -68,7 +66,7 @@ impl Cluster {
         if self.read(|state| state.identity().is_some()) {
             return Err(InitialiseError::AlreadyInitialised);
         }
-        // A first call may have been cut off between the two halves; the second half follows.
+        // An earlier call may have been interrupted between the two steps; the second step follows.
         if self.consensus.is_fresh() {
             let members = self.identify_founders(members).await?;
             match self.consensus.raft.initialize(members).await {
@@ -79,7 +77,7 @@ impl Cluster {
         let outcomes = self.propose(vec![Command::Initialise(identity.clone())], INITIALISE_DEADLINE).await;
         match outcomes.map_err(|error| InitialiseError::Unavailable(error.to_string()))?.first() {
             Some(Outcome::Initialised) => Ok(()),
-            // The first try may have been agreed although its answer was lost.
+            // An earlier attempt may have been committed although its answer was lost.
             Some(Outcome::Rejected(Rejection::AlreadyInitialised(id))) if *id == identity.cluster_id => Ok(()),
             _ => Err(InitialiseError::AlreadyInitialised),
         }

@@ -1,8 +1,8 @@
-//! Members tell each other who joined while one was away, and who has moved.
+//! Members tell each other who joined while one was down, and who has moved.
 //!
-//! A node asks and votes for the members in its own log. A node that joined later is a stranger to it, and if the
-//! members that it knows are gone, nobody can send it a newer log. Then an operator may vouch for the stranger; Raft
-//! still compares the logs.
+//! A node only deals with the members in its own log. A node that joined later is a stranger to it, and if the members
+//! that it knows are gone, nobody can send it a newer log. An operator may then vouch for the stranger; Raft still
+//! compares the logs.
 
 use super::add::check_not_taken;
 use super::{MembershipError, MembershipRefusal};
@@ -20,24 +20,23 @@ use openraft::{ChangeMembers, Membership};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a member may take to look whether others have moved.
+/// Timeout for an announcement, during which the receiver checks whether members have moved.
 const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(8);
 
-/// How long a member may take to answer at the address that this node knows: from another continent, over a new
-/// connection.
+/// Timeout for a member at its known address, allowing for a new connection from another continent.
 const AT_OLD_ADDRESS: Duration = Duration::from_secs(2);
 
 /// How long a node must have been without a leader before it listens to a stranger.
 const STRANGERS_WAIT: Duration = Duration::from_secs(5);
 
-/// A stranger names no more members than these ...
+/// The most members that a stranger may name.
 const MEMBERS_MAX: usize = 64;
 
-/// ... and by no longer names than a certificate may bear.
+/// The longest name that a stranger may use: the limit for a certificate.
 const NAME_LENGTH_MAX: usize = 64;
 
 impl Cluster {
-    /// The membership that Raft goes by, each member as it is reached now.
+    /// Raft's current membership, with the address at which each member is reached now.
     fn membership_as_reached(&self) -> StoredMembership {
         let metrics = self.consensus.raft.metrics();
         let known = metrics.borrow().membership_config.as_ref().clone();
@@ -53,7 +52,7 @@ impl Cluster {
         StoredMembership::new(*known.log_id(), Membership::new(known.membership().get_joint_config().clone(), nodes))
     }
 
-    /// Tells a member who the members are and where. Whether it has heard it.
+    /// Sends a member the membership. Returns whether that is done.
     pub(crate) async fn send_membership(&self, node: u64, member: &Member) -> bool {
         let gossip = self.membership_as_reached();
         let called = self.peers.links.call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_DEADLINE).await;
@@ -61,7 +60,7 @@ impl Cluster {
         matches!(called, Ok(()) | Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }))
     }
 
-    /// Takes another node's word for who the members are and where.
+    /// Handles a membership sent by another node.
     pub(crate) async fn receive_membership(
         &self,
         from: Admitted,
@@ -76,7 +75,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A stranger's word is kept for an operator: its certificate may be that of a node that was removed.
+    /// Keeps a stranger's claim for the operator to decide: its certificate may be that of a removed node.
     fn receive_claim(&self, from: Admitted, certificate: &str, gossip: &StoredMembership) -> Refusal {
         let me = self.peers.links.me();
         let members: BTreeMap<u64, Member> =
@@ -86,7 +85,7 @@ impl Cluster {
         let is_itself = members
             .get(&from.node)
             .is_some_and(|caller| caller.name == certificate && caller.incarnation == from.boot.incarnation_hex());
-        // Whom this node knows speaks for itself alone: nobody gets a second voice, or another's.
+        // Known members keep their identities, so that nobody gets a second vote, or another's.
         let known = self.consensus.members();
         let keeps_identities = members.iter().all(|(node, gossip)| {
             let is_same = |(id, member): (&u64, &Member)| {
@@ -108,7 +107,7 @@ impl Cluster {
         Refusal::NotMember(from.node)
     }
 
-    /// Goes by another address of a member, if its disk answers there and no longer where this node knows it.
+    /// Switches to a member's new address if its disk answers there and no longer at the known one.
     async fn look_for_moved(&self, node: u64, theirs: &Member) {
         let Some(known) = self.peers.guard.member(node) else { return };
         let links = &self.peers.links;
@@ -118,7 +117,7 @@ impl Cluster {
             return;
         }
         if node == self.node_id() {
-            // Whether the old address still leads here only others can tell.
+            // Only other nodes can tell whether the old address still leads here.
             let own = &self.local.member;
             if (&theirs.peer_addr, &theirs.name) == (&own.peer_addr, &own.name) {
                 let now = as_reached(&known, own.clone());
@@ -129,20 +128,20 @@ impl Cluster {
         if theirs.peer_addr == reached.peer_addr || links.serves_at((node, &reached), AT_OLD_ADDRESS).await {
             return;
         }
-        // Only an operator can say that a member has another name: with it comes another certificate.
+        // Only an operator can rename a member, because a new name means a new certificate.
         match self.find_member(node, &known, &theirs.peer_addr).await {
             Ok(now) if now.name == known.name => self.note_moved(node, known, now),
             Ok(_) | Err(_) => {}
         }
     }
 
-    /// The others may not have heard it: whoever moved could tell only those that it reached.
+    /// The others may not know: the member that moved could notify only those that it reached.
     fn note_moved(&self, node: u64, known: Member, now: Member) {
         self.peers.links.moved.note(node, known, now);
         self.rejoin.guard.reannounce();
     }
 
-    /// What a member says of itself at an address, if its disk answers there.
+    /// A member's own description, if its disk answers at `address`.
     async fn find_member(&self, node: u64, known: &Member, address: &str) -> Result<Member, MembershipError> {
         let (identified, _) = self.ask_who(node, address).await?;
         let said = identified.member;
@@ -153,8 +152,8 @@ impl Cluster {
         Ok(as_reached(known, Member { peer_addr: address.to_owned(), ..said }))
     }
 
-    /// Goes by what a member says of itself at this address. That it has another name this node believes its own operator
-    /// alone: another member could give the vote to somebody else.
+    /// Adopts a member's own description at this address. A new name is accepted only from this node's operator:
+    /// another member could use it to give the vote to somebody else.
     pub(super) async fn follow_move(&self, node: u64, address: &str, is_operator: bool) -> Result<(), MembershipError> {
         let mut view = MembersView::of(&self.consensus);
         let known = view.member(node)?.clone();
@@ -193,7 +192,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Writes down, as the leader, where members are reached that have moved.
+    /// As leader, commits the new addresses of members that have moved.
     pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         let is_alone = view.voters.iter().eq([&self.node_id()]);
@@ -211,13 +210,13 @@ impl Cluster {
     }
 }
 
-/// What a member says of itself; but where no clients were to be sent, none are.
+/// A member's own description, except that an empty API URL stays empty.
 fn as_reached(known: &Member, said: Member) -> Member {
     let api_url = if known.api_url.is_empty() { String::new() } else { said.api_url };
     Member { api_url, ..said }
 }
 
-/// Memberships from before disks had names say nothing of them.
+/// Memberships from before incarnations existed match any disk.
 fn is_disk_of(known: &Member, said: &Member) -> bool {
     known.incarnation.is_empty() || known.incarnation == said.incarnation
 }

@@ -1,7 +1,7 @@
-//! Who answers at an address: asked of every node before it becomes a member, and answered by nodes that are none yet.
+//! Identifies the node at an address before it becomes a member.
 //!
-//! The join token's text never travels. The node shows that it has it: a hash over the token's hash, a challenge of the
-//! leader, and who the node says it is, so that what one node shows is of no use to another.
+//! The join token's text is never sent. The node proves possession with a hash over the token's hash, the leader's
+//! challenge and its own identity, so one node's proof is useless to another.
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 
-/// How long a node may take to say who it is.
+/// Timeout for a node to identify itself.
 const IDENTIFY_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Keeps this proof apart from any other use of a token's hash.
@@ -28,7 +28,7 @@ pub struct Identify {
     pub challenge: [u8; 32],
 }
 
-/// A node's answer to [`Identify`]; it travels with the names of its fields.
+/// A node's answer to [`Identify`], encoded with field names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identified {
     /// Its id.
@@ -37,25 +37,25 @@ pub struct Identified {
     pub member: Member,
     /// The newest rules that it can apply.
     pub rules_max: u32,
-    /// Whether its data directory has no past: no vote, no log, no state.
+    /// Whether its data directory has no vote, log or state.
     pub fresh: bool,
     /// Version of its binary.
     pub version: String,
-    /// Shows that it has a join token; absent if it has none.
+    /// Proof that it has a join token, if it has one.
     pub join_proof: Option<[u8; 32]>,
     /// The network that it is configured for; earlier versions do not say.
     #[serde(default)]
     pub network: Option<NetworkSpec>,
 }
 
-/// What a node that has the token of this hash answers.
+/// The proof that a node with this token hash returns.
 pub(super) fn join_proof(token_hash: &[u8; 32], challenge: &[u8; 32], node: u64, member: &Member) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(PROOF_DOMAIN);
     hash.update(token_hash);
     hash.update(challenge);
     hash.update(node.to_le_bytes());
-    // Hexadecimal of one length, so that no name can be taken for a part of it.
+    // Fixed-length hexadecimal, so that it cannot run together with the name.
     hash.update(member.incarnation.as_bytes());
     hash.update(member.name.as_bytes());
     hash.finalize().into()
@@ -79,10 +79,7 @@ impl Cluster {
         }
     }
 
-    /// Asks whoever answers at `address` whether it is node `node` of this cluster.
-    ///
-    /// # Errors
-    /// It gives no answer, or it is somebody else.
+    /// Checks that node `node` of this cluster answers at `address`.
     pub(super) async fn ask_who(&self, node: u64, address: &str) -> Result<(Identified, Identify), MembershipError> {
         let mut question = Identify { challenge: [0; 32] };
         getrandom::fill(&mut question.challenge)
@@ -97,7 +94,7 @@ impl Cluster {
             .await;
         let other = |why: String| MembershipRefusal::OtherIdentity { node, address: address.to_owned(), why };
         let (identified, server): (Identified, _) = called.map_err(|error| match error {
-            // It answers, and says why it is not the one.
+            // The node answers, and says why it is not the expected one.
             CallError::Refused { status: StatusCode::FORBIDDEN, reason, .. } => other(reason).into(),
             CallError::Stranger { .. } => other(one_line(&error)).into(),
             CallError::Refused { .. }
@@ -111,7 +108,7 @@ impl Cluster {
             return Err(other(format!("this is node {}", identified.node)).into());
         }
         let certificate = server.map(|server| server.name()).unwrap_or_default();
-        // Every call that it makes as a member is judged by this name: it would have a vote and be refused by all others.
+        // Peers check every call against this name: on a mismatch it would have a vote but be refused by all.
         if certificate != identified.member.name {
             let name = &identified.member.name;
             return Err(other(format!(
@@ -120,7 +117,7 @@ impl Cluster {
             ))
             .into());
         }
-        // No refusal of its own: an older node that passes the change on could not read one.
+        // Not a new refusal variant: an older node that forwards the change could not decode one.
         if let Err(differs) = self.network.check_newcomer(identified.network.as_ref()) {
             return Err(other(format!(
                 "it is configured for another network than node {}: {differs}. Give all nodes the same network, \
@@ -139,7 +136,7 @@ mod tests {
     use consigner_rules::Network;
     use consigner_rules::codec::{decode, encode, encode_named};
 
-    /// As versions have it that do not tell their network.
+    /// The form used by versions that do not report their network.
     #[derive(Serialize, Deserialize)]
     struct Earlier {
         node: u64,

@@ -12,42 +12,40 @@ use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// What the text of every join token begins with, so that scanners for leaked secrets find it.
+/// The prefix of every join token, so that secret scanners find leaked ones.
 pub const JOIN_TOKEN_PREFIX: &str = "cjt_";
 
-/// Bytes of the part that nobody can guess.
+/// Length of the secret part.
 const SECRET_BYTES: usize = 32;
 
-/// Shorter, and the node cannot be started in time.
+/// With less, the node could not be started in time.
 const LIFETIME_MIN: Duration = Duration::from_secs(10);
 
-/// Longer, and forgotten tokens stay valid.
+/// Limits how long a forgotten token stays valid.
 const LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How long making or revoking one may take.
 const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A token that was made. Its text is in no log and in no record of the cluster.
+/// A newly created token. Its text is in no log and in no record of the cluster.
 pub struct NewJoinToken {
     /// Its public part.
     pub id: [u8; 8],
     /// The whole text, for the node's `cluster.join-token-file`.
     pub text: Zeroizing<String>,
-    /// When it ends, in milliseconds since the Unix epoch.
+    /// Expiry, in milliseconds since the Unix epoch.
     pub expires_ms: u64,
 }
 
-/// What the cluster keeps of a token, and what a node proves that it has. Space around it does not count.
+/// The hash that the cluster stores and a node proves to have. Surrounding whitespace is ignored.
 #[must_use]
 pub fn join_token_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.trim().as_bytes()).into()
 }
 
 impl Cluster {
-    /// Makes a token with which node `node`, and no other, may be added once within `lifetime`.
-    ///
-    /// # Errors
-    /// [`MembershipError`]; the id is used, or the lifetime is out of bounds.
+    /// Creates a token with which node `node`, and no other, may be added once within `lifetime`. Fails if the id is
+    /// used or the lifetime is out of bounds.
     pub async fn join_token_create(&self, node: u64, lifetime: Duration) -> Result<NewJoinToken, MembershipError> {
         if lifetime < LIFETIME_MIN || lifetime > LIFETIME_MAX {
             let min = LIFETIME_MIN.as_secs();
@@ -64,10 +62,7 @@ impl Cluster {
         Ok(NewJoinToken { id, text, expires_ms })
     }
 
-    /// Takes a token back; whether it was held.
-    ///
-    /// # Errors
-    /// [`MembershipError`]; the cluster did not agree in time.
+    /// Revokes a token. Returns whether the cluster held it.
     pub async fn join_token_revoke(&self, id: [u8; 8]) -> Result<bool, MembershipError> {
         self.propose_one(proposal::revoke_join_token(id)).await
     }

@@ -1,4 +1,4 @@
-//! Whether those that would vote are there: asked before every step that changes who votes.
+//! Checks that the resulting voters have a live quorum, before every step that changes who votes.
 
 use super::view::list;
 use super::{MembershipError, MembershipRefusal};
@@ -9,18 +9,15 @@ use consigner_base::error::one_line;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a voter may take to say that it is there. Far longer than it needs: who is late is taken for dead.
+/// Timeout for a voter's status. Generous, because a late voter counts as down.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// How many of so many voters agree on anything.
+/// The size of a majority.
 pub(super) const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Whether these voters have a quorum although `down` (each with the reason) are not there.
-///
-/// # Errors
-/// They have not.
+/// Checks that `voters` have a quorum without those in `down`, which maps each id to a reason.
 pub(super) fn check_quorum(voters: &BTreeSet<u64>, down: &BTreeMap<u64, String>) -> Result<(), MembershipRefusal> {
     let missing: Vec<String> = down
         .iter()
@@ -34,7 +31,7 @@ pub(super) fn check_quorum(voters: &BTreeSet<u64>, down: &BTreeMap<u64, String>)
     Err(MembershipRefusal::QuorumLost { voters: list(voters), needed, down: missing.join(", ") })
 }
 
-/// What an even number of voters is worth.
+/// The warning for an even number of voters.
 pub(super) fn warning(voters: usize) -> Option<String> {
     voters.is_multiple_of(2).then(|| {
         let tolerated = voters - majority(voters);
@@ -47,7 +44,7 @@ pub(super) fn warning(voters: usize) -> Option<String> {
 }
 
 impl Cluster {
-    /// Refuses a step after which these would vote, if too few of them answer.
+    /// Refuses a step if too few of the resulting voters answer.
     pub(super) async fn check_live_quorum(
         &self,
         voters: &BTreeSet<u64>,
@@ -60,7 +57,8 @@ impl Cluster {
         Ok(check_quorum(voters, &down)?)
     }
 
-    /// A voter that answers and takes part; one that was not let in, or whose disk is full, agrees to nothing.
+    /// Checks that a voter answers and takes part. One that is not admitted, or whose disk is full, acknowledges
+    /// nothing.
     async fn check_voter(&self, node: u64, member: &Member) -> Result<(), String> {
         match self.fetch_status(node, member).await?.agrees_to_nothing {
             None => Ok(()),

@@ -1,4 +1,4 @@
-//! The changes of the membership that can be asked for, and their result.
+//! Requests for membership changes, and their result.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ pub struct AddMember {
 /// A change of the membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Takes a node in.
+    /// Adds a node.
     Add(AddMember),
     /// Gives a learner a vote, once it has caught up.
     Promote {
@@ -45,21 +45,21 @@ pub enum Change {
         /// Where it answers, `host:port`.
         peer_addr: String,
     },
-    /// Lets a node go.
+    /// Removes a node.
     Remove {
         /// The member.
         node: u64,
     },
-    /// Takes a node in and lets another go, in one step.
+    /// Adds a node and removes another, in one step.
     Replace {
-        /// Who goes.
+        /// The member to remove.
         old: u64,
-        /// Who comes.
+        /// The node to add.
         new: AddMember,
     },
-    /// Another node shall lead.
+    /// Transfers leadership.
     Transfer {
-        /// Which; `None`: the most advanced.
+        /// The new leader; `None` for the most advanced voter.
         to: Option<u64>,
     },
 }
@@ -67,12 +67,12 @@ pub enum Change {
 /// The membership after a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipChange {
-    /// Who votes.
+    /// The voters.
     pub voters: Vec<u64>,
-    /// Who receives the log without a vote.
+    /// The members that receive the log without a vote.
     pub learners: Vec<u64>,
-    /// Who leads; 0: nobody yet.
+    /// The leader; 0 if there is none yet.
     pub leader: u64,
-    /// What the operator should know about it.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Moving the leadership on purpose.
+//! Leader transfer as a membership change.
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
@@ -11,7 +11,7 @@ use std::time::Duration;
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Who leads afterwards.
+    /// Returns the new leader.
     pub(super) async fn transfer_here(&self, to: Option<u64>) -> Result<u64, MembershipError> {
         let view = MembersView::of(&self.consensus);
         if let Some(to) = to {
@@ -33,7 +33,7 @@ impl Cluster {
             .map_err(|error| MembershipError::HandOver(one_line(&error)))
     }
 
-    /// A leader that is to leave lets another lead; the change goes on there.
+    /// A leader that is being removed transfers leadership; the change continues at its successor.
     pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
         let node = self.node_id();
         let handed = self.hand_over(None, HAND_OVER_DEADLINE).await;

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Voters and members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MembersView {
-    /// Who votes; in a joint membership, who will.
+    /// The voters; in a joint membership, the new set.
     pub voters: BTreeSet<u64>,
     /// Voters and learners.
     pub nodes: BTreeMap<u64, Member>,
-    /// Whether a change is half made.
+    /// Whether this is a joint membership.
     pub joint: bool,
 }
 
@@ -43,8 +43,7 @@ impl MembersView {
         rest
     }
 
-    /// # Errors
-    /// It is no member.
+    /// The member with this id.
     pub fn member(&self, node: u64) -> Result<&Member, MembershipRefusal> {
         self.nodes.get(&node).ok_or_else(|| MembershipRefusal::NotMember { node, members: list(self.nodes.keys()) })
     }

@@ -1,4 +1,4 @@
-//! Why a call to another node has no answer.
+//! Errors of calls to other nodes.
 
 use crate::rejoin::incarnations::BootRefusal;
 use bytes::Bytes;
@@ -25,18 +25,18 @@ pub enum CallError {
         node: u64,
         /// HTTP status.
         status: StatusCode,
-        /// What it said.
+        /// The peer's reason.
         reason: String,
     },
-    /// The peer knows that this node must not go on.
+    /// The peer knows that this node must stop.
     #[error("node {node} refused this node for good: {reason}")]
     Expelled {
         /// The peer.
         node: u64,
-        /// What it said.
+        /// The peer's reason.
         reason: String,
     },
-    /// The answer does not come from a start of the peer that was let in; nothing of it is used.
+    /// The answer is not from an admitted start of the peer, and is discarded.
     #[error("the answer of node {node} is not used")]
     Stranger {
         /// The peer.
@@ -62,7 +62,7 @@ impl CallError {
         Self::Refused { node, status: answer.status(), reason: String::from_utf8_lossy(answer.body()).into_owned() }
     }
 
-    /// Whether the request certainly did not reach the peer's program.
+    /// Whether the request certainly did not reach the peer's process.
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::Channel { source, .. } if source.is_unreachable())
     }

@@ -1,6 +1,6 @@
-//! Who may call, and what an append must satisfy before openraft sees it.
+//! Checks who may call, and what an append must satisfy before openraft sees it.
 //!
-//! Few things that a caller says stop this node, and only those of a caller that proved to be a member: see
+//! A caller can stop this node in only a few cases, and only if it has proved to be a member: see
 //! [`Refusal::is_fatal_here`].
 
 use crate::consensus::raft_types::{self, AppendRequest};
@@ -27,18 +27,18 @@ pub struct PeerGuard {
     incarnations: Arc<PeerIncarnations>,
     moved: Arc<Moved>,
     appends: Appends,
-    /// What each member last said who the members are. It may know of some that joined while this node was away.
+    /// The membership that each member last reported. It may include nodes that joined while this one was down.
     gossip: Mutex<BTreeMap<u64, BTreeMap<u64, Member>>>,
-    /// Whether this process began without a membership, and none has named it since.
+    /// Whether this process started without a membership, and none has included it since.
     is_joining: AtomicBool,
 }
 
-/// A caller that was let in.
+/// An admitted caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Admitted {
     /// Its node id.
     pub node: u64,
-    /// Which start of it.
+    /// The caller's start.
     pub boot: Boot,
     /// Number of the call within its process.
     pub sequence: u64,
@@ -59,19 +59,19 @@ impl PeerGuard {
         Self { me, wal, shared, incarnations, moved, appends: Appends::default(), gossip: Mutex::default(), is_joining }
     }
 
-    /// Takes the word of a member for who the members are. It counts only for those whom this node does not know, and
-    /// until it does: a node that was away while another joined must be able to follow that one.
+    /// Records the membership that a member reports. It applies only to nodes that this node does not know yet: after
+    /// being down, it must be able to follow a leader that joined meanwhile.
     pub fn learn_members(&self, from: u64, members: BTreeMap<u64, Member>) {
         let mut gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
         gossip.insert(from, members);
     }
 
-    /// The log says who the members are.
+    /// Drops the gossip once the log has the current membership.
     pub fn forget_gossip(&self) {
         self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// The members by the word of others, but for those whose ids are retired.
+    /// The members known from gossip, without retired ids.
     pub fn gossiped_members(&self) -> BTreeMap<u64, Member> {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let is_gone =
@@ -79,14 +79,14 @@ impl PeerGuard {
         gossip.into_values().flatten().filter(|(node, _)| !is_gone(*node)).collect()
     }
 
-    /// A member by the word of another.
+    /// A member known from gossip.
     fn gossiped_member(&self, node: u64) -> Option<Member> {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
         gossip.values().find_map(|members| members.get(&node).cloned())
     }
 
-    /// Lets a caller of `path` in or says why not. `certificate` is the name in its certificate. The first start of a
-    /// member that nothing was known of is remembered, which blocks for a disk write.
+    /// Admits or refuses a caller of `path`. `certificate` is the name in its certificate. The first start seen of a
+    /// member is stored, which blocks for a disk write.
     pub fn admit(&self, certificate: &str, headers: &HeaderMap, path: &str) -> Result<Admitted, Refusal> {
         let theirs = text(headers, wire::HEADER_PROTOCOL)?;
         if theirs != wire::PROTOCOL {
@@ -129,8 +129,8 @@ impl PeerGuard {
         Ok(Admitted { node, boot, sequence, is_member })
     }
 
-    /// The caller may know this node by another disk: then this one was wiped. A fresh node cannot tell whether that is
-    /// true, and takes no part with such a caller.
+    /// If the caller knows this node by another disk, this one was wiped. A fresh node cannot verify that, and refuses
+    /// such a caller.
     fn check_disk(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let Some(meant) = headers.get(wire::HEADER_TO_INCARNATION) else { return Ok(()) };
         let meant = meant.to_str().map_err(|_| Refusal::Header(wire::HEADER_TO_INCARNATION))?;
@@ -144,8 +144,8 @@ impl PeerGuard {
         Err(Refusal::OtherDisk { here, meant: meant.to_owned(), is_ours })
     }
 
-    /// Returns the incarnation in the membership. Before one is known (a fresh node), any certificate of the peer CA may
-    /// bring it, and `None` is answered.
+    /// Returns the caller's incarnation in the membership. A fresh node has no membership, accepts one from any
+    /// certificate of the peer CA, and returns `None`.
     fn check_member(
         &self,
         node: u64,
@@ -178,8 +178,8 @@ impl PeerGuard {
             {
                 return called(&member);
             }
-            // Only a leader sends these. A member that was removed may not know it yet, but leads nobody; and nobody but a
-            // member knows this disk.
+            // Only a leader sends these. A removed member may not know that it was removed, but it does not lead; and
+            // only members know this disk.
             let leads = matches!(path, wire::APPEND | wire::SNAPSHOT) && names_this_disk;
             // A node that joins replays memberships from before its leader's time.
             if leads && self.is_joining.load(Ordering::Relaxed) && record.is_none_or(|record| !record.retired) {
@@ -189,7 +189,7 @@ impl PeerGuard {
             if leads && is_alone && record.is_none() {
                 return Err(Refusal::Outgrown { leader: node, here });
             }
-            // It may have joined while this node was away, and says so with this call.
+            // It may have joined while this node was down, and is announcing that.
             if path == wire::MEMBERS && names_this_disk && !is_alone && record.is_none_or(|record| !record.retired) {
                 return Ok(None);
             }
@@ -207,8 +207,8 @@ impl PeerGuard {
     /// # Errors
     /// The inner [`Refusal`] when this append must not be followed; the outer error when the log cannot be read.
     pub fn check_append(&self, from: Admitted, append: &wire::Append) -> Result<Result<(), Refusal>, WalError> {
-        // Read before the append is placed in order: a later append that is written in between is not held against
-        // this one.
+        // Read before the append is sequenced, so that a later append written meanwhile does not count against this
+        // one.
         let last = self.wal.last();
         let committed = self.wal.committed();
         self.appends.check(self.me.node_id, from, append, (last, committed), |indexes| self.held(indexes))
@@ -254,8 +254,8 @@ impl Appends {
         Self::compare_held(me, &append.request, committed, read)
     }
 
-    /// Only the newest append of a process says where its log ends now. An older one, overtaken on its way, comes
-    /// from the same process and thus from the same log; openraft knows what to do with it.
+    /// Only the newest append of a process shows where its log ends now. An overtaken one comes from the same process,
+    /// and so from the same log; openraft handles it.
     fn is_newest(&self, from: Admitted) -> bool {
         let mut appends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (boot, last) = appends.entry(from.node).or_insert((from.boot, 0));
@@ -268,9 +268,9 @@ impl Appends {
         newest
     }
 
-    /// openraft skips entries whose log id it holds already. If their content differs, the leader was put back and wrote
-    /// them anew, and a quorum may count a record that is not the same on all its members. And it stops a node
-    /// of which a leader contradicts what was agreed.
+    /// openraft skips entries whose log id it already holds. If their content differs, the leader was rolled back and
+    /// rewrote them, and a quorum could count a record that differs between its members. openraft also stops a node
+    /// whose leader contradicts committed entries.
     fn compare_held(
         me: u64,
         request: &AppendRequest,
@@ -279,7 +279,7 @@ impl Appends {
     ) -> Result<Result<(), Refusal>, WalError> {
         let sent = request.entries.iter().map(|entry| (raft_types::position(&entry.log_id), Some(entry)));
         let previous = request.prev_log_id.as_ref().map(raft_types::position).map(|position| (position, None));
-        // What lies behind the agreed entries is new or openraft's to compare, but for the entries themselves.
+        // Past the committed entries, openraft compares the log ids; only the content is checked here.
         let is_agreed = |position: &LogPosition| committed.is_some_and(|committed| position.index <= committed.index);
         let previous = previous.filter(|(position, _)| is_agreed(position) && Some(*position) != committed);
         let sent: Vec<_> = previous.into_iter().chain(sent).collect();
@@ -303,7 +303,7 @@ impl Appends {
     }
 }
 
-/// An append of a leader speaks of no entry that is newer than its vote.
+/// A leader's append names no entry newer than its vote.
 fn sent_by_its_leader(append: &wire::Append) -> Result<(), Refusal> {
     let leader = append.request.vote.leader_id();
     let sent = append.request.entries.last().map(|entry| raft_types::position(&entry.log_id));
@@ -315,8 +315,8 @@ fn sent_by_its_leader(append: &wire::Append) -> Result<(), Refusal> {
     }
 }
 
-/// Whoever is elected holds everything that was agreed before: its log cannot be shorter. Of entries of its own an append
-/// that was overtaken may know less.
+/// An elected leader holds every earlier committed entry, so its log cannot be shorter. For its own entries, an
+/// overtaken append may report less.
 fn outlives_agreed(append: &wire::Append, committed: Option<LogPosition>) -> Result<(), Refusal> {
     let leader = append.request.vote.leader_id();
     let is_by_others = |committed: &LogPosition| (committed.term, committed.node) != (leader.term, leader.node_id);

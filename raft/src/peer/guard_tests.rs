@@ -198,7 +198,7 @@ fn the_membership_says_which_disk_counts() {
     incarnations.check(2, &here, &admitted).unwrap();
     assert_eq!(incarnations.judge(2, &here, &admitted).unwrap(), BootOrder::Same);
     assert!(matches!(incarnations.check(2, &there, &admitted), Err(BootRefusal::Wiped { .. })));
-    // A membership from before there were incarnations takes the first that comes, and then no other.
+    // A membership without incarnations accepts the first one seen, and then no other.
     assert!(matches!(incarnations.check(2, &there, ""), Err(BootRefusal::Wiped { .. })));
 }
 
@@ -299,7 +299,7 @@ fn a_leader_that_lost_entries_of_its_own_term_is_not_followed() {
         let checked = guard.check_append(from, &append((3, 2), leader_last, Vec::new())).unwrap();
         assert_eq!(checked.is_ok(), followed, "leader's log ends at {leader_last:?}");
     }
-    // A leader of another term may lawfully have a shorter log; openraft compares.
+    // A leader of another term may legitimately have a shorter log; openraft compares.
     assert!(guard.check_append(from, &append((4, 2), None, Vec::new())).unwrap().is_ok());
 }
 
@@ -314,7 +314,7 @@ fn an_entry_that_would_be_skipped_must_have_the_same_content() {
     let refusal = guard.check_append(from, &other).unwrap().unwrap_err();
     assert!(matches!(refusal, Refusal::Rewritten { position, .. } if position.index == 1), "{refusal}");
     assert_eq!((refusal.status(), refusal.is_fatal_here()), (StatusCode::GONE, false), "the leader is the one to stop");
-    // Another log id at the same index is a lawful conflict: openraft truncates.
+    // Another log id at the same index is a normal conflict: openraft truncates.
     let conflict = append((4, 2), last, vec![entry(4, 2, 1, proposal(2))]);
     assert!(guard.check_append(from, &conflict).unwrap().is_ok());
 }
@@ -366,7 +366,7 @@ fn a_leader_that_contradicts_what_was_agreed_is_not_followed_and_the_records_are
         assert!(matches!(refusal, Refusal::AgreedIsLost { .. }) && !refusal.is_fatal_here(), "{refusal}");
         assert!(refusal.to_string().contains("keep this disk"), "{refusal}");
     }
-    // What was not agreed may lawfully be another entry.
+    // An uncommitted entry may legitimately differ.
     let mut lawful = append((4, 3), at(4, 2), vec![entry(4, 3, 2, proposal(9))]);
     lawful.request.prev_log_id = Some(LogId::new(CommittedLeaderId::new(3, 2), 1));
     assert!(guard.check_append(from, &lawful).unwrap().is_ok());

@@ -13,19 +13,19 @@ pub struct LocalIdentity {
     pub node_id: u64,
     /// Cluster.
     pub cluster_id: ClusterId,
-    /// Which start of which life of its disk.
+    /// The incarnation of its disk, and this start.
     pub boot: Boot,
     /// Its serving lease.
     pub lease: Duration,
 }
 
 impl LocalIdentity {
-    /// Who speaks, and nothing by which others know its disk.
+    /// The node id alone, which reveals nothing about its disk.
     pub fn node_header(&self) -> (HeaderName, HeaderValue) {
         (HeaderName::from_static(wire::HEADER_FROM), HeaderValue::from(self.node_id))
     }
 
-    /// Who speaks, and by which others know this start again, in every call and in every answer.
+    /// The node id, incarnation and start, for every call and answer.
     pub fn headers(&self) -> [(HeaderName, HeaderValue); 3] {
         [
             self.node_header(),

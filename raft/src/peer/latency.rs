@@ -1,6 +1,6 @@
-//! How long other nodes take to answer, measured from the calls that are made anyway.
+//! Measures how long other nodes take to answer, from the calls that are made anyway.
 //!
-//! Deadlines follow it, so that neither distance nor a slow disk is taken for a failure.
+//! Timeouts follow these measurements, so that neither distance nor a slow disk is mistaken for a failure.
 
 use crate::consensus::raft_types::Metrics;
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Appends in flight to one follower behind the one that openraft waits for. Earlier versions take eight at once, and the
-/// questions of the leader's lease come to them.
+/// Appends in flight to one follower after the one that openraft awaits. Earlier versions accept eight at once,
+/// including the leader's lease confirmations.
 const AHEAD_MAX: usize = 6;
 
 /// The work that a peer does before it answers; latency is measured for each kind.
@@ -21,7 +21,7 @@ pub enum Work {
     None,
     /// It writes to its disk.
     Write,
-    /// As the leader, it has a quorum write to theirs.
+    /// As leader, it waits for a quorum's disk writes.
     Agree,
 }
 
@@ -37,13 +37,13 @@ impl Work {
     }
 }
 
-/// How long something that travels keeps others from setting out. Side by side, what waits meanwhile travels together
-/// afterwards; over a distance four groups share a round trip.
+/// How long a batch in flight delays the next. Between nearby nodes, whatever waits meanwhile is sent together; on a
+/// long link four batches share a round trip.
 pub fn turn(round_trip: Duration) -> Duration {
     (round_trip / 4).max(TURN_MIN)
 }
 
-/// See [`turn`]; longer than an agreement takes side by side.
+/// See [`turn`]; longer than a commit takes between nearby nodes.
 const TURN_MIN: Duration = Duration::from_millis(10);
 
 /// The measured latencies of all peers.
@@ -65,19 +65,19 @@ impl Latency {
 }
 
 impl Latencies {
-    /// An answer took so long, or did not come within that time.
+    /// Records how long an answer took, or the time after which the call timed out.
     pub fn note(&self, node: u64, work: Work, took: Duration) {
         let first = Latency { mean: took, deviation: took / 2 };
         self.lock().entry((node, work)).and_modify(|pace| pace.note(took)).or_insert(first);
     }
 
-    /// How long an answer may take: twice what is usual, within `least` and [`CALL_TIMEOUT_MAX`]. After a deadline that was
-    /// missed the next one is longer.
+    /// The timeout for a call: twice the usual time, between `least` and [`CALL_TIMEOUT_MAX`]. A timeout lengthens the
+    /// next one.
     pub fn time_limit(&self, node: u64, work: Work, least: Duration) -> Duration {
         let latencies = self.lock();
-        // Whoever has written nothing for this node yet, as before an election, is taken to write as slowly as others do.
+        // A peer with no measured write yet, as before an election, is assumed to write as slowly as the others.
         let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
-        // Who has something to do needs no less than who has nothing.
+        // More work never takes less time.
         let counts = |(of, done): (u64, Work)| (of == node && done <= work) || (is_unknown && done == Work::Write);
         let usual =
             latencies.iter().filter(|(key, _)| counts(**key)).map(|(_, pace)| pace.mean + pace.deviation * 4).max();
@@ -89,8 +89,8 @@ impl Latencies {
         self.lock().get(&(node, work)).map(|pace| pace.mean)
     }
 
-    /// How many appends may follow one that has no answer yet: the more, the more of its time is distance. At a slow
-    /// disk they would queue up for a write each, where one larger append takes a single write.
+    /// How many appends may follow an unanswered one; the more of its latency is distance, the more. On a slow disk
+    /// each would queue for its own write, where one larger append needs only one.
     pub fn appends_ahead(&self, node: u64) -> usize {
         let Some((trip, write)) = self.usual(node, Work::None).zip(self.usual(node, Work::Write)) else {
             return AHEAD_MAX;
@@ -99,7 +99,7 @@ impl Latencies {
         usize::try_from(eighths).unwrap_or(AHEAD_MAX).min(AHEAD_MAX)
     }
 
-    /// The round trip to the nearest quorum, by the members that Raft goes by.
+    /// The round trip to the nearest quorum of Raft's current membership.
     pub fn to_quorum(&self, now: &Metrics) -> Duration {
         let voters = now.membership_config.membership().get_joint_config();
         distance(voters, now.id, |node| self.usual(node, Work::None))
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250), "nothing is known");
         (0..50).for_each(|_| latencies.note(2, Work::Write, ms(1)));
         assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250));
-        // The peer moves to another continent: each deadline that is missed makes room for the next.
+        // The peer moves to another continent: each timeout lengthens the next.
         let mut missed = 0;
         while latencies.time_limit(2, Work::Write, ms(250)) < ms(600) {
             latencies.note(2, Work::Write, latencies.time_limit(2, Work::Write, ms(250)));

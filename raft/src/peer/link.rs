@@ -49,13 +49,13 @@ pub struct Links {
     channels: Mutex<BTreeMap<u64, (Member, Arc<PeerChannel>)>>,
     /// Members that are called elsewhere than the membership says.
     pub moved: Arc<Moved>,
-    /// Ways to those that cannot be connected to.
+    /// Tunnels to members that cannot be connected to directly.
     pub tunnels: Tunnels,
-    /// For the detours of channels.
+    /// Lets channels open detours.
     myself: Weak<Self>,
     /// How long the peers take to answer.
     pub latencies: Latencies,
-    /// How good the links to them are.
+    /// Link quality.
     pub probes: Probes,
     /// Number of the next call.
     sequence: AtomicU64,
@@ -63,10 +63,10 @@ pub struct Links {
     seen: Mutex<BTreeMap<u64, Calls>>,
 }
 
-/// How long a tunnel may take to stand: a few round trips between continents.
+/// Timeout for opening a tunnel: a few round trips between continents.
 const TUNNEL_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Longer than the others let pass between two looks at a voter.
+/// Longer than the interval at which the others poll a voter.
 const SHOW_ITSELF: Duration = Duration::from_millis(600);
 
 impl Links {
@@ -96,7 +96,7 @@ impl Links {
         })
     }
 
-    /// Who this process is.
+    /// This process's identity.
     pub const fn me(&self) -> &LocalIdentity {
         &self.me
     }
@@ -106,7 +106,7 @@ impl Links {
         &self.tls
     }
 
-    /// Whether a connection to the peer stands, as far as anybody has noticed.
+    /// Whether a connection to the peer is open, as far as is known.
     pub fn is_connected(&self, node: u64) -> bool {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         channels.get(&node).is_some_and(|(_, channel)| channel.is_connected())
@@ -118,7 +118,7 @@ impl Links {
         channels.get(&node).is_some_and(|(_, channel)| channel.fell_silent())
     }
 
-    /// The other members to which a connection stands. A node that was alone has one to itself, too.
+    /// The other members with an open connection. A node that was alone also has one to itself, which is left out.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         let connected = channels.iter().filter(|(id, (_, channel))| **id != self.me.node_id && channel.is_connected());
@@ -162,10 +162,10 @@ impl Links {
         self.sequence.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// As [`Links::call`], and also returns the certificate of whoever answered.
+    /// Like [`Links::call`], and also returns the responder's certificate.
     ///
-    /// It goes under a number that was taken before the question was made: of two questions the one with
-    /// the greater number does not say what is older.
+    /// The caller takes `number` before it builds the request, so a request with a higher number never carries older
+    /// data.
     pub async fn call_numbered<Q: Serialize, A: DeserializeOwned>(
         self: &Arc<Self>,
         number: u64,
@@ -185,7 +185,7 @@ impl Links {
         if answer.status() != StatusCode::OK {
             let status = answer.status();
             let reason = String::from_utf8_lossy(answer.body()).into_owned();
-            // Who is only asked who he is may be no member, and belong to a cluster of earlier days.
+            // A node that is only being identified may not be a member, and may belong to an earlier cluster.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
             if expels(self.me.node_id, status, &reason) && is_member && named(answer.headers()).is_some() {
                 self.expelled(node, &reason);
@@ -197,13 +197,13 @@ impl Links {
         Ok((decoded, server))
     }
 
-    /// Whether a member serves at this very address: others may know a way to it that does not lead there.
+    /// Whether a member serves at exactly this address, rather than through a detour.
     pub async fn serves_at(&self, (node, member): (u64, &Member), deadline: Duration) -> bool {
         let Ok(channel) = channel_to(&member.peer_addr, &self.tls) else { return false };
         self.start_behind(&channel, (node, member), deadline).await.is_ok()
     }
 
-    /// Which start of a member serves at its address, whichever it is; or why nobody does.
+    /// The start that serves at a member's address, admitted or not.
     pub async fn who(&self, (node, member): (u64, &Member), deadline: Duration) -> Result<Boot, CallError> {
         self.start_behind(&*self.channel(node, member)?, (node, member), deadline).await
     }
@@ -217,15 +217,15 @@ impl Links {
         start.ok_or_else(|| CallError::refused(to.0, &answer))
     }
 
-    /// Another node knows that this one must not go on as who it was.
+    /// Handles a peer's verdict that this node must not continue under its id.
     pub fn expelled(&self, by: u64, reason: &str) {
         let reason = format!("node {by} does not let this node take part: {reason}");
         self.rejoin_guard.expel(&reason);
         (self.on_fatal)(&reason);
     }
 
-    /// This process was put back to an earlier moment. It takes no part from now on, and ends once the others had a chance
-    /// to see it from its answers: an operator looks into their logs.
+    /// Handles a rollback of this process. It stops taking part at once, and exits after the others have had time to
+    /// see the rollback in its answers, because an operator reads their logs.
     pub fn put_back(self: &Arc<Self>, by: u64, reason: String) {
         self.rejoin_guard.expel(&reason);
         let links = Arc::clone(self);
@@ -255,8 +255,8 @@ impl Links {
         called.map_err(|source| CallError::Channel { node, source })
     }
 
-    /// Nothing that comes from another disk, an older start or a copy is used; what takes part in agreement comes only
-    /// from a start that was let in. The first start of a member that nothing was known of is remembered.
+    /// Discards answers from another disk, an older start or a copy. Raft answers must come from an admitted start. The
+    /// first start seen of a member is stored.
     fn check_answer(
         &self,
         (node, member): (u64, &Member),
@@ -275,7 +275,7 @@ impl Links {
         };
         let Some(boot) = named(answer.headers()).filter(|_| sender(answer.headers()) == Some(node)) else {
             if answer.status() != StatusCode::OK {
-                // Another node, or another version, that says why it does not answer.
+                // A refusal from another node or another version.
                 return Ok(());
             }
             let reason = "the answer does not come from this node".to_owned();
@@ -289,10 +289,10 @@ impl Links {
         checked.map_err(refused)
     }
 
-    /// A member called: what it says of its own calls, and of this node's.
+    /// Records a member's call, and checks the sequence numbers that it reports for both nodes.
     ///
     /// # Errors
-    /// Why this node must not go on.
+    /// Why this node must stop.
     pub fn note_call(&self, from: u64, boot: Boot, sequence: u64, headers: &HeaderMap) -> Result<(), String> {
         let now = Instant::now();
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -301,7 +301,7 @@ impl Links {
             *calls = Calls::new(boot, sequence, now);
         }
         if calls.take(sequence, now) {
-            // The answer tells it, and it stops by itself.
+            // The peer sees this from the answer and stops itself.
             tracing::error!(node = from, reason = %BootRefusal::PutBack { node: from }, "a peer was put back");
         }
         let lease = headers.get(wire::HEADER_LEASE).and_then(|lease| lease.to_str().ok()?.parse().ok());
@@ -316,7 +316,7 @@ impl Links {
         seen.values().map(|calls| calls.lease).fold(self.me.lease, Duration::max)
     }
 
-    /// How long a node that has called once has not called.
+    /// Time since a node's last call; `None` if it never called.
     pub fn silence(&self, node: u64) -> Option<Duration> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.get(&node).map(|calls| calls.last.elapsed())
@@ -327,7 +327,7 @@ impl Links {
         seen.get(&node).map(|calls| (calls.boot, calls.newest))
     }
 
-    /// What a member may compare its past with, and how far this node has come.
+    /// The sequence headers by which both ends detect a rollback.
     pub fn time_headers(&self, to: u64) -> Vec<(HeaderName, HeaderValue)> {
         let number = self.sequence.load(Ordering::Relaxed);
         let mut headers = vec![(HeaderName::from_static(wire::HEADER_SEQUENCE), HeaderValue::from(number))];
@@ -340,8 +340,8 @@ impl Links {
         Some((HeaderName::from_static(wire::HEADER_SEEN), value(&format!("{}/{number}", boot.tag()))))
     }
 
-    /// Whether somebody has seen more calls of this very start than it knows to have made: then this process, memory and
-    /// all, was put back to an earlier moment.
+    /// Fails if a peer has seen more calls from this start than it has made: then this process was rolled back together
+    /// with its memory.
     fn check_own_time(&self, headers: &HeaderMap) -> Result<(), String> {
         let said = headers.get(wire::HEADER_SEEN).and_then(|seen| seen.to_str().ok()?.split_once('/'));
         let Some((tag, number)) = said else { return Ok(()) };
@@ -352,8 +352,8 @@ impl Links {
         Ok(())
     }
 
-    /// Stops this node if it was put back; refuses the answer of a peer that was. `known` is what had been seen of the peer
-    /// before it was asked.
+    /// Stops this node if it was rolled back, and refuses the answer of a peer that was. `known` is what had been seen
+    /// of the peer before the call.
     fn check_time(
         self: &Arc<Self>,
         (node, member): (u64, &Member),
@@ -394,7 +394,7 @@ impl Links {
         headers
     }
 
-    /// A tunnel to a member, for bytes that are to arrive at `to`, and came `from` there if they are passed on.
+    /// Opens a tunnel to a member for bytes addressed to `to`. `from` is their origin, if they are relayed.
     pub async fn tunnel(
         &self,
         (id, member, channel): (u64, Member, Arc<PeerChannel>),

@@ -1,8 +1,8 @@
 //! openraft's outgoing calls.
 //!
-//! openraft sends a follower one append at a time and waits for the answer, so that over a distance entries would queue
-//! up for a round trip each. While an answer is awaited here, what has been written since is sent after it, and openraft
-//! finds the answer on its way when it asks for those entries.
+//! openraft sends a follower one append at a time, so on a long link entries would queue for a round trip each. While
+//! an answer is pending, this module pipelines the entries written since; when openraft asks to send those, their call
+//! is already in flight.
 
 use crate::consensus::log_store::{self, APPEND_BYTES_MAX};
 use crate::consensus::raft_types::{
@@ -36,16 +36,16 @@ use tokio::time::Instant;
 /// Pause before an unreachable peer is tried again: a restarted peer should be found within a heartbeat or two.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a follower may take to say what its disk holds, at least.
+/// Minimum timeout for a follower to report what its disk holds.
 const HOLDINGS_DEADLINE: Duration = Duration::from_millis(200);
 
-/// How long an append or a vote may take at least: a busy machine is not a dead one.
+/// Minimum timeout for an append or a vote: a busy machine is not a dead one.
 pub const CALL_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
 /// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a slow disk needs large ones.
 pub const APPEND_ENTRIES_MAX: u64 = 128;
 
-/// A larger append is not sent ahead: on a thin link a row of them would hold up every other call for many seconds.
+/// Larger appends are not pipelined: on a slow link several of them would block all other calls for seconds.
 const AHEAD_BYTES_MAX: usize = APPEND_BYTES_MAX / 2;
 
 /// This node no longer leads under the vote of an append.
@@ -69,7 +69,7 @@ pub struct Network {
 type Ends = Mutex<BTreeMap<u64, (Vote, Option<LogId>)>>;
 
 impl Network {
-    /// `wal` tells the leader's last position, sent along with every append; `acked` is told what is acknowledged.
+    /// `wal` supplies the leader's last position for every append; `acked` records the acknowledgements.
     pub fn new(links: Arc<Links>, wal: Arc<Wal>, acked: Arc<AckedPositions>, flushed: Flushed) -> Self {
         Self { links, wal, acked, flushed, ends: Arc::default() }
     }
@@ -84,7 +84,7 @@ pub struct PeerNetwork {
     in_flight: VecDeque<Sent>,
     /// The newest entry that the peer is known to hold under this vote.
     held: Option<(Vote, LogId)>,
-    /// Under which vote it was asked where its log ends, and whether that is known.
+    /// The vote under which the peer was asked where its log ends, and whether that is known.
     end_known: Option<(Vote, bool)>,
 }
 
@@ -152,14 +152,14 @@ impl Peer {
         self.acked.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(raft_types::position)
     }
 
-    /// Whether this node still leads under `vote`. Once deposed, its log is its successor's: a replication that has not
-    /// ended yet would send the successor's entries, agreed or not, under the old vote.
+    /// Whether this node still leads under `vote`. Once it is deposed, its log follows its successor's, and a
+    /// replication task that is still running would send the successor's entries, committed or not, under the old vote.
     fn leads_under(&self, vote: &Vote) -> bool {
         log_store::read_vote(&self.wal)
             .is_ok_and(|stored| stored.is_some_and(|stored| stored.leader_id() == vote.leader_id()))
     }
 
-    /// The follower holds more of this leader's own entries than this leader: it was put back.
+    /// Stops this leader if the follower holds more of its own entries than it does: the leader was rolled back.
     async fn stop_if_put_back(&self, vote: &Vote) {
         let time_limit = self.links.latencies.time_limit(self.target, Work::None, HOLDINGS_DEADLINE);
         let asked = self.links.call((self.target, &self.member), wire::HOLDINGS, &(), time_limit).await;
@@ -216,7 +216,7 @@ fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
 }
 
 impl Peer {
-    /// `is_ahead`: what it follows may not have arrived yet.
+    /// `is_ahead`: the append is pipelined, so its predecessor may not have arrived yet.
     async fn append(&self, mut request: AppendRequest, is_ahead: bool) -> Result<AppendResponse, RpcError> {
         let kind = if request.entries.is_empty() { "heartbeat" } else { "entries" };
         metrics::counter!("consigner_raft_append_rpcs_total", "kind" => kind).increment(1);
@@ -227,7 +227,7 @@ impl Peer {
             overlap::extend(&mut request, follower, |indexes| overlap::read(&self.wal, indexes));
         }
         let committed = self.wal.committed();
-        // The follower holds the end of this log against its own if no append with a greater number has come.
+        // The follower compares the end of this log with its own, unless an append with a higher number has arrived.
         let number = self.links.next_number();
         let append = wire::Append { leader_last: self.wal.last(), request };
         let request = &append.request;
@@ -271,7 +271,7 @@ impl Peer {
                 let time_limit = self.links.latencies.time_limit(self.target, Work::None, CALL_TIMEOUT_MIN);
                 match self.links.call((self.target, &self.member), wire::HOLDINGS, &(), time_limit).await {
                     Ok(Holdings { last, .. }) => last.as_ref().map(raft_types::log_id),
-                    // An earlier version does not know the question.
+                    // Earlier versions do not know the call.
                     Err(CallError::Refused { .. }) => None,
                     Err(error) => return Err(transport_error(&error)),
                 }
@@ -285,10 +285,10 @@ impl Peer {
         Ok(end.filter(is_here))
     }
 
-    /// An append of what the disk holds behind `previous`, if that is anything, and small enough to be sent ahead.
+    /// An append of the flushed entries after `previous`, if there are any and they are small enough to pipeline.
     fn next_append(&self, vote: Vote, previous: LogId, flushed: Option<LogPosition>) -> Option<AppendRequest> {
         let first = previous.index + 1;
-        // What cannot be read is openraft's to find out.
+        // Read errors are left to openraft.
         let written = self.wal.read(first..first + APPEND_ENTRIES_MAX, APPEND_BYTES_MAX).ok()?;
         if written.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > AHEAD_BYTES_MAX {
             return None;
@@ -324,7 +324,7 @@ impl PeerNetwork {
         Sent { vote, previous, last, answer }
     }
 
-    /// Sends what was written since behind what is on its way; not before it is known where the peer's log ends.
+    /// Pipelines newly written entries, once the end of the peer's log is known.
     fn send_ahead(&mut self, vote: Vote) {
         let flushed = *self.flushed.borrow_and_update();
         let held = self.held_under(vote);
@@ -339,8 +339,8 @@ impl PeerNetwork {
         }
     }
 
-    /// The first append under a vote. openraft looks for the end of a follower's log by halves, which takes ten round trips
-    /// with a thousand entries. The follower knows where its log ends, and takes what comes after that at once.
+    /// The first append under a vote. openraft finds the end of a follower's log by bisection, which takes ten round
+    /// trips for a thousand entries. Asking the follower takes one.
     async fn find_log_end(&mut self, vote: Vote) -> Result<(), RpcError> {
         let end = self.peer.common_end(vote).await?;
         self.end_known = Some((vote, end.is_some()));
@@ -353,7 +353,7 @@ impl PeerNetwork {
         Ok(())
     }
 
-    /// The answer to an append, while further ones follow it.
+    /// Awaits the answer to an append, and pipelines further ones meanwhile.
     async fn answer(&mut self, sent: Sent) -> Result<AppendResponse, RpcError> {
         let Sent { vote, last, .. } = sent;
         let is_heartbeat = sent.is_heartbeat();

@@ -6,7 +6,7 @@ use consigner_net::ChannelError;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// Probes in a row without an answer after which a peer is gone; fewer than make its link count as lossy.
+/// Consecutive unanswered probes after which a peer is gone; fewer than mark its link as lossy.
 const MISSED_MAX: u32 = 3;
 
 /// Which peers answer.
@@ -18,21 +18,21 @@ struct ProbeHistory {
     /// Its last answer, or the first probe.
     since: Instant,
     missed: u32,
-    /// Whether the log has said that it is there, but refuses this node or is refused.
+    /// Whether it was logged that the peer is up, but refuses this node or is refused.
     is_refusal_logged: bool,
 }
 
-/// What is worth a line in the log.
+/// A change that is worth logging.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PresenceChange {
-    /// It does not answer; why.
+    /// It does not answer, for this reason.
     Gone(String),
     /// It answers again after so many seconds.
     Back(u64),
 }
 
 impl Presence {
-    /// Takes the result of a probe that set out at `sent`.
+    /// Records the result of a probe sent at `sent`.
     pub fn note(&mut self, node: u64, sent: Instant, failure: Option<&CallError>) -> Option<PresenceChange> {
         let fresh = |since| ProbeHistory { since, missed: 0, is_refusal_logged: false };
         let seen = self.0.entry(node).or_insert_with(|| fresh(sent));
@@ -53,7 +53,7 @@ impl Presence {
         is_news.then(|| PresenceChange::Gone(one_line(failure)))
     }
 
-    /// Whether the last news of it was that it is gone.
+    /// Whether the peer was last reported as gone.
     pub fn is_gone(&self, node: u64) -> bool {
         self.0.get(&node).is_some_and(|seen| seen.missed >= MISSED_MAX)
     }

@@ -15,14 +15,14 @@ const RESEND: Duration = Duration::from_millis(200);
 /// A busy moment delays a probe or two; a link that loses 30 % of its packets delays more than half.
 const LOSS_PERCENT_MAX: u8 = 25;
 
-/// What a call can count on in each round trip when it shares a link that loses a few percent of its packets.
+/// The throughput of a call on a shared link that loses a few percent of its packets.
 const BYTES_PER_ROUND_TRIP: usize = 2_048;
 
 /// The round trips of the latest probes, by member; `None` for one without an answer.
 #[derive(Debug, Default)]
 pub struct Probes(Mutex<BTreeMap<u64, VecDeque<Option<Duration>>>>);
 
-/// What the latest probes say about one link.
+/// The quality of one link, from the latest probes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Quality {
     /// The median of the probes that were on time; `None` if none was answered.

@@ -1,4 +1,4 @@
-//! Why a call of another node is refused, and what follows for the two.
+//! Why a peer's call is refused, and the consequences for both nodes.
 
 use crate::peer::wire;
 use crate::rejoin::acked::Behind;
@@ -31,7 +31,7 @@ pub enum Refusal {
     Misdirected {
         /// Ours.
         here: u64,
-        /// Whom the caller meant.
+        /// The id that the caller meant.
         meant: u64,
     },
     /// The caller claims this node's own id.
@@ -44,10 +44,10 @@ pub enum Refusal {
     TwoStarts {
         /// The id.
         node: u64,
-        /// Where the other one answers.
+        /// The address at which the other start answers.
         address: String,
     },
-    /// Not a start that is listened to.
+    /// The caller's start is not admitted.
     #[error(transparent)]
     Boot(#[from] BootRefusal),
     /// The caller's disk does not hold what it acknowledged.
@@ -75,7 +75,7 @@ pub enum Refusal {
         here: u64,
         /// The incarnation in the caller's membership.
         meant: String,
-        /// Whether this node's own membership bears the caller out.
+        /// Whether this node's own membership confirms the caller.
         is_ours: bool,
     },
     /// A leader calls a node that believes to be the only voter.
@@ -109,7 +109,8 @@ pub enum Refusal {
     /// Not a member of an initialised cluster.
     #[error("node {0} is not a member of this cluster")]
     NotMember(u64),
-    /// Its sender was deposed, and its log is its successor's by now: entries may be sent that were never agreed.
+    /// The sender was deposed and its log now follows its successor's, so it may send entries that were never
+    /// committed.
     #[error(
         "an append under the vote of node {node} in term {term} comes from a log that ends at {last:?}, after that vote"
     )]
@@ -118,7 +119,7 @@ pub enum Refusal {
         term: u64,
         /// The node that it elected.
         node: u64,
-        /// The newest entry that the append speaks of.
+        /// The newest entry that the append names.
         last: LogPosition,
     },
     /// A leader wrote another entry in the place of one that it had sent before.
@@ -139,7 +140,7 @@ pub enum Refusal {
          `consigner cluster restore --survivor DATA_DIR`", committed.index
     )]
     AgreedIsLost {
-        /// How far was agreed.
+        /// The committed position.
         committed: LogPosition,
     },
     /// A leader that lost entries of its own term must not be followed.
@@ -155,7 +156,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The status that tells the caller what to make of it. [`StatusCode::GONE`]: the caller must stop.
+    /// The HTTP status for the caller. [`StatusCode::GONE`] means that the caller must stop.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::Boot(BootRefusal::Memory(_))
@@ -210,8 +211,8 @@ impl Refusal {
     }
 }
 
-/// Whether a member's answer tells node `me` to stop. Older versions say so to whoever brings a rewritten entry to light;
-/// only their words name its author.
+/// Whether a member's answer tells node `me` to stop. Older versions send that status to whichever node exposes a
+/// rewritten entry; only their text names the entry's author.
 pub fn expels(me: u64, status: StatusCode, reason: &str) -> bool {
     let author = reason.strip_prefix("node ").and_then(|rest| rest.split_once(" wrote entry "));
     status == StatusCode::GONE && author.is_none_or(|(author, _)| author.parse() == Ok(me))

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// How long the handshake inside a tunnel may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Members call each other several times in this time; who is silent longer cannot.
+/// Members call each other several times in this period; one that stays silent longer cannot connect.
 const SILENCE: Duration = Duration::from_millis(600);
 
 /// Pause between two checks for silent members.
@@ -24,7 +24,7 @@ const LOOK: Duration = Duration::from_millis(200);
 const LENT: Duration = Duration::from_secs(10);
 
 impl Cluster {
-    /// Who calls this node all the time: voters look at each other, and the leader at everybody.
+    /// The members that call this node regularly: voters poll each other, and the leader calls everybody.
     fn callers(&self) -> BTreeSet<u64> {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
@@ -32,7 +32,7 @@ impl Cluster {
         if voters.contains(&now.id) { voters } else { now.current_leader.into_iter().collect() }
     }
 
-    /// Answers a member's CONNECT call; the tunnel stands once the answer is written.
+    /// Answers a member's CONNECT call; the tunnel is open once the answer is written.
     pub(crate) async fn take_tunnel(
         &self,
         (from, addr): (u64, SocketAddr),
@@ -41,14 +41,14 @@ impl Cluster {
     ) -> StatusCode {
         let links = Arc::clone(&self.peers.links);
         let to = headers.get(wire::HEADER_TUNNEL).and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
-        // The member that passes it on was judged when it connected.
+        // The relaying member was checked when it connected.
         let first = headers.get(wire::HEADER_TUNNEL_FROM).and_then(|from| from.to_str().ok()?.parse().ok());
         let addr = first.unwrap_or(addr);
         let onward = match to {
             None => return StatusCode::BAD_REQUEST,
             Some(to) if to == from || to == self.node_id() => None,
             Some(to) => {
-                // Only who is known to answer: the rest is the caller's to find out.
+                // Relay only to members that are known to answer; the caller must try other routes itself.
                 let Some(next) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
                     return StatusCode::SERVICE_UNAVAILABLE;
                 };
@@ -76,7 +76,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
     let mut lent = BTreeMap::<u64, Instant>::new();
     let mut began = Instant::now();
     loop {
-        // Silence is no event: it can only be looked for.
+        // Silence raises no event, so it must be polled.
         tokio::time::sleep(LOOK).await;
         let links = &cluster.peers.links;
         let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get().filter(|_| cluster.rejoin.guard.is_open())

@@ -1,4 +1,4 @@
-//! Tracks the numbers of the calls of a peer, to notice a process that was put back with its memory.
+//! Tracks a peer's call numbers, to detect a process that was rolled back with its memory.
 
 use consigner_storage::Boot;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ pub struct Calls {
     pub newest: u64,
     /// No call with a lower number is still in flight.
     settled: u64,
-    /// What will be settled [`CALL_MAX`] after this moment.
+    /// The number that becomes `settled` [`CALL_MAX`] after this instant.
     settles: (Instant, u64),
     /// When the last one came.
     pub last: Instant,
@@ -27,7 +27,7 @@ impl Calls {
         Self { boot, newest: number, settled: 0, settles: (now, number), last: now, lease: Duration::ZERO }
     }
 
-    /// Whether a call can only come from an earlier moment of the same start.
+    /// Records a call. Returns whether it can only come from a rollback of the same start.
     pub fn take(&mut self, number: u64, now: Instant) -> bool {
         self.newest = self.newest.max(number);
         self.last = now;

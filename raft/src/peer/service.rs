@@ -31,7 +31,7 @@ pub struct PeerService {
     cluster: Cluster,
     /// When it was last logged that a caller knows this node by another disk.
     logged_at: Arc<Mutex<Option<Instant>>>,
-    /// Lines about refusals: whoever has a certificate of the peers' CA can cause them at will.
+    /// Throttles log lines about refusals, which anybody with a certificate of the peer CA can cause.
     lines: LogThrottle,
     /// One permit for each append that openraft has not answered yet.
     appends: Arc<Semaphore>,
@@ -56,7 +56,7 @@ impl PeerService {
         Self { cluster, appends, logged_at: Arc::default(), lines: LogThrottle::default() }
     }
 
-    /// Takes calls that arrive inside others, too. `tunnel_acceptor` is that of the listener that this service is handed to.
+    /// Also accepts tunnelled calls. `tunnel_acceptor` belongs to the listener that serves this service.
     #[must_use]
     pub fn with_tunnel_acceptor(self, tunnel_acceptor: TunnelAcceptor) -> Self {
         self.cluster.peers.links.tunnels.open(tunnel_acceptor);
@@ -145,7 +145,7 @@ impl PeerService {
             wire::VOTED => answer(&cluster.consensus.voted()),
             wire::PRE_VOTE => answer(&cluster.liveness.elections.pre_vote(from.node, read(&body).ok())),
             wire::GOODBYE => answer(&cluster.peer_said_goodbye(from.node)),
-            // An older leader does not say whether an operator wants it.
+            // An older leader does not send whether an operator chose the successor.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
             wire::AUTHORIZE => answer(&cluster.authorize_forwarded(read(&body)?).await),
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
@@ -188,7 +188,7 @@ impl PeerService {
         answer(&self.cluster.consensus.raft.vote(request).await)
     }
 
-    /// Logs a refusal, and stops this node if it is the one that must not go on.
+    /// Logs a refusal, and stops this node if the refusal is fatal for it.
     fn refused(&self, caller: &str, refusal: Refusal) -> Refused {
         let status = refusal.status();
         if let Refusal::NotMember(_) = &refusal {
@@ -238,7 +238,7 @@ impl PeerService {
         answer(&self.cluster.rows_for_peer(read(body)?).await.map_err(failed)?)
     }
 
-    /// Logs why an append is refused. This node stops only if it is the one that was put back.
+    /// Logs why an append is refused. This node stops only if it is the one that was rolled back.
     fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> Refused {
         if refusal.is_fatal_here() {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
@@ -248,7 +248,7 @@ impl PeerService {
             metrics::counter!("consigner_raft_lost_log_refusals_total").increment(1);
         }
         if let Refusal::AgreedIsLost { .. } = refusal {
-            // What it holds is kept as it is, and nothing is written behind it.
+            // The log is kept as it is, and nothing more is appended.
             self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
         tracing::error!(node = from.node, %refusal, "append refused");
@@ -257,13 +257,13 @@ impl PeerService {
 
     async fn append(&self, from: Admitted, body: &Bytes) -> Result<Bytes, Refused> {
         let append: wire::Append = codec::decode(body).map_err(|unread| {
-            // From a member whose binary is newer: what it sends cannot be applied here, now or later.
+            // A member with a newer binary sends entries that this one can never apply.
             if unread.is_newer() && from.is_member {
                 self.cluster.tasks.stop_for(&rules_version::UnreadableAppend { from: from.node, source: unread });
             }
             Refused(StatusCode::BAD_REQUEST, "the append cannot be read by this binary".to_owned())
         })?;
-        // A log that could not be written would stop this node for good; one that waits catches up. The leader lives.
+        // A failed log write would stop this node for good; by refusing, it can catch up later. The leader is alive.
         if self.cluster.disk.is_starved() {
             self.cluster.liveness.elections.heard(&append.request.vote, self.cluster.liveness.elections.now(), false);
             return Err(Refused(StatusCode::INSUFFICIENT_STORAGE, "the disk of this node is full".to_owned()));
@@ -286,9 +286,9 @@ impl PeerService {
         let cluster = self.cluster.clone();
         let arrived = self.cluster.liveness.elections.now();
         let vote = append.request.vote;
-        // A leader that sends lives, even if this node's disk keeps it waiting.
+        // A leader that sends is alive, even if this node's disk keeps it waiting.
         cluster.liveness.elections.heard(&vote, arrived, false);
-        // In a task of its own: the place is held until openraft has answered, even if the caller gives up before.
+        // In its own task, so the permit is held until openraft answers, even if the caller gives up.
         let appended = tokio::spawn(async move {
             let answer = cluster.consensus.raft.append_entries(append.request).await;
             if answer.as_ref().is_ok_and(|answer| !matches!(answer, AppendResponse::HigherVote(_))) {

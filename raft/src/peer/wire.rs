@@ -35,14 +35,14 @@ pub const HEADER_SEQUENCE: &str = "x-consigner-sequence";
 /// The caller's serving lease in milliseconds; older versions do not say it.
 pub const HEADER_LEASE: &str = "x-consigner-lease";
 /// Header, of calls and of answers: the start of the receiver that called the sender last, and the number of that call:
-/// `<tag>/<number>`. Who knows of fewer calls of its own was put back to an earlier moment.
+/// `<tag>/<number>`. A receiver that remembers fewer calls was rolled back.
 pub const HEADER_SEEN: &str = "x-consigner-seen";
 
 /// Header of a CONNECT call: the node at whose end of the tunnel the bytes are to arrive. The receiver passes them on, or
 /// keeps the tunnel for calls of its own if it is the sender's.
 pub const HEADER_TUNNEL: &str = "x-consigner-tunnel";
 
-/// Header of a CONNECT call that is passed on: the address from which it came first, which the rules of its end judge, too.
+/// Header of a relayed CONNECT call: its original address, which the destination checks against its address rules too.
 pub const HEADER_TUNNEL_FROM: &str = "x-consigner-tunnel-from";
 
 /// Largest body between nodes: one snapshot chunk or one full append, with room for framing.
@@ -54,7 +54,7 @@ pub const APPEND: &str = "/raft/append";
 pub const VOTE: &str = "/raft/vote";
 /// Raft InstallSnapshot, one chunk.
 pub const SNAPSHOT: &str = "/raft/snapshot";
-/// Asks a follower to stand for election (graceful hand-over), and says whether an operator wants it to lead.
+/// Asks a follower to stand for election (leader transfer), and says whether an operator chose it.
 pub const ELECT: &str = "/raft/elect";
 /// Asks for the newest vote. A node answers from memory, also while appends wait for its disk. Earlier versions of 0.1 do
 /// not know the call.
@@ -63,7 +63,7 @@ pub const VOTED: &str = "/raft/voted";
 pub const PRE_VOTE: &str = "/raft/pre-vote";
 /// Stands for a CONNECT call, which has no path.
 pub const TUNNEL: &str = "/cluster/tunnel";
-/// A node that stops says so.
+/// A node announces that it is stopping.
 pub const GOODBYE: &str = "/cluster/goodbye";
 /// Forwarded intents.
 pub const AUTHORIZE: &str = "/cluster/authorize";
@@ -73,25 +73,25 @@ pub const PROPOSE: &str = "/cluster/propose";
 pub const BARRIER: &str = "/cluster/barrier";
 /// Waits, a little, until a node has applied an index and its keyring follows.
 pub const SETTLE: &str = "/cluster/settle";
-/// Keeps a follower's serving lease alive.
+/// Renews a follower's serving lease.
 pub const PING: &str = "/cluster/ping";
 /// A node's own status. The question is [`STATUS_FORM`]; the answer names its fields, so that every version reads it.
 pub const STATUS: &str = "/cluster/status";
-/// Who a node is, asked before it becomes a member.
+/// Identifies a node before it becomes a member.
 pub const IDENTIFY: &str = "/cluster/identify";
 /// A change of the membership, for the leader.
 pub const MEMBERSHIP: &str = "/cluster/membership";
-/// A node that has started asks to be let in.
+/// A node that has started asks to be admitted.
 pub const HELLO: &str = "/cluster/hello";
-/// Who the members are and where, as one of them goes by it. Unknown to 0.1 before members could move.
+/// The sender's view of the members and their addresses. Unknown to 0.1 before members could move.
 pub const MEMBERS: &str = "/cluster/members";
 /// Nothing but the headers of the answer: which start of a node serves at its address.
 pub const WHO: &str = "/cluster/who";
-/// What a node's disk holds, for one that has started. Unknown to 0.1 before disks that went back were told apart.
+/// Asks what a node's disk holds, after a start. Unknown to 0.1 before rollback detection.
 pub const HOLDINGS: &str = "/cluster/holdings";
-/// Has a member raise all histories before it signs as a leader.
+/// Tells a member to raise all histories before it signs as leader.
 pub const FLOOR_DUE: &str = "/cluster/floor-due";
-/// What the restore that made a member's disk knew. Unknown to 0.1 before it was noted.
+/// The note left by the restore that created a member's disk. Unknown to 0.1 before such notes.
 pub const RESTORED: &str = "/cluster/restored";
 /// Rows of a member's outbox, for one that misses some. Unknown to 0.1 before there was an archive: no such call.
 pub const RECORDED: &str = "/cluster/recorded";
@@ -108,25 +108,25 @@ pub struct Append {
 /// Some earlier versions leave their round trips out of a status unless they are asked with this.
 pub const STATUS_FORM: u32 = 2;
 
-/// Whether a path is only for starts that were let in, on both ends of the call.
+/// Whether a path requires an admitted start on both ends.
 pub fn is_for_members_let_in(path: &str) -> bool {
     !matches!(path, HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL)
 }
 
-/// Whether a call takes part in agreement: nothing of it may come near Raft while the rejoin guard is shut.
+/// Whether a call is part of Raft. None may reach openraft while the rejoin guard is closed.
 pub fn is_raft(path: &str) -> bool {
     path.starts_with("/raft/")
 }
 
-/// What a node that has started says of its disk.
+/// A starting node's description of its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The newest position that its log or a snapshot holds.
     pub last: Option<LogPosition>,
     /// The term of its stored vote; 0 without one.
     pub term: u64,
-    /// Whether its start is to be remembered. A first round only asks, so that a copy that is refused somewhere has not
-    /// taken the place of the original elsewhere.
+    /// Whether to store this start. The first round only asks, so that a copy that one member refuses has not replaced
+    /// the original at another.
     pub register: bool,
 }
 
@@ -137,11 +137,11 @@ pub enum Greeting {
     Welcome(Welcome),
     /// Its disk does not hold what it acknowledged.
     Behind {
-        /// What its log must reach: the newest position that this node knows it to have acknowledged.
+        /// The newest position that this node knows it to have acknowledged; its log must reach this.
         floor: Option<LogPosition>,
         /// The term that its vote must have.
         term: u64,
-        /// The same for people, with the remedy.
+        /// The same as text, with the remedy.
         reason: String,
     },
 }
@@ -149,13 +149,13 @@ pub enum Greeting {
 /// See [`Greeting::Welcome`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The newest starts that this node has let in, by node id: incarnation and tag.
+    /// The newest starts that this node has admitted, by node id: incarnation and tag.
     pub boots: Vec<(u64, String, String)>,
     /// The members as this node knows them.
     pub members: BTreeMap<u64, Member>,
 }
 
-/// What a node's disk holds, as it says.
+/// A node's report of what its disk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holdings {
     /// The end of its log.
@@ -178,7 +178,8 @@ pub struct Voted {
 }
 
 impl Voted {
-    /// Whether this voter knows of nothing newer than `leader`. One that was put back has its votes, but lacks entries.
+    /// Whether this voter knows of nothing newer than `leader`. A leader that was rolled back has its votes, but lacks
+    /// entries.
     pub fn backs(&self, leader: &Self) -> bool {
         self.vote.leader_id() <= leader.vote.leader_id() && self.last <= leader.last
     }
@@ -254,7 +255,7 @@ pub enum Settling {
     Busy,
 }
 
-/// The leader's answer to a ping; it travels with the names of its fields.
+/// The leader's answer to a ping, encoded with field names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
     /// Whether it leads with a quorum acknowledgement that is fresh enough to extend a lease.
@@ -274,7 +275,7 @@ impl Pong {
         Self { leads: overdue == Some(Duration::ZERO), term, commit_index, overdue }
     }
 
-    /// From when the follower's lease counts, if at all: it is shorter by what the leader is overdue.
+    /// The start of the follower's lease, if any. It is moved back by the time that the leader is overdue.
     pub fn renews_from(&self, sent: Instant) -> Option<Instant> {
         if self.leads { Some(sent) } else { self.overdue.map(|overdue| sent.before(overdue)) }
     }
@@ -283,30 +284,30 @@ impl Pong {
 /// Asks for rows of the outbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskRows {
-    /// Of entries after this log index ..
+    /// Exclusive lower bound of the log index.
     pub after: u64,
-    /// .. up to and with this one.
+    /// Inclusive upper bound of the log index.
     pub upto: u64,
     /// How many at most; the answer has bounds of its own.
     pub max: u32,
 }
 
-/// The answer to [`AskRows`]. It says nothing about entries up to `since`, or after `upto`: there, rows may be missing.
-/// Between holes of its own the node that answers may have rows all the same: the next question begins there.
+/// The answer to [`AskRows`]. Rows up to `since` and after `upto` may be missing. The responder may still have rows
+/// between its own gaps; the next request starts there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rows {
-    /// The index asked for if no row of the entries right after it is missing on the node that answers; else the index
-    /// after which the next such entries begin, and there are no rows in this answer. `u64::MAX`: it knows of none.
+    /// The requested index, if the responder has all rows right after it. Otherwise the index after which its next
+    /// complete range starts, and the answer has no rows; `u64::MAX` if there is no such range.
     pub since: u64,
     /// The last index that it had applied.
     pub applied: u64,
-    /// The index up to which its rows are in this answer: the one asked for, unless it is not applied or rows are left.
+    /// The last index that this answer covers: the requested one, unless that is not applied yet or more rows remain.
     pub upto: u64,
     /// In log order; entries that changed nothing have none.
     pub rows: Vec<Row>,
 }
 
-/// What one entry changed, as it lies in the outbox.
+/// One entry's changes, as stored in the outbox.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     /// Log index of the entry.

@@ -12,8 +12,8 @@ pub enum Routing {
     Forward,
 }
 
-/// Whether the applied state admits a request, or why not. Asked under the lock of the state: it must be short and not
-/// read it again.
+/// Checks that the applied state admits a request. Runs under the state lock: it must be short and must not take the
+/// lock again.
 pub type Admit<'a> = &'a (dyn Fn(&State) -> Result<(), String> + Send + Sync);
 
 /// Why there is no permit.
@@ -35,7 +35,7 @@ pub enum AuthorizeError {
         /// The request's.
         got: Root,
     },
-    /// The policy does not let this client have it (403).
+    /// The policy does not allow this client the signature (403).
     #[error("{reason}")]
     Denied {
         /// What is missing.
@@ -50,7 +50,7 @@ pub enum AuthorizeError {
         /// The leader's advertised API URL.
         api_url: String,
     },
-    /// Could not; the same request may be tried again (503).
+    /// A temporary failure; the same request may be retried (503).
     #[error("{reason}")]
     Unavailable {
         /// What is missing.
@@ -58,7 +58,7 @@ pub enum AuthorizeError {
     },
 }
 
-/// What [`crate::Cluster::authorize`] mints a permit from.
+/// The basis on which [`crate::Cluster::authorize`] mints a permit.
 pub enum Authorization {
     /// A committed verdict with a ruling that allows signing.
     Agreed(Logged<Verdict>),
@@ -70,13 +70,13 @@ pub enum Authorization {
 pub const AWAITING_FLOOR: &str = "the cluster was restored and signs nothing until `consigner cluster resume \
                                   --at-epoch N` has raised all histories";
 
-/// Whether a signature may leave.
+/// Whether a signature may be released.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Release {
     /// It may.
     Yes,
     /// Its key was deleted.
     KeyGone,
-    /// Who asked for it is not admitted (any more).
+    /// The client is not, or no longer, admitted.
     Denied(String),
 }

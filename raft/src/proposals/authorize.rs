@@ -27,13 +27,13 @@ struct AgreedRequest<'a> {
     admit: Admit<'a>,
 }
 
-/// How much longer a request may wait at most than nodes side by side need: Nimbus gives up at 3 s.
+/// The most extra waiting time for distant nodes: Nimbus gives up at 3 s.
 const FARTHER: Duration = Duration::from_millis(700);
 
 /// Pause between tries while an election is on; short against the election itself.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Times a request is admitted anew because the policy changed on its way.
+/// How often a request is readmitted because the policy changed while it was in flight.
 const STALE_TRIES: u32 = 5;
 
 impl Cluster {
@@ -45,7 +45,7 @@ impl Cluster {
         routing: Routing,
         admit: Admit<'_>,
     ) -> Result<Authorization, AuthorizeError> {
-        // What an election takes longer over a distance must not cost the requests that wait for its end.
+        // Elections take longer between distant nodes; requests that wait for one must not time out because of that.
         let deadline = Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
         self.check_admission(admit, deadline).await?;
         self.check_key_and_chain(request, deadline).await?;
@@ -79,8 +79,8 @@ impl Cluster {
         self.read(admit).map_err(denied)
     }
 
-    /// A key that is not held here may have been imported elsewhere a moment ago: "unknown" is said only by a node
-    /// that has applied what the leader had committed when the request arrived.
+    /// A key that is not held here may have just been imported elsewhere. So a node answers "unknown" only after
+    /// applying everything that the leader had committed when the request arrived.
     async fn check_key_and_chain(&self, request: &SignRequest, deadline: Instant) -> Result<(), AuthorizeError> {
         let held = || self.read(|state| state.holds(&request.public_key));
         if !held() {
@@ -99,8 +99,8 @@ impl Cluster {
         }
     }
 
-    /// Brings an intent before the leader, through elections, until the deadline. Sending the same intent twice is
-    /// harmless: the second verdict is `Repeat`.
+    /// Submits an intent to the leader, retrying through elections until the deadline. Sending it twice is harmless:
+    /// the second verdict is `Repeat`.
     async fn agree(
         &self,
         asked: &AgreedRequest<'_>,
@@ -164,17 +164,17 @@ impl Cluster {
 
     /// The pause between two tries; over at once when the leader changes.
     async fn pause_for_leader(&self, leader: &mut watch::Receiver<Option<u64>>) {
-        // Nobody else can tell when the watcher has ended; the pause is short.
+        // An error only means that the watcher has ended; the pause is short.
         drop(tokio::time::timeout(RETRY_PAUSE, leader.changed()).await);
     }
 
-    /// Whether a client may be sent to this leader: it answered lately, and its process has not gone since. A dead one
-    /// would be redirected to until the next election.
+    /// Whether a client may be redirected to this leader: it answered recently and its process is not known to be gone.
+    /// Otherwise clients would be sent to a dead leader until the next election.
     fn is_there(&self, leader: u64) -> bool {
         self.liveness.lease.vouches_for(leader) && self.peers.links.is_connected(leader)
     }
 
-    /// Waits until this node knows the policy under which the intent is to be admitted anew; whether it came to that.
+    /// Waits until this node has applied the given policy version. Returns whether it did in time.
     async fn await_policy(&self, version: u64, deadline: Instant) -> bool {
         let mut applied = self.consensus.applied.watch_index();
         let known = applied.wait_for(|_| self.read(|state| state.cluster().policy_version >= version));
@@ -222,8 +222,8 @@ impl Cluster {
         futures::future::join_all(intents.into_iter().map(|intent| self.submit(intent))).await
     }
 
-    /// Whether intents can be ordered here. Their verdicts are found when they are applied, so that a leader whose election
-    /// was a moment ago need not have applied an entry of its term, as it must for [`Leadership::This`].
+    /// Whether intents can be ordered here. Verdicts are reached in `apply`, so a newly elected leader need not have
+    /// applied an entry of its term, as it must for [`Leadership::This`].
     fn accepts_intents(&self) -> bool {
         let is_leader = self.consensus.raft.metrics().borrow().state == ServerState::Leader;
         is_leader && !self.liveness.is_stopping() && !self.liveness.elections.is_suspended()

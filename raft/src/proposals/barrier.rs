@@ -19,18 +19,16 @@ const BARRIER_TRY: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Cluster {
-    /// Returns once this node has applied everything that was committed when it was called.
-    ///
-    /// # Errors
-    /// [`Unavailable`] when no leader confirms, or this node does not catch up, within the deadline.
+    /// Returns once this node has applied everything that was committed when it was called. Fails if no leader
+    /// confirms, or this node does not catch up, within the deadline.
     pub async fn barrier(&self, deadline: Duration) -> Result<(), Unavailable> {
         self.barrier_index(Instant::now() + deadline).await.map(drop)
     }
 
-    /// As [`Cluster::barrier`]; returns the index that was waited for.
+    /// Like [`Cluster::barrier`]; returns the index that was waited for.
     ///
-    /// Callers that come while another's question is on its way share the next one: requests for unknown keys each
-    /// come here, and must not cost a quorum round each.
+    /// Callers that arrive while a request is in flight share the next one. Every sign request for an unknown key comes
+    /// here, and must not cost a quorum round of its own.
     pub(crate) async fn barrier_index(&self, deadline: Instant) -> Result<Option<u64>, Unavailable> {
         loop {
             let asked = self.proposals.barriers.ask(self.ask_commit_index());
@@ -43,7 +41,7 @@ impl Cluster {
         }
     }
 
-    /// One try to learn the commit index from whoever leads, bounded by [`BARRIER_TRY`].
+    /// One attempt to get the commit index from the leader, bounded by [`BARRIER_TRY`].
     async fn ask_commit_index(&self) -> Result<Option<u64>, String> {
         match self.leadership() {
             Leadership::This => self.confirm_together().await.map_err(|failure| failure.to_string()),
@@ -61,7 +59,7 @@ impl Cluster {
         }
     }
 
-    /// As [`Cluster::confirm_commit_index`], shared among callers, this node's and others', that wait for it.
+    /// Like [`Cluster::confirm_commit_index`], but shared among concurrent callers, local and remote.
     pub(crate) async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
         let confirm = async {
             // openraft waits for a quorum for ever.
@@ -83,8 +81,8 @@ impl Cluster {
         }
     }
 
-    /// As [`Cluster::confirm_commit_index`], but asks the voters for nothing but their votes, which waits for no disk. As
-    /// long as a quorum has voted for nobody newer, nobody newer has agreed to anything.
+    /// Like [`Cluster::confirm_commit_index`], but only reads the voters' votes, which waits for no disk. As long as a
+    /// quorum has voted for no newer leader, no newer leader has committed anything.
     pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
         let now = self.consensus.raft.metrics().borrow().clone();
         let me = now.id;

@@ -22,8 +22,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, oneshot};
 use tokio::time::Instant;
 
-/// Entries in line at once. Measured: two keep the disks busy, four are slower. An entry leaves the line when it is agreed,
-/// or when it has taken longer than disks do: the rest is distance.
+/// Entries in line at once. Measured: two keep the disks busy, four are slower. An entry leaves the line when it is
+/// committed, or once it has taken longer than the disks need: the rest is network latency.
 const LINE: u32 = 2;
 
 /// Entries in flight at once.
@@ -32,7 +32,7 @@ const SLOTS: u32 = 8;
 /// Commands waiting at once; beyond, requests are shed. Half a minute of a large operator's attestations.
 const WAITING_MAX: usize = 16_384;
 
-/// Commands other than intents waiting at once, apart from those: an import must not push out a block.
+/// A separate limit for commands other than intents, so that an import cannot crowd out a block.
 const OTHERS_WAITING_MAX: usize = 8_192;
 
 /// Most commands in one entry, so that one slow `apply` never blocks heartbeats.
@@ -89,7 +89,7 @@ impl Batcher {
         reply.await.unwrap_or(Err(Failure::Stopping))
     }
 
-    /// As [`Batcher::submit`], but returns once the command stands in line, to keep an order between several.
+    /// Like [`Batcher::submit`], but returns once the command is queued, so that several keep their order.
     ///
     /// # Errors
     /// `TooLarge`, `Overloaded` or `Stopping`.
@@ -203,7 +203,7 @@ impl Worker {
     /// answer in another.
     async fn propose(&self, Batch { commands, replies, place, slot }: Batch) {
         if self.lacks_quorum() {
-            // The log of a leader that is cut off must not grow with intents that nobody waits for when it heals.
+            // A partitioned leader's log must not fill with intents that nobody awaits by the time it reconnects.
             return answer_all(replies, &Failure::Unknown);
         }
         metrics::histogram!("consigner_batch_commands").record(f64::from(u32::try_from(commands.len()).unwrap_or(0)));
@@ -250,7 +250,7 @@ async fn agree(
     tokio::select! {
         biased;
         answer = written => match answer {
-            // An answer for the entry of another leader at the same index answers nothing of ours.
+            // The answer for another leader's entry at the same index is not ours.
             Ok(Ok(response)) if response.log_id.leader_id == leader_id && leader_id.node_id == id => {
                 Ok(Logged { index: response.log_id.index, answer: response.data.0 })
             }
@@ -263,7 +263,7 @@ async fn agree(
     }
 }
 
-/// Who waits for the commands of an entry, in their order.
+/// The reply channels of an entry's commands, in order.
 pub type Replies = Vec<oneshot::Sender<Result<Logged<Outcome>, Failure>>>;
 
 /// Hands out the outcomes of an agreed entry.

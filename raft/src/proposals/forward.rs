@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Calls in line at once: one that waits for an agreement, one that fills, two for a leader that just changed. A call
-/// leaves the line when it is answered, or after [`turn`]: the rest is distance.
+/// Calls in line at once: one that awaits a commit, one that fills, two for a leader that just changed. A call leaves
+/// the line when it is answered, or after [`turn`]: the rest is network latency.
 const LINE: usize = 4;
 
 /// Calls in flight at once.
@@ -121,7 +121,7 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
         tokio::select! {
             called = call => called,
-            // A call to a leader that nobody believes in any more must not hold a place.
+            // A call that all its requests have abandoned must not hold a slot.
             _ = abandoned => return,
         }
     };

@@ -1,4 +1,4 @@
-//! The way of a command into the log, from any node, and reads that are not stale.
+//! Gets commands into the log from any node, and provides reads that are not stale.
 
 pub mod authorization;
 pub mod authorize;
@@ -18,7 +18,7 @@ use crate::proposals::single_flight::SingleFlight;
 use crate::types::OnFatal;
 use std::sync::Arc;
 
-/// The queues on the way into the log.
+/// The queues in front of the log.
 pub struct Proposals {
     pub batcher: Batcher,
     pub forwarder: Forwarder,

@@ -24,7 +24,7 @@ pub enum ProposeError {
     /// No leader, no quorum, or shedding.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    /// The cluster judges by rules that do not know the command yet. Nothing was proposed.
+    /// The cluster's rules version does not have the command yet. Nothing was proposed.
     #[error(
         "this needs rules version {needed}, the cluster judges by version {current} until every member knows more; \
          {}",
@@ -33,7 +33,7 @@ pub enum ProposeError {
     NeedsRules {
         /// The version that the command needs.
         needed: u32,
-        /// The version that holds.
+        /// The cluster's current version.
         current: u32,
         /// Members, by node id, whose binary does not know the version, or that gave no answer.
         waiting_for: Vec<u64>,
@@ -43,13 +43,13 @@ pub enum ProposeError {
     Rejected(Rejection),
 }
 
-/// Whether a command gets through where a full disk keeps everything else out: it is what empties the outbox. The
-/// rules are raised because moving the mark may need newer ones.
+/// Whether a command is allowed on a full disk because it empties the outbox. Raising the rules counts, because moving
+/// the archive cursor may need newer ones.
 const fn heals_the_outbox(command: &Command) -> bool {
     matches!(command, Command::AdvanceArchive { .. } | Command::RaiseRules { .. })
 }
 
-/// Whether a command confirms entries that this node does not know to be agreed: no archive can have them.
+/// Whether a command moves the archive cursor past entries that this node has applied; no archive can have those.
 const fn marks_beyond(command: &Command, applied: u64) -> bool {
     matches!(command, Command::AdvanceArchive { mark, .. } if mark.index > applied)
 }
@@ -203,7 +203,7 @@ impl Cluster {
         }
         let applied = self.applied_index();
         if commands.iter().any(|command| marks_beyond(command, applied)) {
-            // Whoever asks may have applied it just before this node: it asks again.
+            // The caller may have applied it just before this node, and will retry.
             let reason = "the archive's mark would pass what it has applied";
             return vec![Err(Failure::Unreachable(reason.to_owned()))];
         }

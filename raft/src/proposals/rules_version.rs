@@ -16,14 +16,14 @@ use tokio::time::Instant;
 /// How often a leader of a cluster under older rules asks whether all members know newer ones.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long the command that raises the rules may take; it is proposed again if it did not come through.
+/// Timeout for the command that raises the rules; it is proposed again after a failure.
 const RAISE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How long a proposal waits for rules that are about to be raised, as they are in the first seconds of a cluster and
-/// after the last node of an upgrade: a few rounds of asking.
+/// How long a proposal waits for rules that are about to be raised, as in a cluster's first seconds or after an
+/// upgrade's last node: a few polling rounds.
 const RULES_WAIT: Duration = Duration::from_secs(5);
 
-/// What a binary knows that does not say so: the first one.
+/// The version assumed for a binary that reports none: the first.
 const RULES_IF_UNREPORTED: u32 = 1;
 
 /// A member sent entries that this binary cannot read.
@@ -36,10 +36,10 @@ pub struct UnreadableAppend {
     pub source: DecodeError,
 }
 
-/// Raises the rules while this node leads, as far as all members go, and names the instance once they know of one. Runs
-/// until it is cancelled.
+/// While this node leads, raises the rules as far as all members allow, and sets the instance id once the rules have
+/// one. Runs until it is cancelled.
 pub async fn raise_rules(cluster: Cluster) {
-    // At once after the birth: until a cluster has an instance id, nobody can tell it from another one.
+    // Start right after initialisation: without an instance id, a cluster cannot be told from another.
     let mut applied = cluster.consensus.applied.watch_index();
     if applied.wait_for(|_| cluster.read(|state| state.identity().is_some())).await.is_err() {
         return;
@@ -64,7 +64,7 @@ pub async fn raise_rules(cluster: Cluster) {
     }
 }
 
-/// Restored clusters come here, too: a backup's instance is not theirs.
+/// Restored clusters get a new id too; they do not inherit the backup's.
 async fn name_instance(cluster: &Cluster) {
     let mut random = [0; InstanceId::LENGTH];
     if let Err(error) = getrandom::fill(&mut random) {
@@ -88,7 +88,7 @@ async fn raise(cluster: &Cluster, version: u32) {
     }
 }
 
-/// What each member's binary knows; `None` where a member gave no answer.
+/// The newest rules version of each member; `None` for one that did not answer.
 type MemberRules = BTreeMap<u64, Option<u32>>;
 
 /// The newest rules that every member knows; `None` while one does not answer: it may be the one not upgraded yet.
@@ -117,7 +117,7 @@ impl Cluster {
         self.cluster_status().await.into_iter().map(|(id, status)| (id, status.ok().map(known))).collect()
     }
 
-    /// Returns once the cluster judges by rules that know these commands.
+    /// Returns once the cluster's rules version has these commands.
     pub(crate) async fn await_rules_for(&self, commands: &[Command], deadline: Instant) -> Result<(), ProposeError> {
         let needed = needed_by(commands);
         let current = || self.read(|state| state.rules_version());
@@ -135,7 +135,7 @@ impl Cluster {
         Err(ProposeError::NeedsRules { needed, current: current(), waiting_for })
     }
 
-    /// Keeps out of the log what a member may be unable to read, and rules that this node would stop at itself.
+    /// Refuses commands that a member may be unable to read, and rules that would stop this node.
     pub(crate) fn check_rules_of(&self, commands: &[Command]) -> Result<(), Failure> {
         let current = self.read(|state| state.rules_version());
         let needed = needed_by(commands);
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!((known_to_all(&all), lacking(&all, 3)), (Some(3), vec![]));
         let one_old = cluster(&[Some(3), Some(2), Some(3)]);
         assert_eq!((known_to_all(&one_old), lacking(&one_old, 3)), (Some(2), vec![2]));
-        // Who does not answer may be the one that was not upgraded.
+        // A member that does not answer may be the one that was not upgraded.
         let one_down = cluster(&[Some(3), Some(3), None]);
         assert_eq!((known_to_all(&one_down), lacking(&one_down, 2)), (None, vec![3]));
         assert_eq!(known_to_all(&MemberRules::new()), None);

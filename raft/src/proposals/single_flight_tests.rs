@@ -1,4 +1,4 @@
-//! Who shares a question with whom.
+//! Which callers share a round.
 
 use super::*;
 use futures::future::{join_all, poll_immediate};
@@ -16,7 +16,7 @@ impl Counter {
         number
     }
 
-    /// Answers only after `net` has opened.
+    /// Answers only after `gate` has opened.
     async fn held(&self, gate: oneshot::Receiver<()>) -> u64 {
         let number = self.ask().await;
         gate.await.unwrap();

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[derive(Debug, Default)]
 pub struct AckedPositions {
     seen: Mutex<BTreeMap<u64, Acked>>,
-    /// What leaders had noted when this process started, in entries that were not applied yet.
+    /// Positions that leaders had recorded in entries not yet applied when this process started.
     noted: BTreeMap<u64, NodePosition>,
 }
 
@@ -36,14 +36,14 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// Whether a disk that is here now is behind.
+    /// Whether a disk at this position and term is behind.
     pub fn holds(&self, last: Option<LogPosition>, term: u64) -> bool {
         last < self.floor || term < self.term
     }
 }
 
 impl AckedPositions {
-    /// Has seen nothing yet; `noted` is what the log says.
+    /// Starts with only `noted`, the positions recorded in the log.
     pub fn new(noted: BTreeMap<u64, NodePosition>) -> Self {
         Self { noted, ..Self::default() }
     }
@@ -59,9 +59,9 @@ impl AckedPositions {
         if term == seen.term {
             seen.in_term = seen.in_term.max(matched);
         }
-        // A committed position of a later term means that this node was deposed meanwhile: what was matched may be gone.
+        // A committed position of a later term means that this node was deposed; the matched entries may be gone.
         let Some(committed) = committed.filter(|committed| committed.term <= term) else { return };
-        // Both lie in the leader's own log, so that the lower index is the earlier one.
+        // Both are in the leader's own log, so the lower index is the earlier position.
         let floor = matched.map(|matched| if matched.index <= committed.index { matched } else { committed });
         seen.committed = seen.committed.max(floor);
     }
@@ -86,10 +86,10 @@ impl AckedPositions {
         self.lock().get(&node).filter(|seen| seen.term == term).and_then(|seen| seen.in_term)
     }
 
-    /// What a peer's disk must reach, by what this process saw and by what was noted.
+    /// The position that a peer's disk must reach, from this process's observations and the recorded positions.
     ///
-    /// In the newest term in which it followed this node, nobody but this node could have truncated its log: if its vote
-    /// is still of that term, its log ends where it said, to the entry.
+    /// In the newest term in which the peer followed this node, only this node could have truncated its log. So if its
+    /// vote is still of that term, its log must reach the exact entry that it acknowledged.
     pub fn behind(&self, node: u64, noted: Option<NodePosition>, term: u64) -> Behind {
         let seen = self.lock().get(&node).copied().unwrap_or_default();
         let noted = noted.max(self.noted.get(&node).copied());

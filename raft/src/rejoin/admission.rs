@@ -1,7 +1,7 @@
-//! Whether a node that has started may vote again: the rule alone, without sockets and clocks.
+//! The rule for whether a node that has started may vote again, without sockets or clocks.
 //!
-//! A disk that was put back to an earlier moment looks like one that was merely stopped then. Only others can tell, and
-//! only some of them: a node that was itself away, or went back, knows no better.
+//! A disk that was rolled back looks like one that was merely stopped at that moment. Only other nodes can tell, and
+//! only those that were neither down nor rolled back themselves.
 
 use consigner_storage::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,16 +22,16 @@ pub struct Holdings {
 /// What a starting node knows of the other voters.
 #[derive(Debug, Default)]
 pub struct Responses {
-    /// Those who answer now and have nothing against this node.
+    /// The voters that answer now and do not object.
     pub welcomed: BTreeSet<u64>,
-    /// Whether somebody who answers does not let it in.
+    /// Whether any voter that answers refuses this node.
     pub is_refused: bool,
-    /// What each voter said it holds, since this node started. Who is silent by now may be among them.
+    /// The holdings that each voter has reported since this node started, including voters that are silent now.
     pub holdings: BTreeMap<u64, Holdings>,
 }
 
 impl Responses {
-    /// Whether somebody who answers says that it holds every agreed record. An older version does not say.
+    /// Whether a voter that answers reports that it holds every committed record. Older versions do not report this.
     pub fn is_nothing_lost(&self) -> bool {
         let holds_all =
             |(id, held): (&u64, &Holdings)| held.is_complete && held.last.is_some() && self.welcomed.contains(id);
@@ -44,7 +44,7 @@ impl Responses {
 pub enum Admission {
     /// Too few answer, or somebody objects.
     Wait,
-    /// It may vote, but only for a log that reaches this, until its own does: its own may have lost what lies before.
+    /// It may vote, but until its own log reaches `reach`, only for logs that do: it may have lost earlier entries.
     Enter { reach: Option<LogPosition> },
     /// A quorum answers, and nobody in it can know whether it holds every agreed record.
     Unknown,
@@ -66,7 +66,7 @@ pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Responses) -> Admission
     if let Some(reach) = complete.map(|(_, said)| said.last).max() {
         return Admission::Enter { reach };
     }
-    // Every disk was seen: what none of them has, nobody can bring back.
+    // Every disk was seen, so a record that none of them has cannot reappear.
     if voters().all(|id| heard.holdings.contains_key(id)) {
         return Admission::Enter { reach: said().map(|(_, said)| said.last).max().flatten() };
     }

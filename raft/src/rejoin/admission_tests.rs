@@ -1,4 +1,4 @@
-//! One record was agreed. Every way in which disks lost it, every order of starts, any voter silent.
+//! One record was committed. Tries every way for disks to lose it, every order of starts, and any silent voters.
 
 use super::*;
 use std::ops::AddAssign;
@@ -12,7 +12,7 @@ struct Voter {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// It runs on, and knows whether it holds everything.
+    /// It keeps running, and may know that it holds every record.
     Runs { knows: bool },
     /// It starts with the disk that it had.
     Starts,
@@ -47,7 +47,7 @@ struct Up {
     enters: Option<Option<LogPosition>>,
 }
 
-/// What became of a course of starts.
+/// The outcomes of a sequence of starts.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Tally {
     courses: u64,
@@ -141,7 +141,7 @@ impl Course<'_> {
     }
 }
 
-/// Every order in which those that start do so; each prefix is judged, too.
+/// Tries every order of starts, and checks each prefix too.
 fn courses(course: &Course<'_>, left: &[u64]) -> Tally {
     if left.is_empty() {
         return course.judge();

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Looks at the others per lease length.
+/// Polls of the other voters per lease length.
 pub const LOOKS_PER_LEASE: u32 = 3;
 
 /// Lease lengths without a sign after which a node no longer knows what the others have agreed on.
@@ -52,7 +52,7 @@ pub struct Completeness {
 
 #[derive(Debug, Default)]
 struct Observations {
-    /// The newest moment at which this node held everything.
+    /// The last time at which this node held every committed record.
     complete: Option<Instant>,
     /// When each voter last answered.
     answered: BTreeMap<u64, Instant>,
@@ -66,7 +66,7 @@ impl Completeness {
         Self { unseen_max: lease * LEASES_UNSEEN, seen: Mutex::default() }
     }
 
-    /// This node had applied everything that was agreed at `since`.
+    /// Records that this node had applied everything committed at `since`.
     pub fn complete(&self, since: Instant) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.complete = seen.complete.max(Some(since));
@@ -92,7 +92,7 @@ impl Completeness {
         let answered = voter_states.iter().filter(|(_, voter_state)| **voter_state != VoterState::Silent);
         seen.answered.extend(answered.map(|(node, _)| (*node, asked)));
         let Some(complete) = seen.complete.filter(|complete| complete.age() < self.unseen_max) else { return };
-        // Who was silent long before this node last held everything is away, and must ask to come back.
+        // A voter that was silent long before this node was last complete is down, and must rejoin.
         let gone = complete.before(self.unseen_max);
         let is_away = |node: &u64| seen.answered.get(node).is_none_or(|answered| *answered < gone);
         let may_agree = |node: &u64| match voter_states.get(node) {

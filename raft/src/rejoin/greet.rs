@@ -11,10 +11,10 @@ use consigner_base::time::now_ms;
 use consigner_storage::LogPosition;
 
 impl Cluster {
-    /// Answers a node that asks to be let in.
+    /// Answers a node that asks to be admitted.
     pub(crate) async fn greet(&self, from: Admitted, hello: Hello) -> Result<Greeting, Refusal> {
         let node = from.node;
-        // A node that knows no membership has nothing to hold against anybody, and nothing to remember.
+        // A node without a membership has no grounds to refuse, and nothing to store.
         let Some(member) = self.peers.guard.member(node) else { return Ok(Greeting::Welcome(self.welcome())) };
         self.rejoin.guard.hear(node, hello.last);
         let known = self.rejoin.incarnations.judge(node, &from.boot, &member.incarnation)?;
@@ -55,7 +55,7 @@ impl Cluster {
         Ok(Greeting::Welcome(self.welcome()))
     }
 
-    /// The hello of a running node may be overtaken by its next acknowledgement. That is no reason to call an operator.
+    /// A running node's hello may be overtaken by its next acknowledgement. That must not alert an operator.
     async fn report_unless_overtaken(self, (node, member): (u64, Member), floor: Option<LogPosition>, reason: String) {
         if self.ask_holdings(node, &member).await.is_none_or(|held| held.last < floor) {
             report_rollback(&reason);

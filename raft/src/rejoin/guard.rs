@@ -20,11 +20,11 @@ pub struct RejoinGuard {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// What the rejoin guard waits for, for people.
+    /// What the guard waits for, as text.
     reason: String,
     /// Members that gave no answer in the last round.
     silent: BTreeSet<u64>,
-    /// A member answers and does not let this node in yet.
+    /// A member answers but does not admit this node yet.
     is_held_back: bool,
     /// Why it will never open again.
     expelled: Option<String>,
@@ -32,15 +32,16 @@ struct Waiting {
     to_reannounce: BTreeSet<u64>,
     /// See [`RejoinGuard::reannounce`].
     reannounce_all: bool,
-    /// The end of the log of each member that said hello, let in or not.
+    /// The end of the log of each member that said hello, admitted or not.
     heard: BTreeMap<u64, (clock::Instant, Option<LogPosition>)>,
-    /// Who a stranger says that the members are.
+    /// The membership that a stranger claims.
     claim: Option<MembershipClaim>,
-    /// Until this node's log reaches this, it votes for and follows only one that does, and does not stand.
+    /// Until its log reaches this, this node does not stand, and votes for or follows only logs that reach it.
     reach: Option<LogPosition>,
 }
 
-/// What a node says that knows this disk, but joined while this node was away: only an operator knows whether it did.
+/// The claim of a node that knows this disk but says it joined while this node was down. Only an operator can confirm
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "node {by}, by its certificate {certificate}, says that it joined while this node was away, and that the members are \
@@ -50,11 +51,11 @@ struct Waiting {
 pub struct MembershipClaim {
     /// This node.
     pub here: u64,
-    /// Who says so.
+    /// The claiming node.
     pub by: u64,
     /// The name in its certificate.
     pub certificate: String,
-    /// Where the log says so.
+    /// The log id of the claimed membership.
     pub since: Option<LogId>,
     /// The members.
     pub members: BTreeMap<u64, Member>,
@@ -63,7 +64,7 @@ pub struct MembershipClaim {
 /// Why there is nothing to override.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AcceptRestartError {
-    /// The node takes part already.
+    /// The node is already taking part.
     #[error("this node waits for nobody: it takes part already")]
     NotWaiting,
     /// A member answers, and its answer is not to be overridden.
@@ -76,7 +77,7 @@ impl RejoinGuard {
     pub fn new(is_open: bool) -> Self {
         let gate = Self { is_open: AtomicBool::new(is_open), ..Self::default() };
         let reason = "this node has started and has not asked the other members yet".to_owned();
-        // Nor can an operator's word stand for answers that nobody has asked for.
+        // The operator cannot override before the members have been asked.
         gate.wait(reason, BTreeSet::new(), true);
         gate
     }
@@ -104,7 +105,7 @@ impl RejoinGuard {
         self.lock().expelled.is_some()
     }
 
-    /// Shuts it for good.
+    /// Closes it for good.
     pub fn expel(&self, reason: &str) {
         let mut waiting = self.lock();
         waiting.expelled.get_or_insert_with(|| reason.to_owned());
@@ -113,7 +114,7 @@ impl RejoinGuard {
         self.news.notify_one();
     }
 
-    /// Opens it, unless it is shut for good. See [`super::admission::Admission::Enter`] for `reach`.
+    /// Opens it, unless it is closed for good. See [`super::admission::Admission::Enter`] for `reach`.
     pub fn open(&self, reach: Option<LogPosition>) {
         let mut waiting = self.lock();
         if waiting.expelled.is_none() {
@@ -131,7 +132,8 @@ impl RejoinGuard {
         waiting.is_held_back = is_held_back;
     }
 
-    /// Opens the rejoin guard although too few answer. Returns who was silent, and what else the operator vouches for.
+    /// Opens the guard although too few members answer. Returns the silent members, and any claim that the operator
+    /// accepts.
     pub(super) fn accept(&self) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let mut waiting = self.lock();
         let is_open = self.is_open();
@@ -151,7 +153,7 @@ impl RejoinGuard {
         Ok(accepted)
     }
 
-    /// Whether this node's log, which ends at `last`, has just come to what it must reach. True once.
+    /// Whether this node's log, which ends at `last`, has just reached the required position. True only once.
     pub(super) fn reaches(&self, last: Option<LogPosition>) -> bool {
         let mut waiting = self.lock();
         let is_there = waiting.reach.is_some_and(|reach| last >= Some(reach));
@@ -166,12 +168,12 @@ impl RejoinGuard {
         self.lock().heard.clone()
     }
 
-    /// A member that has started says where its log ends.
+    /// Records where the log of a starting member ends.
     pub fn hear(&self, node: u64, last: Option<LogPosition>) {
         self.lock().heard.insert(node, (clock::Instant::now(), last));
     }
 
-    /// Whether this node's log, which ends at `last`, still lacks what it must reach.
+    /// Whether this node's log, which ends at `last`, is still short of the required position.
     pub fn lags(&self, last: Option<LogPosition>) -> bool {
         self.lock().reach.is_some_and(|reach| last < Some(reach))
     }
@@ -181,7 +183,7 @@ impl RejoinGuard {
         !self.lags(last) || !self.lags(theirs)
     }
 
-    /// Keeps what a stranger says, unless another one knows more.
+    /// Keeps a stranger's claim, unless a newer one is held.
     pub fn hear_claim(&self, claim: MembershipClaim) {
         let mut waiting = self.lock();
         if waiting.claim.as_ref().is_none_or(|known| known.since < claim.since) {
@@ -199,14 +201,14 @@ impl RejoinGuard {
         self.lock().claim = None;
     }
 
-    /// A member has started anew: it may not know this start.
+    /// A member has restarted and may not know this start.
     pub(super) fn reannounce_to(&self, node: u64) {
         self.lock().to_reannounce.insert(node);
         self.news.notify_one();
     }
 
-    /// There is news of the members, or somebody called whom this node does not know. All are told and asked with the next
-    /// round: a stranger must not set the pace.
+    /// Announces this start to all members again, because the membership changed or an unknown node called. This waits
+    /// for the next round, so that a stranger cannot set the pace.
     pub fn reannounce(&self) {
         self.lock().reannounce_all = true;
     }

@@ -1,7 +1,7 @@
 //! The asking side of the join handshake.
 //!
-//! The first round only asks, so that a copy that one member refuses has replaced the original nowhere. The second round
-//! is remembered. Members that were away are greeted when they come back. No leader is needed.
+//! The first round only asks, so that a copy that one member refuses replaces the original nowhere. Members store the
+//! start in the second round. Members that were down are greeted when they return. No leader is needed.
 
 use super::acked::Behind;
 use super::admission::{Admission, Holdings, Responses, judge};
@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long whoever serves at a member's address may take to say which start it is.
+/// Timeout for the process at a member's address to name its start.
 pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
 
 /// Longest pause between two rounds.
@@ -36,15 +36,15 @@ pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// How often members that were away are tried.
 pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a voter that knows of nobody else listens before it takes part: if its disk is from before the cluster grew,
-/// the present leader calls, every heartbeat (see [`Refusal::Outgrown`]).
+/// How long a sole voter listens before it takes part. If its disk predates the growth of the cluster, the current
+/// leader calls it with every heartbeat (see [`Refusal::Outgrown`]).
 const LISTEN: Duration = Duration::from_millis(500);
 
-/// How long the only voter waits for learners that give no answer: one of them may know that it votes by now.
+/// How long a sole voter waits for silent learners: one of them may have become a voter.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 
-/// How long a quorum of which nobody knows whether it holds every record waits for the others. With the rest of an epoch it
-/// is what a validator loses at most.
+/// How long a quorum that cannot know whether it holds every record waits for the others. A validator loses at most
+/// this time plus the rest of an epoch.
 const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
 /// Asks to be admitted, then keeps announcing this start to members that were away. Runs until it is cancelled.
@@ -67,13 +67,13 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
 }
 
 impl Cluster {
-    /// Returns when the rejoin guard is open, by the members' or the operator's word, or shut for good.
+    /// Returns when the members or the operator have opened the rejoin guard, or it is closed for good.
     async fn await_admission(&self, rejoin_quorum: &RejoinQuorum) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
         let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut known = ReportedHoldings::new();
         let was_floor_due = self.floor.is_due();
-        // The first and the latest round in which nobody could know.
+        // The first and the latest round with the result `Unknown`.
         let mut unknown: Option<(Instant, Instant)> = None;
         let mut silent = BTreeSet::new();
         while !self.rejoin.guard.is_open() && !self.rejoin.guard.is_expelled() {
@@ -85,10 +85,10 @@ impl Cluster {
                 Admission::Wait | Admission::Enter { .. } => unknown.filter(|(_, last)| last.elapsed() < HEARD_MAX),
             };
             let waited = unknown.filter(|_| admission == Admission::Unknown).map(|(since, _)| since.elapsed());
-            // A member that has demanded a floor meanwhile has done the waiting for all.
+            // A member that has demanded a floor meanwhile has already waited for everybody.
             let is_floor_due = self.floor.is_due() && !was_floor_due;
             let has_waited_enough = waited.is_some_and(|waited| waited >= UNKNOWN_MAX || is_floor_due);
-            // Who is merely slow may be the one that objects: it is asked twice before this start is remembered anywhere.
+            // A slow member may be the one that objects, so it is asked twice before this start is stored anywhere.
             let is_heard = round.silent.keys().all(|node| silent.contains(node));
             silent = round.silent.keys().copied().collect();
             if is_heard && (has_waited_enough || matches!(admission, Admission::Enter { .. })) {
@@ -113,12 +113,12 @@ impl Cluster {
                 tracing::warn!(reason, "not let in yet");
             }
             self.rejoin.guard.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
-            // News, the operator's word among them, cut the pause short.
+            // Any event, such as the operator's acceptance, ends the pause early.
             drop(tokio::time::timeout(pause, self.rejoin.guard.news.notified()).await);
         }
     }
 
-    /// One round, with what was heard a moment before.
+    /// Runs one round, combined with recent answers.
     async fn ask_to_enter(
         &self,
         rejoin_quorum: &RejoinQuorum,
@@ -142,15 +142,15 @@ impl Cluster {
     }
 
     async fn enter(&self, rejoin_quorum: &RejoinQuorum, reach: Option<LogPosition>, heard: &Responses) -> bool {
-        // Whoever goes by a disk for which a floor is due needs it no less. What only this node has left undone lies in the
-        // past, if others held every record all the time: it stays as it is.
+        // A node that relies on a disk with a due floor needs the floor too. If only this node has one due, and others
+        // held every record throughout, that floor is in the past and stays unchanged.
         let is_floor_due =
             heard.holdings.values().any(|held| held.is_floor_due) || self.floor.is_due() && !heard.is_nothing_lost();
         if is_floor_due && !self.demand_floor_with(rejoin_quorum, heard).await {
             return false;
         }
         if self.consensus.wal.last() >= reach {
-            // Nobody holds more: whoever starts next may go by this node's disk.
+            // Nobody holds more, so the next node to start may rely on this disk.
             self.rejoin.completeness.complete(clock::Instant::now());
         }
         tracing::info!(by = ?heard.welcomed, "the members vouch for this node's disk");
@@ -158,8 +158,7 @@ impl Cluster {
         true
     }
 
-    /// Nobody is left who can know whether a record is lost: this node takes part, and the histories of all validators
-    /// are raised before anything is signed.
+    /// Enters although no node can know whether a record is lost. All histories are raised before anything is signed.
     async fn enter_with_floor(&self, rejoin_quorum: &RejoinQuorum, round: &Round, heard: &Responses) -> bool {
         if !self.demand_floor_with(rejoin_quorum, heard).await {
             return false;
@@ -174,8 +173,9 @@ impl Cluster {
         true
     }
 
-    /// Any of the quorum may lead, also one that ran on: each must know before this node helps to elect it. By a clock that
-    /// is far from the others' the floor would be too low, or silence all validators for days.
+    /// Any member of the quorum may lead, even one that never restarted, so each must know of the floor before this
+    /// node helps to elect it. A clock far from the others' would make the floor too low, or silence all validators for
+    /// days.
     async fn demand_floor_with(&self, rejoin_quorum: &RejoinQuorum, heard: &Responses) -> bool {
         let is_apart = |node: &&u64| heard.holdings.get(node).is_some_and(is_apart);
         if let Some(node) = heard.welcomed.iter().find(is_apart) {
@@ -199,7 +199,7 @@ impl Cluster {
                 let ahead_ms = i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
                 Some(Holdings { last, is_complete, is_floor_due, ahead_ms })
             }
-            // An older version, which lets in by its own rule.
+            // An older version, which admits by its own rule.
             Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => {
                 Some(Holdings { is_complete: true, ..Holdings::default() })
             }
@@ -207,7 +207,7 @@ impl Cluster {
         }
     }
 
-    /// Whether no other member objects to the only voter: of an old disk, its learners of then may be the voters of now.
+    /// Whether no other member objects to a sole voter. If its disk is old, its learners may be voters by now.
     async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
         let until = tokio::time::Instant::now() + LEARNERS_WAIT;
         loop {
@@ -244,7 +244,7 @@ impl Cluster {
         match called {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
             Ok(Greeting::Behind { floor, term, reason }) => {
-                // What was asked may have been overtaken on its way; this disk as it is now decides.
+                // The request may have been overtaken in flight; the disk's current state decides.
                 let last = self.consensus.disk_position().0;
                 let vote = log_store::read_vote(&self.consensus.wal).ok().flatten().unwrap_or_default();
                 let answer = judge_behind((node, Behind { floor, term }), term_asked, (last, vote), reason.clone());
@@ -255,13 +255,14 @@ impl Cluster {
             }
             Err(CallError::Expelled { .. }) => HelloAnswer::Expelled,
             Err(CallError::Refused { reason, status: StatusCode::FORBIDDEN, .. }) => {
-                // It may have been away when this node joined. Who does not listen must not hold up the round.
+                // It may have been down when this node joined. An unresponsive member must not delay the round.
                 let cluster = self.clone();
                 let member = member.clone();
                 tokio::spawn(async move { cluster.send_membership(node, &member).await });
                 HelloAnswer::Silent(reason)
             }
-            // Only these speak of this start. Whoever does not know this node, or cannot answer, has no opinion of it.
+            // Only these statuses judge this start. A member that does not know this node, or cannot answer, has no
+            // opinion.
             Err(CallError::Refused {
                 reason, status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY, ..
             }) => HelloAnswer::HeldBack(reason),
@@ -269,7 +270,7 @@ impl Cluster {
         }
     }
 
-    /// Takes over the starts that a member knows.
+    /// Stores the starts that a member reports.
     async fn learn(&self, from: u64, welcome: Welcome) -> HelloAnswer {
         let me = self.node_id();
         self.peers.guard.learn_members(from, welcome.members);
@@ -304,7 +305,7 @@ impl Cluster {
                 announced.remove(&node);
             }
             if self.liveness.lease.is_alive() {
-                // A leader has brought its log: nobody's word counts any more.
+                // A leader has delivered its log, which supersedes claims and gossip.
                 self.rejoin.guard.forget_claim();
                 self.peers.guard.forget_gossip();
             }
@@ -323,8 +324,8 @@ impl Cluster {
         }
     }
 
-    /// Whoever held what this node must reach may be gone for good, and nobody left can lead: then it goes on as if nobody
-    /// had known. Returns since when that is so.
+    /// The nodes that held the position that this node must reach may be gone for good, leaving nobody able to lead. It
+    /// then continues as if no node had known. Returns since when it has been stuck.
     async fn look_at_reach(&self, since: Option<Instant>) -> Option<Instant> {
         if self.rejoin.guard.reaches(self.consensus.wal.last()) {
             self.entered();
@@ -351,7 +352,7 @@ impl Cluster {
         Some(since)
     }
 
-    /// The rejoin guard is open.
+    /// Called once the rejoin guard is open.
     pub(super) fn entered(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
         if self.liveness.timing.election == Election::Builtin && !self.rejoin.guard.lags(self.consensus.wal.last()) {
@@ -359,20 +360,18 @@ impl Cluster {
         }
     }
 
-    /// Lets this node take part although too few members answer to vouch for its disk: the operator vouches. To be
-    /// audited. Members that come back later still judge it, and stop it if its disk went back.
+    /// Lets this node take part on the operator's authority, although too few members answer to vouch for its disk. The
+    /// caller must audit this. Members that return later still check the node, and stop it if its disk was rolled back.
     ///
-    /// Returns the members, by node id, that gave no answer, and whom this node follows to a newer membership.
-    ///
-    /// # Errors
-    /// [`AcceptRestartError`]; what a member that answers has refused is not overridden.
+    /// Returns the ids of the silent members, and the claim that this node follows to a newer membership. A refusal by
+    /// a member that answers cannot be overridden.
     pub fn accept_restart(&self) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let (silent, claim) = self.rejoin.guard.accept()?;
         if let Some(MembershipClaim { by, members, .. }) = &claim {
             // This disk lacks what was agreed while the node was away.
             self.peers.guard.learn_members(*by, members.clone());
         } else {
-            // Whoever starts next may go by this node's disk.
+            // The next node to start may rely on this disk.
             self.rejoin.completeness.complete(clock::Instant::now());
         }
         let follows = claim.as_ref().map(|claim| claim.by);
@@ -381,7 +380,7 @@ impl Cluster {
         Ok((silent, claim))
     }
 
-    /// What this node waits for before it takes part as who it was; `None` when it does.
+    /// What this node waits for before it takes part again; `None` once it does.
     #[must_use]
     pub fn entry_waits_for(&self) -> Option<String> {
         self.rejoin.guard.waits_for()

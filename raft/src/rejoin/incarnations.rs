@@ -12,18 +12,18 @@ pub struct PeerIncarnations {
     book: Mutex<PeerBook>,
 }
 
-/// How a start compares with what is known of its node, when nothing speaks against it.
+/// How an acceptable start compares with the known start of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootOrder {
     /// Nothing was known of the node.
     First,
-    /// It is the one that was let in.
+    /// It is the admitted start.
     Same,
     /// It is a later one.
     Newer,
 }
 
-/// Why a start is not listened to.
+/// Why a start is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum BootRefusal {
     /// Another disk.
@@ -50,7 +50,7 @@ pub enum BootRefusal {
         node: u64,
         /// Its counter.
         claimed: u64,
-        /// The counter that was let in.
+        /// The admitted counter.
         known: u64,
     },
     /// Another start of the same number.
@@ -72,7 +72,7 @@ pub enum BootRefusal {
         /// Its counter.
         claimed: u64,
     },
-    /// It knows less of its own calls than this node has seen.
+    /// It remembers fewer of its own calls than this node has seen.
     #[error(
         "node {node} goes on from an earlier moment of the same start: its machine was put back to a snapshot with its \
          memory; {}",
@@ -82,13 +82,13 @@ pub enum BootRefusal {
         /// The node.
         node: u64,
     },
-    /// This node's own disk.
+    /// This node's own disk failed.
     #[error("the start of a peer cannot be remembered")]
     Memory(#[source] io::Error),
 }
 
 impl BootRefusal {
-    /// For the metric.
+    /// The metric label.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Wiped { .. } => "wiped",
@@ -100,7 +100,7 @@ impl BootRefusal {
         }
     }
 
-    /// Whether whoever started so must stop.
+    /// Whether the refused node must stop.
     pub const fn is_final(&self) -> bool {
         match self {
             Self::Wiped { .. } | Self::Older { .. } | Self::Copied { .. } | Self::PutBack { .. } => true,
@@ -110,7 +110,7 @@ impl BootRefusal {
 }
 
 impl PeerIncarnations {
-    /// Knows what the book knows.
+    /// Loads the starts from the peer book.
     pub fn new(book: PeerBook) -> Self {
         Self { known: RwLock::new(book.boots().clone()), book: Mutex::new(book) }
     }
@@ -124,7 +124,7 @@ impl PeerIncarnations {
         judge(node, claimed, admitted, known.get(&node))
     }
 
-    /// Whether a start may call and be listened to. The first of a node that nothing is known of is remembered.
+    /// Checks that a start is admitted. The first start seen of a node is stored.
     pub fn check(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         match self.judge(node, claimed, admitted)? {
             BootOrder::Same => Ok(()),
@@ -133,10 +133,8 @@ impl PeerIncarnations {
         }
     }
 
-    /// Remembers a start, durably, in the place of what was known. Blocks for a disk write.
-    ///
-    /// # Errors
-    /// [`BootRefusal`]: also when another start was let in meanwhile.
+    /// Durably replaces the known start of a node. Fails if another start was admitted meanwhile. Blocks for a disk
+    /// write.
     pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         judge(node, claimed, admitted, book.boots().get(&node))?;
@@ -145,10 +143,7 @@ impl PeerIncarnations {
         Ok(())
     }
 
-    /// Takes over what another node knows, where that is newer. Blocks for a disk write.
-    ///
-    /// # Errors
-    /// The disk's.
+    /// Stores the starts that another node reports, where they are newer. Blocks for a disk write.
     pub fn learn(&self, claimed: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         let newer: Vec<_> =

@@ -12,15 +12,15 @@ use consigner_rules::command::NodePosition;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often the leader checks. What a disk loses in less than this may stay unnoticed, if everybody who saw it is gone.
+/// How often the leader checks. A shorter rollback may go unnoticed if every node that saw the entries is gone.
 const NOTE_EVERY: Duration = Duration::from_secs(2);
 
-/// How long a note may take; another follows anyway.
+/// Timeout for recording positions; another attempt follows anyway.
 const NOTE_DEADLINE: Duration = Duration::from_secs(2);
 
 type Positions = BTreeMap<u64, NodePosition>;
 
-/// Notes positions while this node leads. Runs until it is cancelled.
+/// Records positions while this node leads. Runs until it is cancelled.
 pub async fn note_positions(cluster: Cluster) {
     let needed = Command::NotePositions(Positions::new()).rules_needed();
     let mut tick = clock::ticker(NOTE_EVERY);
@@ -43,7 +43,7 @@ pub async fn note_positions(cluster: Cluster) {
     }
 }
 
-/// What is worth noting. That everybody has the last note is not.
+/// The positions worth recording. Having received the last such record is not worth another.
 fn news(seen: &Positions, noted: &Positions, last_note: u64) -> Positions {
     let rises = |(node, position): &(&u64, &NodePosition)| noted.get(node).is_none_or(|noted| noted < position);
     let risen: Positions = seen.iter().filter(rises).map(|(node, position)| (*node, *position)).collect();

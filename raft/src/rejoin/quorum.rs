@@ -20,16 +20,13 @@ pub struct RejoinQuorum {
 }
 
 impl RejoinQuorum {
-    /// Out of the newest membership in state and log, committed or not: that is what Raft goes by.
-    ///
-    /// # Errors
-    /// The log cannot be read.
+    /// Built from the newest membership in state and log, committed or not, as Raft uses it.
     pub fn of(me: u64, applied: &StoredMembership, wal: &Wal) -> Result<Self, WalError> {
         let next = applied.log_id().map_or(0, |log_id| log_id.index + 1);
         let mut newest = Self::from_membership(me, applied.membership());
         let mut noted = BTreeMap::new();
         for (position, bytes) in wal.read(next.max(wal.first().map_or(0, |first| first.index)).., usize::MAX)? {
-            // What this binary cannot read it stops at when it applies it.
+            // An unreadable entry stops this binary later, when it is applied.
             match raft_types::decode_entry(&position, &bytes).map(|entry| entry.payload) {
                 Ok(EntryPayload::Membership(membership)) => newest = Self::from_membership(me, &membership),
                 Ok(EntryPayload::Normal(proposal)) => note(&mut noted, &proposal.0),
@@ -39,7 +36,7 @@ impl RejoinQuorum {
         Ok(Self { noted, ..newest })
     }
 
-    /// Out of one membership.
+    /// Built from one membership.
     pub fn from_membership(me: u64, membership: &openraft::Membership<u64, Member>) -> Self {
         let members = raft_types::nodes(membership);
         Self { me, configs: membership.get_joint_config().clone(), members, noted: BTreeMap::new() }
@@ -55,8 +52,8 @@ impl RejoinQuorum {
         &self.configs
     }
 
-    /// Positions that a leader noted in entries that are not applied yet. They were committed when it wrote them down,
-    /// whatever becomes of the entry that says so.
+    /// Positions that a leader recorded in entries not yet applied. They were committed at that time, whatever happens
+    /// to the entry that records them.
     pub const fn noted(&self) -> &BTreeMap<u64, NodePosition> {
         &self.noted
     }

@@ -11,46 +11,46 @@ use consigner_storage::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a member may take to answer: a look at the caller's address and a disk write. Distance comes on top,
-/// here and below.
+/// Timeout for a hello, which includes a check of the caller's address and a disk write. Distance is added here and
+/// below.
 pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
-/// How far apart the clocks of members that ran on may be.
+/// How far apart the clocks of members that kept running may be.
 const CLOCKS_AGREE: Duration = Duration::from_secs(2);
 
-/// How long what a member said of its disk counts after it has gone silent.
+/// How long a silent member's last report of its disk stays valid.
 pub const HEARD_MAX: Duration = Duration::from_secs(10);
 
-/// What each member said of its disk, and when.
+/// Each member's last report of its disk, and its time.
 pub type ReportedHoldings = BTreeMap<u64, (clock::Instant, Holdings)>;
 
 /// What one member answered.
 pub enum HelloAnswer {
-    /// It would let, or has let, this node in.
+    /// It admits, or would admit, this node.
     Welcome,
-    /// It answers, and does not yet.
+    /// It answers, but does not admit this node yet.
     HeldBack(String),
-    /// No answer, or one of a node that is not listened to itself.
+    /// No answer, or one from a node that is not admitted itself.
     Silent(String),
-    /// This node is to stop.
+    /// This node must stop.
     Expelled,
 }
 
-/// What a round of asking found.
+/// The result of one round.
 #[derive(Default)]
 pub struct Round {
-    /// Who would let this node in, or has.
+    /// The members that admit, or would admit, this node.
     pub welcomed: BTreeSet<u64>,
-    /// Who gave no answer, and why.
+    /// The members that did not answer, with reasons.
     pub silent: BTreeMap<u64, String>,
-    /// Who does not let it in yet, and why.
+    /// The members that do not admit it yet, with reasons.
     pub held_back: BTreeMap<u64, String>,
-    /// Whether it is to stop.
+    /// Whether this node must stop.
     pub is_expelled: bool,
 }
 
 impl Round {
-    /// Adds the answer of one.
+    /// Adds one member's answer.
     pub fn take(&mut self, node: u64, answer: HelloAnswer) {
         match answer {
             HelloAnswer::Welcome => drop(self.welcomed.insert(node)),
@@ -77,7 +77,7 @@ impl Round {
     }
 }
 
-/// Whether its clock and this node's differ too much for a floor that both can go by.
+/// Whether a member's clock is too far from this node's for a common floor.
 pub fn is_apart(held: &Holdings) -> bool {
     u128::from(held.ahead_ms.unsigned_abs()) > CLOCKS_APART_MAX.as_millis()
 }
@@ -95,9 +95,9 @@ pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) 
     format!("{reason}; none of the members that answer can know whether records are lost: {next}")
 }
 
-/// What a round found, with what was heard a moment before.
+/// Combines a round with recent reports.
 pub fn sum_up(guard: &RejoinGuard, round: &Round, known: &mut ReportedHoldings) -> Responses {
-    // Who asked and was refused may be gone by now; what its disk held is known all the same.
+    // A member that asked and was refused may be gone by now, but its disk's position is still known.
     for (id, (at, last)) in &guard.heard() {
         known.entry(*id).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
     }
@@ -109,7 +109,7 @@ pub fn sum_up(guard: &RejoinGuard, round: &Round, known: &mut ReportedHoldings) 
     Responses { welcomed: round.welcomed.clone(), is_refused, holdings }
 }
 
-/// What follows when member `node` says that this disk is behind.
+/// Handles member `node`'s claim that this disk is behind.
 pub fn judge_behind(
     (node, behind): (u64, Behind),
     term_asked: u64,
@@ -118,19 +118,19 @@ pub fn judge_behind(
 ) -> HelloAnswer {
     let here = vote.leader_id();
     if here.term > term_asked {
-        // Another leader may lawfully have taken back what was acknowledged in that term.
+        // Another leader may have legitimately truncated what was acknowledged in that term.
         return HelloAnswer::HeldBack(reason);
     }
-    // Two nodes can lead in one term, one after the other: what this node had acknowledged to the first, the second may
-    // lawfully have taken back.
+    // Two nodes can lead in one term, one after the other. The second may have legitimately truncated what this node
+    // acknowledged to the first.
     if behind.floor.is_some_and(|floor| (floor.term, floor.node) == (here.term, node)) && here.node_id > node {
         return HelloAnswer::Silent(reason);
     }
     if behind.holds(last, here.term) { HelloAnswer::Expelled } else { HelloAnswer::HeldBack(reason) }
 }
 
-/// Who lives in another time may have been put back, and does not know what happened since: unless another member lives in
-/// the same, and it is this node's clock that is wrong.
+/// A member whose clock is far off may have been rolled back, and cannot know what happened since. But if another
+/// member's clock agrees with it, this node's clock is the wrong one.
 fn doubt_clocks(holdings: &mut BTreeMap<u64, Holdings>) {
     let most = i64::try_from((CLOCKS_AGREE + HELLO_DEADLINE).as_millis()).unwrap_or(i64::MAX);
     let clocks: Vec<(u64, i64)> = holdings.iter().map(|(node, held)| (*node, held.ahead_ms)).collect();

@@ -15,19 +15,19 @@ const RESTART_MAX: Duration = Duration::from_secs(3);
 /// As [`WHO_DEADLINE`], of a machine that may be at another site.
 const FAR_DEADLINE: Duration = Duration::from_secs(2);
 
-/// What is seen of the node from which the disk of a single node may be copied.
+/// The observed state of the node from which a single node's disk may have been copied.
 #[derive(Debug, PartialEq, Eq)]
 enum Original {
     Silent,
-    /// Somebody takes connections at its address.
+    /// Something accepts connections at its address.
     May(String),
     Serves(String),
 }
 
 impl Cluster {
-    /// Whether this disk is the only one of a single node. Of a copy nobody else can tell. Once the original was seen it may
-    /// also come back, so that only the operator can say that it will not; what it signed is unknown here, and all
-    /// histories are raised first.
+    /// Whether this disk is the only one of a single node; no peer can detect a copy. Once the original has been seen
+    /// it may return, and only the operator can rule that out. Its signatures are unknown here, so all histories are
+    /// raised first.
     pub(super) async fn is_alone(&self) -> bool {
         let node = self.node_id();
         let own_address = &self.local.member.peer_addr;
@@ -64,7 +64,7 @@ impl Cluster {
         self.rejoin.guard.is_open()
     }
 
-    /// Looks at this node's own address, and at the one that its disk knows.
+    /// Probes this node's own address, and the one stored on its disk.
     async fn find_original(&self, known: Option<&Member>) -> Original {
         let me = self.peers.links.me();
         let member = &self.local.member;

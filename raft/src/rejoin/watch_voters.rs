@@ -13,12 +13,13 @@ use http::StatusCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Looks at the other voters until it is cancelled.
+/// Polls the other voters until it is cancelled.
 pub async fn watch_voters(cluster: Cluster) {
     let pause = cluster.liveness.lease.length() / LOOKS_PER_LEASE;
     loop {
         if !cluster.rejoin.guard.is_open() {
-            // A start that was not let in says hello and nothing else: a member would take it for one that was.
+            // Until it is admitted, a start sends only hellos: a member would take any other call for an admitted
+            // start.
             tokio::time::sleep(pause).await;
             continue;
         }
@@ -39,7 +40,7 @@ pub async fn watch_voters(cluster: Cluster) {
 
 impl Cluster {
     async fn poll_voter(&self, node: u64, member: &Member, least: Duration) -> VoterState {
-        // Two polls must fit into what this node may miss.
+        // Two polls must fit into the time that this node may go without news.
         let deadline = self.peers.links.latencies.time_limit(node, Work::None, least).min(least * 2);
         let answered: Result<PreVote, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
         match answered {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 const MISMATCH: &str = "the backup does not hold what it says about itself";
 
-/// What a backup says about itself; written into it, and compared with it when it is read.
+/// The summary written into a backup, and checked against its content on reading.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSummary {
     /// The cluster.
@@ -19,7 +19,7 @@ pub struct BackupSummary {
     pub position: Option<LogPosition>,
     /// [`State::digest`] over the records.
     pub digest: Root,
-    /// The rules by which the cluster judged.
+    /// The cluster's rules version.
     pub rules_version: u32,
     /// The members at that entry.
     pub members: BTreeMap<u64, BackupMember>,
@@ -33,11 +33,11 @@ pub struct BackupSummary {
     pub records: u64,
     /// Validators with a key.
     pub keys: u64,
-    /// The greatest marks of all validators.
+    /// The highest watermarks of all validators.
     pub maxima: Maxima,
 }
 
-/// A member as it advertised itself; of its own, so that what a member is may grow without changing old backups.
+/// A member as it advertised itself. A separate type, so that `Member` can grow without changing old backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMember {
     /// Name in its certificate.
@@ -64,7 +64,7 @@ pub struct Maxima {
 }
 
 impl Maxima {
-    /// Of all validators of a state.
+    /// The maxima over all validators of a state.
     #[must_use]
     pub fn of(state: &State) -> Self {
         state.histories().fold(Self::default(), |maxima, history| {
@@ -79,7 +79,7 @@ impl Maxima {
     }
 }
 
-/// Reads the content of a backup and compares it with what it says about itself.
+/// Reads the content of a backup and checks it against its summary.
 pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
     let content = backup::decode(content)?;
     let summary: BackupSummary =

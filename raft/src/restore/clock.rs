@@ -1,4 +1,4 @@
-//! Whether this machine's clock is behind what the old cluster has left: a floor that is reckoned from it is too low then.
+//! Checks that this machine's clock is not behind the old cluster's records, which would make the floor too low.
 
 use consigner_base::bail;
 use consigner_base::error::Error;

@@ -1,4 +1,5 @@
-//! From which epoch on a restored cluster may sign: the clock says it; a future record binds its own validator alone.
+//! The first epoch for which a restored cluster may sign. The clock decides; a future record binds only its own
+//! validator.
 
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// for the current epoch, and for the next one where a validator client runs ahead; clocks may differ.
 pub const RESUME_MARGIN: u64 = 2;
 
-/// Farthest ahead of what is needed, a day of mainnet: neither floors nor histories are ever lowered, and a slip of a digit
+/// The most epochs that a floor or history may be ahead, a day of mainnet. Neither is ever lowered, so a mistyped digit
 /// would silence keys for years.
 pub const AHEAD_MAX: u64 = 225;
 
@@ -39,7 +40,7 @@ impl std::str::FromStr for ResumeAt {
 /// Why there is no floor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FloorError {
-    /// The clock says nothing without it.
+    /// The clock cannot be mapped to an epoch.
     #[error("the genesis time of the network is not known; set genesis-time in the configuration")]
     NoGenesisTime,
     /// Something may have been signed for it already.
@@ -55,7 +56,7 @@ pub enum FloorError {
         /// The earliest that is allowed.
         least: Epoch,
     },
-    /// Most validators have signed for it already, which is what a slow clock looks like.
+    /// Most validators have already signed for the epoch, which suggests a slow clock.
     #[error(
         "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of {validators} validators have \
          records for that epoch or a later one. Check the clock and genesis-time, and repeat; if both are right, {}give \
@@ -74,7 +75,7 @@ pub enum FloorError {
         /// The earliest that is allowed, if it is near enough to wait for.
         least: Option<Epoch>,
     },
-    /// Probably a slip.
+    /// The epoch is far ahead, probably mistyped.
     #[error(
         "epoch {asked} begins at {begins}, more than {AHEAD_MAX} epochs after the earliest possible one, {least}: no \
          validator would sign until then, and a floor is never lowered again. Name an earlier epoch, or `now`"
@@ -94,11 +95,11 @@ pub enum FloorError {
 pub struct Resumption {
     /// The first epoch that is signed for.
     pub epoch: Epoch,
-    /// What lies below it.
+    /// The floor below that epoch.
     pub floor: Floor,
     /// How far away that is.
     pub wait: Wait,
-    /// Who signs later than that.
+    /// The validators that can sign only later.
     pub ahead: Vec<Ahead>,
 }
 
@@ -128,7 +129,7 @@ impl std::fmt::Display for Wait {
     }
 }
 
-/// A validator whose records lie in the future.
+/// A validator with records in the future.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ahead {
     /// The validator.
@@ -163,7 +164,7 @@ pub struct FarAhead {
     pub epoch: Epoch,
     /// The date of that epoch, if the network has a clock.
     pub date: Option<String>,
-    /// The last that is taken.
+    /// The last acceptable epoch.
     pub latest: Epoch,
 }
 
@@ -174,8 +175,8 @@ pub fn newest_epoch(network: &Network, history: &HistoryImport) -> Option<Epoch>
     votes.max(history.block.map(|block| network.epoch_at_slot(block.slot)))
 }
 
-/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `begun_s` is when the chain began; 0 where
-/// nobody knows: no chain has more epochs behind it than if it had begun in 1970.
+/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `begun_s` is the genesis time, or 0
+/// if unknown: no chain started before 1970.
 pub fn check_ahead<'h>(
     network: &Network,
     begun_s: u64,
@@ -213,7 +214,7 @@ pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
     Some(Floor { source: epoch.saturating_sub(1), ..floor_before(network, epoch.saturating_add(1)) })
 }
 
-/// The validator of a history that reaches `from` or a later epoch.
+/// Describes a history that reaches `from` or a later epoch.
 #[must_use]
 pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<Ahead> {
     let epoch = newest_epoch(network, history).filter(|epoch| *epoch >= from)?;
@@ -255,9 +256,9 @@ pub fn resume_floor(
     Ok(Resumption { epoch: asked, floor: floor_before(network, asked), wait, ahead })
 }
 
-/// An interchange file carries no date, the old cluster's clocks may have been as slow as this one, and `genesis-time` may
-/// be wrong. Then the records of most validators lie ahead, and close together; a mistake hits a few, or lies further
-/// away than any clock errs.
+/// Detects a slow clock from the records. An interchange file has no date, the old cluster's clocks may have been as
+/// slow as this one, and `genesis-time` may be wrong. In these cases most validators' records are ahead, and close
+/// together. A mistaken record affects only a few, or is further ahead than any clock error.
 fn check_clock_by_records(
     state: &State,
     ahead: &[Ahead],

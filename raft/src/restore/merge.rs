@@ -1,7 +1,7 @@
 //! Merges several sources into one state: the most advanced is the base, and every source raises the histories.
 //!
-//! No watermark ends below that of any source (S3), and what two sources know differently at one slot or target cannot
-//! be repeated. Keys, policy and tokens come from the base alone. A key that any source saw deleted stays deleted.
+//! No watermark ends below that of any source (S3), and a slot or target on which two sources disagree cannot be signed
+//! again. Keys, policy and tokens come from the base alone. A key that any source saw deleted stays deleted.
 
 use super::source::{Source, SourceKind};
 use crate::restore::backup::Maxima;
@@ -14,16 +14,16 @@ use consigner_storage::LogPosition;
 use consigner_storage::backup::Restored;
 use serde::Serialize;
 
-/// What all sources together know.
+/// The merged content of all sources.
 #[derive(Debug, Clone)]
 pub struct Combined {
     /// The old cluster; `None` if no source names it.
     pub identity: Option<ClusterIdentity>,
     /// Its state.
     pub state: State,
-    /// What each source brought, the base first.
+    /// Each source's contribution, the base first.
     pub reports: Vec<SourceReport>,
-    /// The greatest marks of all.
+    /// The highest watermarks of all sources.
     pub maxima: Maxima,
     /// The newest time and all old members that any source knows.
     pub restored: Restored,
@@ -36,13 +36,13 @@ pub struct Combined {
 /// A source of histories alone.
 #[derive(Debug, Clone)]
 pub struct Records {
-    /// For people: the file, or where the database is.
+    /// The file or the database's location, for display.
     pub name: String,
-    /// What it is.
+    /// The kind of source.
     pub kind: RecordsKind,
-    /// What it knows.
+    /// Its histories.
     pub histories: Vec<HistoryImport>,
-    /// Whose records they are, if it says so.
+    /// The cluster that they belong to, if the source names it.
     pub identity: Option<ClusterIdentity>,
     /// When its newest record was written, milliseconds since the Unix epoch; 0 if it does not say.
     pub newest_ms: u64,
@@ -57,11 +57,11 @@ pub struct Records {
 pub struct Removal {
     /// The validator.
     pub public_key: PublicKey,
-    /// Where the log of the base's cluster has it; `None`: a later cluster deleted it.
+    /// Its index in the log of the base's cluster; `None` if a later cluster deleted it.
     pub index: Option<u64>,
 }
 
-/// What a source of histories is.
+/// The kind of a source of histories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordsKind {
     /// An interchange file (EIP-3076).
@@ -70,7 +70,7 @@ pub enum RecordsKind {
     Archive,
 }
 
-/// What one source brought.
+/// The contribution of one source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SourceReport {
     /// The file or directory, or where the database is.
@@ -79,15 +79,15 @@ pub struct SourceReport {
     pub kind: &'static str,
     /// Whether keys and policy were taken from it.
     pub base: bool,
-    /// Whether its log carries another digest than its entries make; it counts by the operator's word.
+    /// Whether its log carries a different digest than its entries produce; the operator accepted that.
     pub diverged: bool,
-    /// How far it leads.
+    /// Its last log position.
     pub position: Option<LogPosition>,
-    /// Until when it knows, milliseconds since the Unix epoch; 0 if it does not say.
+    /// Its newest time, in milliseconds since the Unix epoch; 0 if it has none.
     pub newest_ms: u64,
-    /// Entries at its end that it did not know to be agreed; they count all the same.
+    /// Trailing entries that it did not know to be committed; they count anyway.
     pub uncommitted: u64,
-    /// The greatest marks that it knows.
+    /// Its highest watermarks.
     pub maxima: Maxima,
     /// Validators whose history it raised above what the sources before it knew.
     pub raised: u64,
@@ -96,7 +96,7 @@ pub struct SourceReport {
 /// Puts all sources together. Without a backup or a survivor there are histories, and no keys.
 pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, Error> {
     check_alike(&sources)?;
-    // In the order of the log; one that carries another digest comes last, a survivor before a backup of its position.
+    // In log order; a diverged source ranks last, and a survivor before a backup at the same position.
     sources.sort_by_key(|source| {
         std::cmp::Reverse((source.diverged.is_none(), source.position, source.kind == SourceKind::Survivor))
     });
@@ -157,7 +157,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     Ok(Combined { identity, state, reports, maxima, restored, removed, missing })
 }
 
-/// A state that takes histories. Whose it is shows nowhere: it is reborn as the new cluster's.
+/// An empty state that accepts histories. Its identity does not matter: it is replaced by the new cluster's.
 fn without_keys(identity: Option<ClusterIdentity>) -> State {
     let nobody = || ClusterIdentity {
         cluster_id: ClusterId([0; 16]),
@@ -203,10 +203,10 @@ fn remove(state: &mut State, base_index: Option<u64>, removals: &[Removal]) -> V
     held
 }
 
-/// Deletes keys of a state that is being put together. Of one that it does not hold it remembers the deletion, too: a
-/// source of keys may still offer it.
+/// Deletes keys from a state that is being assembled. The deletion of a key that it does not hold is recorded too,
+/// because a key source may still offer it.
 pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
-    // Only a key that is there can be deleted, so an empty one takes the place of one that is not.
+    // Only a held key can be deleted, so an empty placeholder is imported for a missing one.
     let data_key = DataKey { id: [0; 16], sealer: String::new(), wrapped: Vec::new() };
     let stand_in = |key: &PublicKey| Command::ImportKey {
         sealed: SealedKey {
@@ -227,7 +227,7 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
     state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
 }
 
-/// Merges by the very rule by which an import is merged. Returns how many histories rose.
+/// Merges by the same rule as an import. Returns how many histories were raised.
 fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result<u64, Error> {
     let commands: Vec<Command> = histories.into_iter().map(Command::ImportHistory).collect();
     let applied = state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });

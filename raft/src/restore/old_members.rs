@@ -1,5 +1,5 @@
-//! Whether a restored cluster may sign again: its clock is not behind what the restore knew, and no node of the old cluster
-//! answers any more. Two clusters with the same keys get them slashed.
+//! Checks that a restored cluster may sign: its clock is not behind the restore's sources, and no node of the old
+//! cluster answers. Two clusters with the same keys get them slashed.
 
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
@@ -26,13 +26,13 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// What is at the address of an old member.
 enum Found {
     Nobody,
-    /// The very member, or another node of its cluster.
+    /// That member, or another node of its cluster.
     OldCluster(String),
     Unclear(String),
 }
 
-/// Asks at the address of every old member, all at once, who is there. `new` is the cluster that asks: its own nodes may
-/// have taken the old addresses.
+/// Probes the addresses of all old members at once. `new` is the restored cluster, whose nodes may have taken over the
+/// old addresses.
 pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
     new: ClusterId,
@@ -84,13 +84,13 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
     }
 }
 
-/// Whether anybody takes a connection there. Who does and says nothing may be frozen, may let in its own members alone, or
-/// trust another CA.
+/// Whether anything accepts connections there. A listener that says nothing may be frozen, admit only its own members,
+/// or trust another CA.
 async fn is_anybody_at(address: &str) -> bool {
     connect(address).await.is_some()
 }
 
-/// As [`is_anybody_at`], but for this machine itself.
+/// Like [`is_anybody_at`], but not counting this machine.
 pub async fn is_other_machine_at(address: &str) -> bool {
     let ends = connect(address).await.and_then(|stream| Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)));
     ends.is_some_and(|(here, there)| here.ip() != there.ip())
@@ -101,7 +101,7 @@ async fn connect(address: &str) -> Option<TcpStream> {
 }
 
 impl Cluster {
-    /// Whether anything that the restore knew speaks against signing again; to be asked before the floor is proposed.
+    /// Checks the restore's note for reasons not to sign yet. Call it before proposing the floor.
     pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
         // A cluster that an older binary restored has no note.
         let Some(restored) = self.restored().await? else { return Ok(()) };
@@ -110,8 +110,8 @@ impl Cluster {
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
     }
 
-    /// Whether every member takes a floor that lies below a history. Versions that do not tell their network refuse one, and
-    /// their state would part from the others'.
+    /// Checks that every member accepts a floor below a history. Versions that do not report their network refuse one,
+    /// and their state would diverge.
     pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
         let mut members = self.cluster_status().await.into_iter();
         let old = members.find(|(_, status)| !status.as_ref().is_ok_and(|status| status.description.network.is_some()));
@@ -122,7 +122,7 @@ impl Cluster {
         )
     }
 
-    /// What this node's disk says of the restore.
+    /// The restore's note on this node's disk.
     pub(crate) async fn restored_here(&self) -> io::Result<Option<Restored>> {
         let recovered = self.recovered.lock().ok();
         let dir = recovered.and_then(|recovered| Some(recovered.as_ref()?.dir.path().to_path_buf()));
@@ -130,7 +130,7 @@ impl Cluster {
         tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
     }
 
-    /// The note lies on the node that the restore made: this one, or another that is asked.
+    /// The restore's note, from the node that the restore created: this one or another member.
     async fn restored(&self) -> Result<Option<Restored>, Error> {
         let here = self.restored_here().await;
         if let Some(restored) =

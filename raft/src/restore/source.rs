@@ -18,7 +18,7 @@ use openraft::{EntryPayload, Membership};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What a source is.
+/// The kind of a source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SourceKind {
@@ -31,33 +31,33 @@ pub enum SourceKind {
 /// One source, read and checked by itself.
 #[derive(Debug, Clone)]
 pub struct Source {
-    /// For people: the file or directory.
+    /// The file or directory, for display.
     pub name: String,
-    /// What it is.
+    /// The kind of source.
     pub kind: SourceKind,
-    /// Whose.
+    /// The cluster that it belongs to.
     pub identity: ClusterIdentity,
-    /// How far it leads.
+    /// Its last log position.
     pub position: Option<LogPosition>,
-    /// Entries at its end of which it does not know that they were agreed.
+    /// Trailing entries that it does not know to be committed.
     pub uncommitted: u64,
-    /// What it knows.
+    /// Its state.
     pub state: State,
     /// Its newest time and the members that it names, for the note in the new data directory.
     pub restored: Restored,
-    /// Its entries make another state than the leader that wrote them had.
+    /// Set if its entries produce a different state than their leader had.
     pub diverged: Option<Divergence>,
 }
 
-/// Where a log and the state that it makes part (invariant S8).
+/// The point at which a log and the state that it produces diverge (invariant S8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("after index {index} the state has digest {here}, the leader wrote {there}")]
 pub struct Divergence {
     /// Log index.
     pub index: u64,
-    /// What the entries make.
+    /// The digest that the entries produce.
     pub here: Root,
-    /// What an entry says.
+    /// The digest that an entry carries.
     pub there: Root,
 }
 
@@ -84,7 +84,7 @@ impl Source {
         )
     }
 
-    /// As [`Source::from_survivor`], but one whose log carries another digest counts, too.
+    /// Like [`Source::from_survivor`], but also accepts a log that carries a different digest.
     pub fn from_diverged_survivor(dir: &Path) -> Result<Self, Error> {
         let survivor = Survivor::open(dir)?;
         let Replayed { state, position, members, newest_ms, diverged } = replay(&survivor)?;
@@ -99,18 +99,18 @@ impl Source {
         let committed = survivor.wal.committed().map_or(0, |committed| committed.index);
         let uncommitted = position.map_or(0, |last| last.index.saturating_sub(committed));
         let name = dir.display().to_string();
-        // Entries that were purged took their times along; what is left was written after them.
+        // Purged entries took their timestamps with them, but the remaining files were written later.
         let newest_ms = newest_ms.max(survivor.last_written_ms()?);
         let mut restored = note(&name, marker, newest_ms, members);
         if state.awaiting_floor() {
-            // It was restored and never signed: nobody has asked yet whether the cluster before it is gone.
+            // It was restored and never signed, so nobody has checked that the cluster before it is gone.
             let earlier = Restored::read(dir).context("its note of that restore (`restored`) cannot be read")?;
             restored.merge(earlier.unwrap_or_default());
         }
         Ok(Self { name, kind: SourceKind::Survivor, identity, position, uncommitted, state, restored, diverged })
     }
 
-    /// The greatest marks that it knows.
+    /// Its highest watermarks.
     #[must_use]
     pub fn maxima(&self) -> Maxima {
         Maxima::of(&self.state)
@@ -125,7 +125,7 @@ const UNREADABLE_ENTRY: &str = "the log holds an entry that this version cannot 
 /// Payload bytes read from the log at one time.
 const READ_BYTES: usize = 8 << 20;
 
-/// What a survivor's disk leads to.
+/// The result of replaying a survivor's disk.
 #[derive(Default)]
 struct Replayed {
     state: State,
@@ -185,8 +185,8 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
         let entries = survivor.wal.read(next.., READ_BYTES).context("the log cannot be read")?;
         let Some((last, _)) = entries.last() else { return Ok(replayed) };
         next = last.index.saturating_add(1);
-        // Behind an installed snapshot, entries may be left that lost an election: of an older leader than what is known
-        // to be agreed, they never were and never will be.
+        // Entries that lost an election may remain after an installed snapshot. Their leader is older than the
+        // committed position, so they never were and never will be committed.
         let lost = |at: &LogPosition| covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node));
         for (at, bytes) in entries.iter().filter(|(at, _)| !lost(at)) {
             match raft_types::decode_entry(at, bytes).context(UNREADABLE_ENTRY)?.payload {

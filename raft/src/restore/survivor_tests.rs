@@ -1,4 +1,4 @@
-//! What a survivor's disk leads to: snapshot, the whole log behind it, and nothing that does not fit.
+//! Replaying a survivor's disk: the snapshot and the whole log, with inconsistencies refused.
 
 use super::Source;
 use crate::consensus::raft_types::{self, Entry, Proposal, SnapshotMeta};
@@ -145,7 +145,7 @@ fn a_state_that_is_not_the_proposers_is_refused() {
     let refused = refusal(dir.path());
     assert!(refused.starts_with("after index 5 the state has digest"), "{refused:?}");
     assert!(refused.contains("--accept-digest-of"));
-    // By the operator's word its histories count, to the last entry.
+    // If the operator accepts it, its histories count, up to the last entry.
     let source = Source::from_diverged_survivor(dir.path()).unwrap();
     assert_eq!((source.diverged.unwrap().index, slot(&source), source.position), (5, Some(50), Some(at(6))));
 }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Who starts the new cluster.
+/// The first node of the new cluster.
 #[derive(Debug, Clone)]
 pub struct NewNode {
     /// Its id.
@@ -28,7 +28,7 @@ pub struct NewNode {
     pub cluster_id: ClusterId,
     /// How it advertises itself.
     pub member: Member,
-    /// Where its data will lie: absent, or an empty directory.
+    /// Its data directory: absent or empty.
     pub data_dir: PathBuf,
 }
 
@@ -42,7 +42,7 @@ const LOCK: &str = "lock";
 /// In the root of a fresh file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Whether a restore may write here; to be asked before anything else is done.
+/// Checks that a restore may write here. Call it before anything else.
 pub fn check_vacant(dir: &Path) -> Result<(), Error> {
     let failed = |action| move || format!("{}: {action} failed", dir.display());
     if !RealDisk.exists(dir).with_context(failed("looking for it"))? {
@@ -73,7 +73,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
     let made = fill(&restoring, node, state)
         .and_then(|()| restored.write(&restoring).with_context(failed("noting its sources")));
     if made.is_err() {
-        // Ours alone: the directory was empty a moment ago. What the first error says matters more than this one.
+        // Safe to remove: the directory was empty a moment ago. The first error matters more than this one.
         let _best_effort = std::fs::remove_dir_all(&restoring);
     }
     made?;
@@ -82,13 +82,13 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
         names.into_iter().filter(|name| name != LOCK).partition(|name| name == INITIALIZED);
     for name in others.iter().chain(&marker) {
         if name == INITIALIZED {
-            // Everything that the marker promises is there, names and all, before it is.
+            // The marker is moved only after everything else, including the names, is durable.
             RealDisk.sync_dir(dir).with_context(failed("syncing it"))?;
         }
         RealDisk.rename(&restoring.join(name), &dir.join(name)).with_context(failed("moving what was made"))?;
     }
     RealDisk.sync_dir(dir).with_context(failed("syncing it"))?;
-    // Empty but for the lock; if it stays, it harms nobody.
+    // Only the lock file is left; it is harmless if it stays.
     let _best_effort = std::fs::remove_dir_all(&restoring);
     Ok(())
 }
@@ -118,7 +118,7 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
     Ok(())
 }
 
-/// Waits until the log's writer reports one request.
+/// Waits until the log's writer has completed one request.
 fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
     let (report, reported) = std::sync::mpsc::channel();
     // The receiver is gone only when this thread is.

@@ -25,7 +25,7 @@ impl Cluster {
         self.read(|state| network.check_state(state)).map_err(|wrong| Unavailable::because(wrong.to_string()))
     }
 
-    /// Before a node asks to be let in with a network that its disk has not noted, the other members are heard.
+    /// Asks the other members before this node rejoins with a network that its disk has not recorded.
     pub(crate) async fn compare_network_at_start(&self) {
         if !self.network.is_noted() && !self.rejoin.guard.is_open() {
             self.compare_networks().await;
@@ -35,7 +35,7 @@ impl Cluster {
     /// Runs until it is cancelled.
     pub(crate) async fn watch_network(self) {
         let mut applied = self.consensus.applied.watch_index();
-        // A node that joins, or replays its log, learns only now whose it is.
+        // A node that joins, or replays its log, learns its cluster's identity only now.
         while self.read(|state| state.identity().is_none()) {
             if applied.changed().await.is_err() {
                 return;
@@ -52,8 +52,9 @@ impl Cluster {
         }
     }
 
-    /// Asks the members, and answers whether most voters share this node's network. If most contradict one that is not noted
-    /// yet, this node stops. One that is noted was the cluster's: whoever differs has changed, or missed a fork.
+    /// Asks the members, and returns whether most voters share this node's network. If most contradict a network that
+    /// is not recorded yet, this node stops. A recorded one was the cluster's, so a member that differs has changed or
+    /// missed a fork.
     async fn compare_networks(&self) -> bool {
         let network = &self.network;
         let Some(own) = &network.own else { return false };
@@ -75,8 +76,8 @@ impl Cluster {
             }
             match fits {
                 _ if !voters.contains(&node) => {}
-                // A member that lacks a past fork has no objection, but does not share it: while most lack it, the note
-                // stays one that their version can start with.
+                // A member that lacks a past fork does not object, but does not share it either. While most lack it,
+                // the note stays one that their version can start with.
                 Ok(()) => agreeing += usize::from(theirs.check(own, now_ms()).is_ok()),
                 Err(other) => against.push(other),
             }

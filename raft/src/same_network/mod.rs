@@ -14,13 +14,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Why a node must not take part with the network that it is configured for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WrongNetwork {
-    /// By the state, or by most voters.
+    /// It differs from the state, or from most voters.
     #[error(
         "this node is configured for another network than its cluster: {0}. Give it the cluster's network, \
          genesis-validators-root and genesis-time"
     )]
     Cluster(Box<OtherNetwork>),
-    /// By the note on the disk.
+    /// It differs from the note on the disk.
     #[error(
         "the configuration names another network than the data in {dir}: {other}. Set network, genesis-validators-root and \
          genesis-time as they were; to correct a value of the same chain, stop all nodes and remove {dir}/network on each",
@@ -34,8 +34,8 @@ pub enum WrongNetwork {
     },
 }
 
-/// Compares a network with what a data directory has noted, and answers whether the note says exactly that. A note that
-/// cannot be read counts as none: state and members are still compared.
+/// Checks a network against a data directory's note, and returns whether they are identical. An unreadable note counts
+/// as none; the state and the members are still compared.
 pub fn check_noted_network(dir: &Path, network: &NetworkSpec) -> Result<bool, WrongNetwork> {
     let Ok(Some(noted)) = note::read(dir) else { return Ok(false) };
     let wrong = |other| WrongNetwork::Disk { dir: dir.to_owned(), other: Box::new(other) };
@@ -48,7 +48,7 @@ pub struct SameNetwork {
     /// See [`crate::ClusterOptions::network`].
     pub own: Option<NetworkSpec>,
     dir: PathBuf,
-    /// Whether the disk notes this very network.
+    /// Whether the disk records exactly this network.
     is_noted: AtomicBool,
     /// How each member's network differs, as a warning.
     differing: Mutex<BTreeMap<u64, String>>,

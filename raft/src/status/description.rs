@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How a node describes what this crate does not know.
+/// Facts about a node from outside this crate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// Why the process does not serve although its cluster does: keys are imported or not open, it is stopping.
@@ -20,7 +20,7 @@ pub struct Description {
     /// Keys of the cluster that are not.
     #[serde(default)]
     pub keys_waiting: u64,
-    /// The certificate that ends first.
+    /// The certificate that expires first.
     #[serde(default)]
     pub certificate: Option<CertificateEnd>,
     /// The file system of the data directory.
@@ -35,7 +35,7 @@ pub struct Description {
     /// Microseconds to each other member and back, by node id; lossy links are left out.
     #[serde(default)]
     pub round_trips_us: BTreeMap<u64, u64>,
-    /// Whether it is to lead whenever it can.
+    /// Whether it is a preferred leader.
     #[serde(default)]
     pub prefers_to_lead: bool,
     /// Microseconds of its serving lease.
@@ -50,7 +50,7 @@ pub struct Description {
     /// The network that it signs for.
     #[serde(default)]
     pub network: Option<NetworkSpec>,
-    /// Its master key and data keys; earlier versions do not tell them.
+    /// Its master key and data keys; earlier versions do not report them.
     #[serde(default)]
     pub sealing: Option<Sealing>,
 }
@@ -104,10 +104,10 @@ impl Sealing {
     }
 }
 
-/// When a certificate ends.
+/// The expiry of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateEnd {
-    /// Which: the listener and the file.
+    /// The listener and the file.
     pub what: String,
     /// Seconds since the Unix epoch.
     pub not_after: i64,
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
     use consigner_rules::codec::{decode, encode, encode_named};
 
-    /// As the first version has it.
+    /// The form used by the first version.
     #[derive(Serialize, Deserialize)]
     struct First {
         not_ready: Option<String>,

@@ -17,7 +17,7 @@ use openraft::ServerState;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long one member may take to tell its status.
+/// Timeout for one member's status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 
 impl Cluster {

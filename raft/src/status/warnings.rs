@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
-/// Far beyond what can serve, so that a warning has the true figure.
+/// Far beyond any usable latency, so that a warning shows the true figure.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The longest round trip, and the longest write to a disk, that the default timers are made for.
@@ -24,7 +24,7 @@ const DELAY_MAX: Duration = Duration::from_millis(300);
 /// How often the log repeats a warning.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-/// What a warning is about; links go by the node at their other end.
+/// The subject of a warning; a link is named by the node at its other end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WarningKind {
     Far(u64),
@@ -71,7 +71,7 @@ impl Cluster {
         others.map(|node| (node, self.peers.links.probes.quality(node))).collect()
     }
 
-    /// What is too far, lossy, slow or on another fork schedule right now, in words.
+    /// The current warnings: long or lossy links, a slow disk, differing fork schedules.
     pub(crate) fn warnings(&self) -> BTreeMap<WarningKind, String> {
         let mut all = warnings(&self.link_qualities(), self.peers.links.latencies.usual(self.node_id(), Work::Write));
         all.extend(self.network.differing().iter().map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())));

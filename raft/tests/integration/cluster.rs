@@ -103,7 +103,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     let leader = lab.leader().await;
     let behind = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
     lab.stop(behind).await;
-    // A disk that is warned of is no reason to go without the rows.
+    // A disk warning does not prevent fetching the rows.
     lab.disks.insert(behind, support::disk_at(Arc::new(AtomicU64::new(90))));
     // Far enough that the log behind the snapshot (1,000 entries are kept) is purged.
     for target in 1..=1_800 {
@@ -120,7 +120,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     };
     until("one applied index and one digest", || standing(behind) == standing(leader)).await;
     assert!(refused(&sign(lab.cluster(behind), &attestation(0, 1_800, 2)).await));
-    // What the snapshot stands for left no rows there: they come from the members.
+    // The entries that the snapshot replaced left no rows there; the members supply them.
     assert_eq!(lab.cluster(leader).recorded_since().unwrap(), 0);
     until("its rows", || lab.cluster(behind).recorded_since().unwrap() == 0).await;
     let rows = |id: u64| lab.cluster(id).recorded_after(0, 10_000).unwrap();
@@ -250,7 +250,7 @@ async fn a_restarted_leader_leads_only_after_an_election() {
     }
 }
 
-/// DESIGN 7a: a leader whose disk went back in time and that starts before anybody stood for election.
+/// A leader whose disk was rolled back, and that restarts before any other node stands for election.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_on_a_rolled_back_disk_signs_nothing_twice() {
     let mut lab = Lab::up(3, 1_000).await;
@@ -330,7 +330,7 @@ async fn policy_version(lab: &Lab, id: u64) -> u64 {
     lab.cluster(id).read(|state| state.cluster().policy_version)
 }
 
-/// An intent that was admitted under an older policy is judged by nobody: it is stale, and admitted anew.
+/// An intent admitted under an older policy gets no verdict: it is stale, and is admitted again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_policy_change_on_the_way_makes_an_intent_stale_not_lost() {
     let lab = Lab::up(3, 1_000).await;

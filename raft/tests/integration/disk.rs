@@ -1,4 +1,4 @@
-//! A disk that fills up, by a probe of the test and for real; and a log that stays within its bytes.
+//! A disk that fills up, simulated and for real, and the size limit of the log.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use crate::support;
@@ -197,7 +197,7 @@ impl SmallDisk {
         Ok(disk)
     }
 
-    /// Takes room until so much is left, beside what the node writes meanwhile.
+    /// Fills the disk until `bytes` are free, apart from what the node writes meanwhile.
     fn leave_free(&self, bytes: u64) {
         let file = std::fs::File::options().create(true).append(true).open(self.at.join("ballast")).unwrap();
         let free = consigner_storage::disk_space(&self.at).unwrap().free;

@@ -1,4 +1,4 @@
-//! Leadership moves, on purpose and without it; a leader that is alone serves nobody.
+//! Leader transfer and failover; a leader without a quorum serves nothing.
 
 use crate::support::{DEADLINE, Lab, attestation, sign, try_sign, until};
 use consigner_raft::{AuthorizeError, Election, Leadership, Role, Timing, TransferError};
@@ -25,7 +25,7 @@ async fn moved(lab: &Lab, to: u64) -> bool {
     false
 }
 
-/// What whoever leads answers to this wish.
+/// The leader's refusal of a transfer to `to`.
 async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, TransferError) {
     loop {
         let leader = lab.leader().await;
@@ -36,8 +36,7 @@ async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, TransferEr
     }
 }
 
-/// A request waits for a leader as long as a loaded machine may take to elect one: that it is answered is asserted here,
-/// not how soon.
+/// Timers under which a request outlasts an election on a loaded machine. These tests assert an answer, not its speed.
 fn patient(election: Election) -> Timing {
     Timing { leader_wait: DEADLINE, election, ..Timing::default() }
 }
@@ -66,7 +65,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
     assert!(moved(lab, to).await, "node {to} leads after a few tries");
     assert_eq!(signing.await.unwrap(), Vec::<AuthorizeError>::new(), "no request fails while the leadership moves");
     assert!(lab.cluster(to).status().term > term);
-    // Who handed over takes part as before, and may lead again.
+    // The former leader takes part as before, and may lead again.
     assert_eq!(sign(lab.cluster(from), &attestation(1, 151, 1)).await, Ok(Root([1; 32])));
     assert!(moved(lab, from).await, "node {from} leads after a few tries");
     assert_eq!(sign(lab.cluster(to), &attestation(1, 152, 1)).await, Ok(Root([1; 32])));

@@ -1,4 +1,4 @@
-//! Keys on three nodes: deleted everywhere at once, sealed anew on a live cluster, and never without their history.
+//! Keys on three nodes: deleted everywhere at once, resealed on a live cluster, and never without their history.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
@@ -113,7 +113,7 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
     let imported = propose(&lab, up[0], import(OTHER)).await;
     assert!(matches!(imported, Outcome::KeyImported { public_key: OTHER, .. }), "{imported:?}");
     let began = Instant::now();
-    // Who is late with an answer, as on a loaded machine, is named as unreached, too: then it is asked again.
+    // On a loaded machine a late member counts as unreached too; then the call is repeated.
     loop {
         let settlement = lab.cluster(up[0]).settle(DEADLINE).await.unwrap();
         assert!(settlement.unreached.contains(&down), "{settlement:?}");

@@ -1,4 +1,4 @@
-//! Who belongs to a cluster, changed while it signs, over real sockets.
+//! Membership changes while the cluster signs, over real sockets.
 
 use crate::support::{DEADLINE, Lab, attestation, sign, until};
 use consigner_raft::{
@@ -17,7 +17,7 @@ fn refusal<T: std::fmt::Debug>(answer: Result<T, MembershipError>) -> Membership
     }
 }
 
-/// Voters and learners by the word of a node.
+/// Voters and learners according to one node.
 fn members(lab: &Lab, node: u64) -> (Vec<u64>, Vec<u64>) {
     let status = lab.cluster(node).status();
     (status.voters, status.learners)
@@ -63,7 +63,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
         lab.cluster(1).change(Change::Add(new)).await.unwrap();
     }
     let first = lab.leader().await;
-    // The leader goes, whoever it is, by its own word if it is not the one that signs.
+    // Remove the leader, through itself unless it is the node that signs.
     let asked = if first == 3 { 4 } else { first };
     let gone = if first == 3 { 1 } else { first };
     assert!(!lab.cluster(asked).change(Change::Remove { node: gone }).await.unwrap().voters.contains(&gone));
@@ -175,7 +175,7 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
         let one = one.clone();
         async move { one.change(Change::Add(new)).await }
     });
-    // As soon as it has said who it is: before two looks, a second apart, can find it level.
+    // As soon as it is identified, before two checks a second apart can find it caught up.
     until("its admission", || one.read(|state| state.node_record(2).is_some())).await;
     lab.deafen(2).await;
     until("the learner", || members(&lab, 1).1 == [2]).await;
@@ -253,7 +253,7 @@ async fn transferred(asked: &Cluster, to: Option<u64>, is_right: impl Fn(u64) ->
     panic!("{answers:?}");
 }
 
-/// What is left signs by itself, and the one that went may be erased.
+/// The new node signs alone, and the replaced one may be erased.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_node_is_replaced_to_the_end() {
     let mut lab = Lab::up(1, 1_000).await;

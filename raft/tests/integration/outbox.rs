@@ -1,4 +1,5 @@
-//! The outbox by the mark of the archive: what leaves it, what must not, that a full one stops nothing, and how holes heal.
+//! The outbox and the archive cursor: which rows are purged, that a full outbox stops nothing, and how holes are
+//! repaired.
 
 use crate::support;
 use crate::support::{DEADLINE, GENESIS, Lab, attestation, sign, steady, until};
@@ -67,7 +68,7 @@ async fn all_level(lab: &Lab) {
     }
 }
 
-/// The mark over these rows, from the beginning of the log on.
+/// The cursor after these rows, from the start of the log.
 fn mark_over(cluster: &Cluster, recorded: &[Recorded]) -> ArchiveCursor {
     let mut mark = ArchiveCursor::begin(&cluster.cluster_id());
     for entry in recorded {
@@ -111,7 +112,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     assert_eq!(lab.cluster(3).archive_cursor(), Some(mark));
     assert_eq!(rows(lab.cluster(3), 0), all, "where the rows are the archive, no mark removes them");
 
-    // The same again is the same; another start, or more than is applied, is not.
+    // Repeating it changes nothing; another start, or an index that is not applied, is refused.
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
     let later = mark_over(lab.cluster(3), &all);
     let moved = lab.cluster(1).advance_archive(0, later).await.unwrap_err();
@@ -125,7 +126,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
-    // Nothing is healed on a disk that fills up, as that of the machine may.
+    // Nothing is repaired on a nearly full disk, which the test machine may have.
     let room = Arc::new(AtomicU64::new(100 * GIB));
     let disk = DiskOptions { snapshot_bytes: MIB, ..disk_of_size(&room) };
     let mut lab = Lab::new(3, 10_000);

@@ -1,4 +1,4 @@
-//! The policy on three nodes: whoever lost a right gets nothing from any of them, whatever was on its way.
+//! The policy on three nodes: a client that lost a right gets nothing from any of them, even for requests in flight.
 
 use crate::support::rights::Told;
 use crate::support::{DEADLINE, KEY, Lab, attestation, block, request, until};
@@ -94,8 +94,8 @@ async fn who_is_not_admitted_gets_no_permit_and_leaves_no_record() {
     }
 }
 
-/// Clients ask through all nodes while one of them loses its right: what the log orders after the loss is not recorded,
-/// and whoever was on its way is told so.
+/// Clients sign through all nodes while one loses its right. Its requests ordered after that are denied and not
+/// recorded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
     let lab = Lab::up(3, 1_000).await;
@@ -137,7 +137,7 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
     assert_eq!(ask(lab.cluster(2), "two", &attestation(0, 1_000_000, 1)).await, Ok(Root([1; 32])));
 }
 
-/// What needs no agreement was signed before the loss, and its bytes have not left.
+/// A message that needs no consensus was signed before the revocation, but not yet released.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_signed_before_the_loss_does_not_leave_after_it() {
     let lab = Lab::steady(3, 1_000).await;

@@ -1,4 +1,4 @@
-//! Backup of a living cluster, and a new cluster out of what is left of a lost one.
+//! Backups of a running cluster, and restoring a lost one.
 
 use crate::support::{DEADLINE, GENESIS, KEY, Lab, attestation, block, disk_at, sealed, sign, try_sign, until};
 use consigner_net::tls::{ALPN_PEER, client_config};
@@ -105,7 +105,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
     write(&node, &combined.state.reborn(rebirth()), &combined.restored).unwrap();
     let cluster = open(&lab, &node).await;
     until("leadership of the new cluster", || cluster.leadership() == Leadership::This).await;
-    // A lineage of its own: entries before its first do not exist, so nothing of it is missing, and no mark is older.
+    // A new cluster id: there are no earlier entries, so none is missing, and there is no older cursor.
     assert_eq!((cluster.cluster_id(), cluster.archive_cursor(), cluster.recorded_since().unwrap()), (NEW, None, 0));
     signs_only_above_a_floor(&cluster).await;
     // And so it is after a restart.
@@ -212,7 +212,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     let behind = cluster.may_resume(now_ms() - 3_600_000).await.unwrap_err();
     assert!(behind.to_string().starts_with("the clock of this machine is behind"), "{behind}");
 
-    // Somebody who takes the connection and says nothing of himself may be one of them.
+    // A listener that accepts the connection without identifying itself may be an old member.
     lab.stop(1).await;
     let stranger = tokio::net::TcpListener::bind(&addresses[0]).await.unwrap();
     let hangs_up = tokio::spawn(async move { while stranger.accept().await.is_ok() {} });

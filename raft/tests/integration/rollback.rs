@@ -1,4 +1,4 @@
-//! Disks that were wiped, rolled back or copied, over real sockets: who started with one takes no part (S5, DESIGN 9).
+//! Disks that were wiped, rolled back or copied, over real sockets: a node that starts with one takes no part (S5).
 
 use crate::support;
 use crate::support::{CLUSTER, DEADLINE, Lab, Node, attestation, copy_dir, sign, try_sign, until};
@@ -16,8 +16,7 @@ async fn sign_targets(lab: &Lab, at: u64, targets: std::ops::RangeInclusive<u64>
     }
 }
 
-/// A copy of a node's directory as it is now, beside it. The node may run: a copy of a running disk is what the
-/// unlucky make.
+/// Copies a node's directory, even while the node runs, as a careless backup would.
 fn image(lab: &Lab, id: u64, name: &str) -> PathBuf {
     let copy = lab.dir.path().join(name);
     copy_dir(&lab.data_dir(id), &copy);

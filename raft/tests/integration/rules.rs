@@ -1,4 +1,4 @@
-//! Rules are raised once every member knows them; until then nothing that needs them comes into the log (DESIGN 10).
+//! Rules are raised once every member knows them; until then no command that needs them enters the log.
 
 use crate::support::{DEADLINE, Lab, attestation, sign, until};
 use consigner_raft::{AuthorizeError, ProposeError};
@@ -36,18 +36,18 @@ async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
     until("one instance on all nodes", || instance(1).is_some() && (2..=3).all(|id| instance(id) == instance(1))).await;
     let status = lab.cluster(1).status();
     assert_eq!((status.rules, status.rules_max), (RULES_VERSION, RULES_VERSION));
-    // Who does not answer within a second is taken for one that lacks them.
+    // A member that does not answer within a second counts as lacking them.
     while !lab.cluster(1).members_lacking_rules(RULES_VERSION).await.is_empty() {
         assert!(began.elapsed() < 2 * DEADLINE, "a member lacks the rules");
     }
-    // Lowered they are not, whoever asks.
+    // Rules are never lowered.
     let lower = lab.cluster(follower).propose(vec![Command::RaiseRules { version: 1 }], DEADLINE).await.unwrap();
     assert_eq!(lower, [Outcome::Rejected(Rejection::RulesWentBack { current: RULES_VERSION })]);
     // And what no node here could apply does not come into the log.
     let newer = vec![Command::RaiseRules { version: RULES_VERSION + 1 }];
     let refused = lab.cluster(1).propose(newer, Duration::from_millis(300)).await;
     assert!(matches!(refused, Err(ProposeError::Unavailable(_))), "{refused:?}");
-    // Had it come, what is agreed after it would find nobody who goes on.
+    // Had it entered the log, every node would have stopped.
     assert!(sign(lab.cluster(follower), &attestation(0, 1, 1)).await.is_ok());
     assert!(lab.nodes.values().all(|node| node.fatal.lock().unwrap().is_empty()));
     assert!((1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION));

@@ -53,7 +53,7 @@ pub struct Lab {
     pub disks: BTreeMap<u64, DiskOptions>,
     /// Other than the default, by node; taken at its next start.
     pub outboxes: BTreeMap<u64, OutboxOptions>,
-    /// What lies before the doors of nodes that have such a thing, and the addresses behind.
+    /// The simulated links in front of some nodes' listeners, and the addresses behind them.
     roads: BTreeMap<u64, (Road, SocketAddr)>,
     /// Hashes of join tokens, by node; taken at its next start.
     tokens: BTreeMap<u64, [u8; 32]>,
@@ -231,7 +231,7 @@ impl Lab {
         &self.roads[&id].0
     }
 
-    /// Stops a node: its door closes first, so that it is cut off before it can say goodbye.
+    /// Stops a node. Its listener closes first, so that it is cut off before it can say goodbye.
     pub async fn stop(&mut self, id: u64) {
         self.nodes.remove(&id).unwrap().stop().await;
     }
@@ -366,8 +366,8 @@ impl Lab {
     }
 }
 
-/// Under these a leader keeps its followers' faith although disk and processor keep it silent for seconds, as those of a
-/// loaded machine do: for tests that name a leader and go on with it. A dead leader is replaced at once all the same.
+/// Timers under which a leader stays leader although a loaded machine keeps it silent for seconds, for tests that rely
+/// on one leader. A dead leader is still replaced at once.
 pub fn steady() -> Timing {
     Timing { lease: Duration::from_secs(5), ..Timing::default() }
 }
@@ -444,7 +444,7 @@ pub async fn sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, Auth
     }
 }
 
-/// One try to sign; answers the root that the permit holds.
+/// One attempt to sign; returns the permit's root.
 pub async fn try_sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, AuthorizeError> {
     let permit = cluster.authorize(request, "client", Routing::Forward, &|_| Ok(())).await?;
     assert_eq!(permit.public_key(), &request.public_key);

@@ -1,4 +1,4 @@
-//! What lies between a node's peers and its door: distance, a thin link, or a firewall.
+//! A simulated link in front of a node's listener: distance, low bandwidth, or a firewall.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What nodes say to each other, and whom they listen to.
+//! Messages between nodes, and the checks on their senders.
 
 use super::log::Tally;
 use super::node::{Event, Node, Output};
@@ -36,7 +36,7 @@ pub enum Question {
 }
 
 impl Question {
-    /// Between nodes side by side.
+    /// The timeout between nearby nodes.
     fn deadline(&self) -> Duration {
         match self {
             Self::PreVote(_) | Self::Goodbye => ms(60),
@@ -51,7 +51,7 @@ impl Question {
 #[derive(Clone)]
 pub enum Reply {
     Appended,
-    /// With the follower's log, in the place of openraft's search for the last common entry.
+    /// Carries the follower's log, replacing openraft's search for the last common entry.
     Conflict(Vec<LogId>),
     /// The append is refused; this is where the follower's log ends.
     Unfollowed(Option<LogPosition>),
@@ -75,7 +75,7 @@ pub struct Header {
     seen: Option<(Boot, u64)>,
 }
 
-/// It comes back with its reply, in the place of the task that waits for one.
+/// Returned with its reply, so that no task has to wait for one.
 pub struct Call {
     pub from: u64,
     pub to: u64,

@@ -1,4 +1,4 @@
-//! The day of one seed: faults pile up while clients ask for rivals, and whenever a quorum is connected it must sign.
+//! One seed's run: faults pile up while clients request conflicting signatures, and a connected quorum must sign.
 
 use super::log::Disk;
 use super::node::{Event, Node, TICK};
@@ -15,8 +15,8 @@ const DRAWS: usize = 12;
 /// From one duty to the next.
 const SLOT: Duration = ms(400);
 
-/// How long a connected quorum may take to sign, besides distance: to notice a silent leader, to tell a start to who
-/// was away, to lose an election, and to be asked.
+/// How long a connected quorum may take to sign, apart from distance: time to notice a silent leader, announce a start,
+/// lose an election, and get a request.
 const SILENCE_MAX: Duration = ms(3_500);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub struct Day {
     seed: u64,
     pub sim: Sim,
     pub played: Vec<Fault>,
-    /// The kinds of faults of this day: a few meet more often than all would.
+    /// The kinds of faults in this run. A small set combines more often than all would.
     kinds: Vec<Fault>,
     /// All disks before each draw.
     backups: Vec<Vec<Disk>>,
@@ -105,7 +105,7 @@ impl Day {
         }
     }
 
-    /// Says what it did; `None` if the fault cannot be played now.
+    /// Returns a description of the fault; `None` if it cannot be injected now.
     fn inject(&mut self, fault: Fault, id: u64) -> Option<String> {
         let sim = &mut self.sim;
         let others = sim.nodes[&id].others();
@@ -159,7 +159,7 @@ impl Day {
         }
     }
 
-    /// Some who are down come back with it, and know no better.
+    /// Some nodes that are down restart with it, and cannot vouch for it.
     fn replace_disk(&mut self, id: u64, disk: Disk) {
         self.sim.kill(id);
         let lost = std::mem::replace(&mut self.sim.node(id).disk, disk);
@@ -189,8 +189,8 @@ impl Day {
         Some(format!("node {id} to a log of {} entries", self.sim.nodes[&id].disk.log.len()))
     }
 
-    /// Keeps a day out of "What nobody can notice" in docs/SECURITY.md: another disk must know what this one forgets,
-    /// and no node that has missed it may take itself for up to date.
+    /// Excludes undetectable rollbacks: another disk must hold what this one forgets, and no node that missed it may
+    /// consider itself up to date.
     fn can_be_noticed(&self, id: u64, with_memory: bool) -> bool {
         let victim = &self.sim.nodes[&id];
         let disks = || self.sim.oracle.lost_by(id).chain([&victim.disk]);
@@ -216,7 +216,7 @@ impl Day {
         self.sim.run(until - self.sim.now);
     }
 
-    /// Asks a node for one of two rivals.
+    /// Requests one of two conflicting signatures from a node.
     fn ask(&mut self, id: u64, slot: u64) {
         let attestation = AgreedDuty::Attestation { source_epoch: slot - 1, target_epoch: slot };
         let intent = SignIntent {

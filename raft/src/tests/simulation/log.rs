@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Who has said yes to one question, a bit for each node; empty again once they are a quorum.
+/// The nodes that agreed to one request, one bit each; cleared once they are a quorum.
 pub type Tally = Rc<Cell<u64>>;
 
 #[derive(Clone)]

@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub const X: Duration = ms(750);
-/// How long openraft's voters keep faith in a leader.
+/// How long openraft's voters refuse other candidates after hearing a leader.
 pub const LEASE: Duration = ms(80);
 
 pub const fn ms(millis: u64) -> Duration {
@@ -130,7 +130,7 @@ impl Sim {
         self.nodes.insert(node.id, node);
     }
 
-    /// Runs until somebody leads with everybody in `nodes` following; answers how long it took.
+    /// Runs until all of `nodes` follow one leader, and returns how long that took.
     pub fn until_led(&mut self, nodes: &[u64]) -> Duration {
         let begun = self.now;
         while self.leader_of(nodes).is_none() {
@@ -140,7 +140,7 @@ impl Sim {
         self.now - begun
     }
 
-    /// The node that leads by the word of all of these.
+    /// The leader that all of `nodes` agree on.
     pub fn leader_of(&self, nodes: &[u64]) -> Option<u64> {
         let leader = nodes.iter().copied().find(|id| self.nodes[id].leads)?;
         nodes.iter().all(|id| self.nodes[id].disk.vote == self.nodes[&leader].disk.vote).then_some(leader)
@@ -157,7 +157,7 @@ impl Sim {
         SIMULATED.set(None);
     }
 
-    /// The process dies; everybody who is not cut off from it finds its door closed.
+    /// Kills the process; every node that can reach it finds its port closed.
     pub fn kill(&mut self, id: u64) {
         self.vanish(id);
         self.node(id).refuses = true;

@@ -1,4 +1,4 @@
-//! A request on its way through the batcher to a signature, and the lease under which that leaves.
+//! A request's path through the batcher to a signature, and the lease that releases it.
 
 use super::calls::{Call, Question, Reply};
 use super::log::commands;
