@@ -1,4 +1,4 @@
-//! Opens outgoing connections: TCP with no delay, then TLS; and closes those to servers that are trusted no longer.
+//! Opens outgoing connections (TCP with no delay, then TLS), and closes those whose server is no longer trusted.
 
 use std::fmt::Display;
 use std::io;
@@ -21,8 +21,7 @@ pub(crate) async fn tcp(host_port: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Shakes hands as a client; the server must prove that it is `server_name`, and go on proving it: see
-/// [`while_trusted`].
+/// Runs the client handshake and verifies the server as `server_name`. Pass the proof to [`while_trusted`].
 pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
     stream: I,
     server_name: ServerName<'static>,
@@ -33,8 +32,7 @@ pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
     Ok((connected?, proof))
 }
 
-/// Drives a connection to its end, or drops it once its server would not be accepted any more. What is in flight on it
-/// then gets no answer.
+/// Drives a connection to its end, or drops it once its server is no longer trusted. Requests in flight then fail.
 pub(crate) async fn while_trusted<E: Display>(
     to: &str,
     proof: Option<ServerProof>,
@@ -59,7 +57,7 @@ pub(crate) async fn while_trusted<E: Display>(
     }
 }
 
-/// The configuration with another protocol offered, so that no caller can pair a client with the wrong one.
+/// Overrides ALPN, so that no caller can give a client a configuration for the wrong protocol.
 pub(crate) fn with_alpn(config: &ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
     let mut config = config.clone();
     config.alpn_protocols = vec![protocol.to_vec()];

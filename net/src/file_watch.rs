@@ -7,12 +7,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Files that could not be used are tried again after this even if they look the same: a certificate may have become
-/// valid, or descriptors available.
+/// Unusable files are retried after this long even if unchanged: a certificate may have become valid, or descriptors
+/// available.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Device and inode reveal a replaced file, size and modification time a written one, the change time one that was made
-/// readable.
+/// Device and inode detect a replaced file, size and modification time a write, and the change time new permissions.
 #[derive(Clone, PartialEq)]
 struct Stamp {
     device: u64,
@@ -50,8 +49,8 @@ impl FileWatch {
         Self { files, tried: Vec::new(), polled: Vec::new(), failed_at: None }
     }
 
-    /// Whether to read them now. A change counts once it has stood still for a whole poll, so that a half-written file
-    /// is not read.
+    /// Whether to read the files now. A change counts once it has been stable for a whole poll, so that a half-written
+    /// file is not read.
     pub(crate) fn poll(&mut self) -> bool {
         let stamps = self.stamps();
         let is_stable = stamps == self.polled;
@@ -59,7 +58,7 @@ impl FileWatch {
         if self.has_changed() { is_stable } else { self.failed_at.is_some_and(|at| at.elapsed() >= RETRY_INTERVAL) }
     }
 
-    /// Whether the last poll saw other files than the last attempt.
+    /// Whether the files at the last poll differ from those at the last read attempt.
     pub(crate) fn has_changed(&self) -> bool {
         self.polled != self.tried
     }

@@ -1,6 +1,6 @@
-//! What `net/fuzz` calls: every reader of bytes from outside, without the file or socket around it.
+//! The entry points of `net/fuzz`: every parser of untrusted bytes, without the file or socket around it.
 //!
-//! Each function must return for any input, and soon. Programs are built without the feature `fuzzing`.
+//! Each function must return quickly for any input. Programs are built without the feature `fuzzing`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::tls::{certificates, crl, pkcs12};
 /// 2030-01-01, when the certificates of the corpus are valid.
 const NOW: u64 = 1_893_456_000;
 
-/// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are judged by the bundle.
+/// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are checked against the bundle.
 pub fn pem_and_crl(text: &[u8]) {
     let (path, provider) = (Path::new("fuzz.pem"), Arc::new(aws_lc_rs::default_provider()));
     let _key = pem::private_key_in(path, text);

@@ -1,8 +1,8 @@
-//! The Host header allowlist: a pure function from header to yes or no.
+//! The Host header allowlist.
 //!
-//! A defence against DNS rebinding, not an IP filter: a caller writes whatever Host it likes. Web3Signer's rules
-//! (`--http-host-allowlist`): the port is ignored, letters compare without case, `*` or `all` alone allows any host,
-//! `none` alone allows nothing.
+//! It defends against DNS rebinding and is no IP filter: a caller can send any Host. The rules are Web3Signer's
+//! (`--http-host-allowlist`): the port and case are ignored, `*` or `all` alone allows any host, `none` alone allows
+//! nothing.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection, as the TLS handshake proved it.
+//! The identity of the other end of a connection, as verified by the TLS handshake.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The name for logs and records: the common name, else the SHA-256 fingerprint of the certificate, else
-    /// (there is none) `anonymous`.
+    /// The name for logs and records: the common name, else the certificate's SHA-256 fingerprint, or `anonymous`
+    /// without a certificate.
     pub fn name(&self) -> String {
         match &self.certificate {
             None => "anonymous".to_owned(),
@@ -34,7 +34,7 @@ impl Peer {
     }
 }
 
-/// What the program needs to know of a verified leaf certificate.
+/// The relevant fields of a verified leaf certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerCertificate {
     /// Common name of the subject, if there is one.
@@ -47,9 +47,8 @@ pub struct PeerCertificate {
     pub fingerprint_sha256: [u8; 32],
     /// End of validity, in seconds since 1970.
     pub not_after_unix: i64,
-    /// Whether the listener's CA for administrators ([`crate::tls::ListenerTls::admin_ca`]) issued it. False where there is
-    /// none. A reload judges it anew: a connection that loses the mark is cut, one that gains it has it from its next
-    /// request on.
+    /// Whether the listener's admin CA ([`crate::tls::ListenerTls::admin_ca`]) issued it; false if there is none. Checked
+    /// again after a reload: a connection that loses this is cut, one that gains it has it from its next request on.
     pub from_admin_ca: bool,
 }
 
@@ -59,11 +58,8 @@ impl PeerCertificate {
         self.common_name.clone().unwrap_or_else(|| hex::encode(self.fingerprint_sha256))
     }
 
-    /// Reads the names out of a leaf that has been verified already. Who issued it a leaf alone does not show:
-    /// [`Self::from_admin_ca`] stays false.
-    ///
-    /// # Errors
-    /// A certificate whose names are malformed or ambiguous; such a caller is refused.
+    /// Extracts the names from a verified leaf. [`Self::from_admin_ca`] stays false, because a leaf alone does not
+    /// prove its issuer. Fails if the names are malformed or ambiguous; such a caller is refused.
     pub fn parse(leaf: &CertificateDer<'_>) -> Result<Self, Invalid> {
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| malformed(&why))?;
         let (dns_names, uris) = alternative_names(&parsed)?;
@@ -84,7 +80,7 @@ impl PeerCertificate {
     }
 }
 
-/// A certificate that may be hostile, for one log line: subject (escaped) and fingerprint.
+/// Describes an untrusted certificate for one log line: subject (escaped) and fingerprint.
 pub(crate) fn describe(leaf: &CertificateDer<'_>) -> String {
     let subject = match X509Certificate::from_der(leaf) {
         Ok((_, parsed)) => parsed.subject().to_string().escape_debug().to_string(),
@@ -125,7 +121,7 @@ fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<S
         return Ok((dns_names, uris));
     };
     for name in &extension.value.general_names {
-        // Addresses, mail addresses and the like name no caller here.
+        // IP addresses, mail addresses and the like do not identify callers.
         if let GeneralName::DNSName(dns) = name {
             dns_names.push((*dns).to_owned());
         } else if let GeneralName::URI(uri) = name {

@@ -1,4 +1,4 @@
-//! What the answers of nodes and of the sidecar have in common.
+//! The headers and error bodies that nodes and the sidecar share.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 /// Names the cluster instance: in every answer once there is one, and in requests meant for that instance only.
 pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
 
-/// The body of an error, made of a sentence or of an object that holds one. Web3Signer's tools read `code` and `message`,
-/// Nimbus and our commands read `error`. Fields that are there already stay as they are.
+/// Builds an error body from a message, or from an object that holds one. Web3Signer's tools read `code` and `message`,
+/// Nimbus and our commands read `error`. Existing fields are kept.
 pub fn error_body(status: StatusCode, detail: Value) -> Value {
     let mut body = if detail.is_object() { detail } else { json!({"error": detail}) };
     let sentence = [&body["error"], &body["message"]].into_iter().find_map(Value::as_str);

@@ -1,4 +1,4 @@
-//! Makes one HTTP/2 connection and proves that the other side accepted us.
+//! Opens one HTTP/2 connection and confirms that the server accepted our certificate.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -26,8 +26,8 @@ use crate::dial;
 use crate::peer::PeerCertificate;
 use crate::tls::outgoing::ServerProof;
 
-/// The kernel repeats a lost SYN after 1 s. A fresh attempt before that finds a healed network sooner, and 500 ms is
-/// two round trips between continents.
+/// The kernel repeats a lost SYN after 1 s. A fresh attempt before that notices a repaired network sooner, and 500 ms
+/// is two round trips between continents.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// TLS and HTTP/2 greeting together: three round trips even between continents, on a busy machine.
@@ -43,30 +43,28 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers of 1 MiB (log entries, parts of snapshots) must not wait for window updates.
 const STREAM_WINDOW: u32 = 2 << 20;
-/// Several of them at one time.
+/// Enough for several such responses at once.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Bytes of one request body that may wait in the connection's buffer.
 const SEND_BUFFER: usize = 2 << 20;
 /// Fewer, larger frames for large bodies; small requests still pass between two of them.
 const FRAME_SIZE: u32 = 64 << 10;
-/// Calls dropped at one time whose late answers are still recognised and thrown away.
+/// How many cancelled calls are remembered, so that their late responses are recognised and discarded.
 const RESET_STREAMS: usize = 1024;
 
 /// A direct connection that takes longer is raced against the detour.
 const HEAD_START: Duration = Duration::from_millis(200);
 
-/// Bytes in both directions inside the connection to another node.
+/// A bidirectional byte stream inside the connection to another node.
 pub type Tunnel = TokioIo<Upgraded>;
 
-/// The other end of [`super::PeerChannel::tunnel`]: the bytes that follow a CONNECT request once it is answered with 200.
-///
-/// # Errors
-/// The connection ended before.
+/// The server side of [`super::PeerChannel::tunnel`]: the stream that follows a CONNECT request once it is answered
+/// with 200. Fails if the connection ends first.
 pub async fn tunnel_behind(request: Request<Incoming>) -> io::Result<Tunnel> {
     hyper::upgrade::on(request).await.map(TokioIo::new).map_err(io::Error::other)
 }
 
-/// Another way to a node: through one that reaches it.
+/// Opens a tunnel to a node through another node that can reach it.
 pub type Detour = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = io::Result<Tunnel>> + Send>> + Send + Sync>;
 
 pub(super) type Sender = http2::SendRequest<Full<Bytes>>;
@@ -82,7 +80,7 @@ pub(super) struct Connected {
     pub(super) is_detour: bool,
 }
 
-/// Where to connect to, and as whom.
+/// The address and TLS settings of a connection.
 #[derive(Clone)]
 pub(super) struct Target {
     pub(super) addr: Arc<str>,
@@ -205,7 +203,7 @@ fn connect_error(target: &Target, error: io::Error) -> ChannelError {
     }
 }
 
-/// Tells how the first read went: bytes, or the error with all its detail (which hyper would flatten into text).
+/// Reports the result of the first read, with the full error (which hyper would flatten into text).
 struct FirstRead<I> {
     io: I,
     first: Option<oneshot::Sender<io::Result<()>>>,
@@ -224,7 +222,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
             Ok(()) if buf.filled().len() == before => (Err(io::ErrorKind::UnexpectedEof.into()), Ok(())),
             Ok(()) => (Ok(()), Ok(())),
         };
-        // Nobody listens if the connect was given up.
+        // The receiver is gone if the attempt was abandoned.
         let _given_up = first.send(told);
         Poll::Ready(passed_on)
     }

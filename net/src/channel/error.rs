@@ -1,17 +1,17 @@
-//! Why a call to another node gave no answer.
+//! The errors of a call to another node.
 
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why a call gave no answer. Cheap to clone: all callers that waited for one connection get the same error.
+/// Why a call failed. Cheap to clone: all callers that waited for one connection get the same error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ChannelError {
     /// The address or server name is not usable.
     #[error("{addr}: not a usable address or server name: {reason}")]
     Address {
-        /// As given.
+        /// The address as given.
         addr: Arc<str>,
         /// What is wrong.
         reason: String,
@@ -19,31 +19,31 @@ pub enum ChannelError {
     /// Nobody listens there: the process is not running (or not yet).
     #[error("{addr}: connection refused")]
     ConnectRefused {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
-        /// What the system said.
+        /// The I/O error.
         source: Arc<io::Error>,
     },
     /// No connection for another reason: name not found, no route, no answer in time, closed at once.
     #[error("{addr}: cannot connect")]
     Connect {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
-        /// What the system said.
+        /// The I/O error.
         source: Arc<io::Error>,
     },
     /// The TLS handshake failed: one side does not trust the other.
     #[error("{addr}: TLS handshake failed")]
     Tls {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
-        /// What TLS said.
+        /// The TLS error.
         source: Arc<io::Error>,
     },
     /// No answer within the caller's deadline.
     #[error("{addr}: no answer within {deadline:?}")]
     Deadline {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
         /// The caller's deadline.
         deadline: Duration,
@@ -53,15 +53,15 @@ pub enum ChannelError {
     /// The connection ended before the answer did. The request may have been processed.
     #[error("{addr}: connection closed before the answer")]
     Closed {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
-        /// What HTTP/2 said.
+        /// The HTTP/2 error.
         source: Arc<hyper::Error>,
     },
     /// The answer is longer than the caller accepts. The request was processed.
     #[error("{addr}: answer longer than {limit} bytes")]
     TooLarge {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
         /// The caller's limit, in bytes.
         limit: usize,
@@ -69,9 +69,9 @@ pub enum ChannelError {
     /// The request could not be built, or its stream was reset. It may have been processed.
     #[error("{addr}: HTTP/2 error")]
     Http {
-        /// Where to.
+        /// The node's address.
         addr: Arc<str>,
-        /// What went wrong.
+        /// The cause.
         source: Arc<dyn Error + Send + Sync>,
     },
 }

@@ -1,4 +1,4 @@
-//! Keeps at most one connection to one node, and at most one attempt to make one that callers wait for.
+//! Keeps at most one connection to a node. Waiting callers share one connection attempt.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,14 +15,14 @@ use crate::peer::PeerCertificate;
 /// A dead node costs ten attempts a second, and a restarted one is found within a tenth.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 
-/// How long a detour is kept at least, and the pause between looks for a direct way.
+/// The minimum lifetime of a detour, and the interval between attempts to connect directly.
 const DETOUR_MIN: Duration = Duration::from_secs(2);
 
-/// A connection on which a call ran into its deadline is given up only if it has been silent for at least this long, and
-/// for twice as long as usual: calls with deadlines of a few milliseconds must not cost a TLS handshake each on a busy
-/// machine, and a peer on another continent is always silent for a while.
+/// After a call times out, its connection is dropped only if it has been silent for at least this long and for twice as
+/// long as usual. On a busy machine, calls with deadlines of a few milliseconds must not cost a TLS handshake each, and
+/// a peer on another continent is always silent for a while.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
-/// See [`SILENCE_MIN`].
+/// The upper bound of the threshold described at [`SILENCE_MIN`].
 const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
 /// TCP, TLS and the HTTP/2 greeting.
@@ -31,18 +31,18 @@ const CONNECT_ROUND_TRIPS: u32 = 3;
 /// A connection in use.
 pub(super) struct Connection {
     pub(super) sender: Sender,
-    /// What the server showed on this connection.
+    /// The server's certificate on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
     latency: Mutex<Latency>,
-    /// When a way without a detour is looked for again; `None` if there is no detour.
+    /// When to try a direct connection again; `None` if this one is direct.
     direct_due: Option<Mutex<Instant>>,
 }
 
-/// How long a connection keeps its callers waiting.
+/// The observed latency of a connection.
 struct Latency {
     /// Since when requests have been sent without any answer; `None` while answers come.
     since: Option<Instant>,
-    /// How long that lasted lately, at most.
+    /// The recent maximum of that wait.
     usual: Duration,
     /// The quickest exchange so far.
     round_trip: Duration,
@@ -66,11 +66,11 @@ impl Connection {
         latency.round_trip = latency.round_trip.min(took);
     }
 
-    /// Whether requests have been sent for so long without any answer that none is to be expected.
+    /// Whether requests have gone unanswered for so long that the connection counts as dead.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         let latency = lock(&self.latency);
-        // A busy connection is never silent for long, however far it leads. But one lost packet stops it for a round trip or
-        // two, and a new connection takes longer than that.
+        // A busy connection is never silent for long, whatever the distance. But one lost packet stalls it for a round
+        // trip or two, and reconnecting takes longer than that.
         let limit = (latency.usual.max(latency.round_trip * CONNECT_ROUND_TRIPS) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
         latency.since.is_some_and(|since| now.duration_since(since) >= limit)
     }
@@ -86,7 +86,7 @@ enum Phase {
     Up(Arc<Connection>),
 }
 
-/// Why a connection is of no more use.
+/// Why a connection was retired.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Closed,
@@ -107,7 +107,7 @@ struct LinkState {
 pub(super) struct Link {
     target: Target,
     state: Mutex<LinkState>,
-    /// Held by the one patient attempt.
+    /// Held by [`Self::try_patiently`], so that only one such attempt runs.
     patient: tokio::sync::Mutex<()>,
 }
 
@@ -138,8 +138,8 @@ impl Link {
         lock(&self.state).end == Some(End::Silent)
     }
 
-    /// The connection, made if there is none. One attempt serves all who wait; each waits no longer than `until`, and
-    /// the attempt goes on without them.
+    /// Returns the connection, connecting if needed. All callers share one attempt; each waits until `until` at most,
+    /// and the attempt continues without them.
     pub(super) async fn obtain(
         self: &Arc<Self>,
         until: Instant,
@@ -163,7 +163,7 @@ impl Link {
         }
     }
 
-    /// Forgets a connection that is of no more use; calls that still run on it end by themselves.
+    /// Stops using a connection; calls in flight on it run to their end.
     pub(super) fn retire(&self, conn: &Connection, end: End) {
         let mut state = lock(&self.state);
         if matches!(&state.phase, Phase::Up(current) if std::ptr::eq(&**current, conn)) {
@@ -192,7 +192,7 @@ impl Link {
         let link = self.clone();
         let is_retry = state.failures > 0;
         drop(state);
-        // A task of its own: a caller that gives up must not take the attempt of the others with it.
+        // Spawned, so that a caller that gives up does not cancel the attempt for the others.
         tokio::spawn(async move {
             let result = connect(&link.target, is_retry).await;
             let result = link.finished(result);
@@ -205,7 +205,8 @@ impl Link {
         Step::Await(attempt)
     }
 
-    /// Attempts give up early, to find a healed network soon. One that runs beside them reaches a node that is just far.
+    /// Normal attempts time out early, to notice a repaired network soon. This parallel one reaches a node that is
+    /// merely far away.
     async fn try_patiently(&self) {
         let Ok(_only_one) = self.patient.try_lock() else { return };
         if let Ok(connected) = connect_patiently(&self.target).await
@@ -215,7 +216,7 @@ impl Link {
         }
     }
 
-    /// Goes back to the direct way once there is one.
+    /// Switches from a detour to a direct connection once that works.
     fn try_direct(self: &Arc<Self>, conn: &Connection) {
         let Some(due) = &conn.direct_due else { return };
         let mut due = lock(due);
@@ -228,7 +229,7 @@ impl Link {
         tokio::spawn(async move {
             let direct = Target { detour: None, ..link.target.clone() };
             if let Ok(connected) = connect(&direct, false).await {
-                // What is under way on the other connection ends there.
+                // Calls in flight finish on the old connection.
                 let _direct = link.finished(Ok(connected));
             }
         });
@@ -268,7 +269,7 @@ fn timed_out(error: &ChannelError) -> bool {
     matches!(error, ChannelError::Connect { source, .. } if source.kind() == io::ErrorKind::TimedOut)
 }
 
-/// No code panics while it holds one of these locks, and every state they guard is whole at every step.
+/// No code panics while holding one of these locks, and the guarded state is consistent at every step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

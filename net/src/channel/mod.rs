@@ -54,17 +54,15 @@ impl PeerChannel {
         Ok(Self { link: Link::new(target), authority })
     }
 
-    /// As it is, but with another way for when the address cannot be connected to.
+    /// Adds a fallback route for when the address is unreachable.
     #[must_use]
     pub fn with_detour(self, detour: Detour) -> Self {
         let target = Target { detour: Some(detour), ..self.link.target().clone() };
         Self { link: Link::new(target), ..self }
     }
 
-    /// Asks the node to pass on bytes in both directions; `headers` say to whom.
-    ///
-    /// # Errors
-    /// As [`PeerChannel::call`]; also when the node refuses.
+    /// Asks the node to relay bytes in both directions; `headers` name the destination. Fails like
+    /// [`PeerChannel::call`], or if the node refuses.
     pub async fn tunnel(
         &self,
         headers: &[(HeaderName, HeaderValue)],
@@ -88,12 +86,12 @@ impl PeerChannel {
         timeout_at(until, opening).await.unwrap_or_else(late)
     }
 
-    /// Where this channel leads, `host:port`.
+    /// The node's `host:port`.
     pub fn addr(&self) -> &str {
         self.link.addr()
     }
 
-    /// Whether a connection stands that nobody has seen end. No promise that the next call succeeds.
+    /// Whether there is a connection that is not known to be closed. The next call may still fail.
     pub fn is_connected(&self) -> bool {
         self.link.is_up()
     }
@@ -103,13 +101,10 @@ impl PeerChannel {
         self.link.fell_silent()
     }
 
-    /// Sends `POST path` and returns status and body of the answer, whatever the status.
+    /// Sends `POST path` and returns the status and body of the response, whatever the status.
     ///
-    /// Dropping the future resets just this request. Repeats the request by itself only if the connection did not
-    /// take it.
-    ///
-    /// # Errors
-    /// See [`ChannelError`]; [`ChannelError::is_unreachable`] says whether the request was certainly not processed.
+    /// Dropping the future resets only this request. The request is retried only if the connection never accepted it.
+    /// After an error, [`ChannelError::is_unreachable`] says whether the request was certainly not processed.
     pub async fn call(
         &self,
         path: &str,

@@ -1,17 +1,17 @@
-//! Why a request gave no answer.
+//! The errors of the HTTPS client.
 
 use std::io;
 use std::time::Duration;
 
 use crate::dial;
 
-/// Why a request gave no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Not an absolute `http://` or `https://` URL.
     #[error("{url}: not a usable URL: {reason}")]
     Url {
-        /// As given.
+        /// The URL as given.
         url: String,
         /// What is wrong.
         reason: String,
@@ -19,39 +19,39 @@ pub enum ClientError {
     /// No TCP connection.
     #[error("{url}: cannot connect")]
     Connect {
-        /// Where to.
+        /// The requested URL.
         url: String,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// The TLS handshake failed: one side does not trust the other.
     #[error("{url}: TLS handshake failed")]
     Tls {
-        /// Where to.
+        /// The requested URL.
         url: String,
-        /// What TLS said.
+        /// The TLS error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// No whole answer in time. The request may have been processed.
+    /// No complete response in time. The request may have been processed.
     #[error("{url}: no answer within {deadline:?}")]
     Deadline {
-        /// Where to.
+        /// The requested URL.
         url: String,
         /// The caller's deadline.
         deadline: Duration,
     },
-    /// The connection failed under the request, which may have been processed.
+    /// The connection failed during the request, which may have been processed.
     #[error("{url}: connection failed before the answer")]
     Http {
-        /// Where to.
+        /// The requested URL.
         url: String,
-        /// What HTTP said.
+        /// The HTTP error.
         source: hyper::Error,
     },
     /// The answer is too long.
     #[error("{url}: answer longer than {limit} bytes")]
     TooLarge {
-        /// Where to.
+        /// The requested URL.
         url: String,
         /// The limit, in bytes.
         limit: usize,
@@ -59,7 +59,7 @@ pub enum ClientError {
     /// A redirect that cannot or must not be followed.
     #[error("{url}: redirect not followed: {reason}")]
     Redirect {
-        /// Who redirected.
+        /// The URL that redirected.
         url: String,
         /// What is wrong.
         reason: String,

@@ -27,7 +27,7 @@ const REDIRECTS_MAX: usize = 5;
 /// The longest answer that is read: a list of 100,000 keys with their history fits several times.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// An answer.
+/// A complete response.
 #[derive(Debug, Clone)]
 pub struct Response {
     /// Status, of the last hop if redirects were followed.
@@ -75,11 +75,9 @@ impl HttpsClient {
         Ok(())
     }
 
-    /// Sends a request and reads the whole answer within `deadline`, redirects included. A `Host` among `headers`
-    /// replaces the one from the URL. A request that a kept-alive connection did not take is sent on a new one.
-    ///
-    /// # Errors
-    /// See [`ClientError`]. A status of 4xx or 5xx is an answer, not an error.
+    /// Sends a request and reads the whole response within `deadline`, redirects included. A status of 4xx or 5xx is
+    /// not an error. A `Host` among `headers` replaces the one from the URL. A request that a kept-alive connection
+    /// never accepted is sent on another one.
     pub async fn request(
         &self,
         method: Method,
@@ -95,7 +93,7 @@ impl HttpsClient {
                 let response = self.send(&method, &target, &headers, body.clone()).await?;
                 let Some(next) = self.redirect(&target, &response)? else { return Ok(response) };
                 if next.authority != target.authority {
-                    // Meant for the server they were given for.
+                    // These headers must not reach another server.
                     for secret in [AUTHORIZATION, COOKIE, HOST] {
                         headers.remove(secret);
                     }

@@ -90,7 +90,7 @@ async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     proof: Option<ServerProof>,
 ) -> hyper::Result<Sender> {
     let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-    // Ends when the connection does, or when its `Sender` is dropped: a call given up closes its connection.
+    // Ends with the connection, or when its `Sender` is dropped: cancelling a call closes its connection.
     let to = target.host_port();
     tokio::spawn(async move { dial::while_trusted(&to, proof, connection).await });
     Ok(sender)

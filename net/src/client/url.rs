@@ -33,7 +33,7 @@ impl Target {
         Ok(Self { is_tls, authority, path_and_query })
     }
 
-    /// The target of a `Location` found here: absolute, or a path on the same server.
+    /// Resolves a `Location` header: an absolute URL, or a path on the same server.
     pub(super) fn join(&self, location: &str) -> Result<Self, ClientError> {
         if !location.starts_with('/') || location.starts_with("//") {
             return Self::parse(location);

@@ -1,4 +1,4 @@
-//! Which addresses may knock at all: networks in CIDR form, asked before the first byte is read.
+//! IP allowlists in CIDR form, checked before the first byte is read.
 //!
 //! The node's own list and the cluster's policy must both allow an address, so a node can only narrow the policy.
 
@@ -14,12 +14,12 @@ use crate::error::Invalid;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct IpAllowlist(Option<Vec<IpNet>>);
 
-/// The layer-4 balancers that stand before a listener and tell in a PROXY header (version 2) for whom they connect.
+/// The layer-4 balancers in front of a listener, which name their client in a PROXY header (version 2).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Balancers(Vec<IpNet>);
 
-/// In the extensions of a request that a balancer makes for itself from an address that the lists do not allow. It may
-/// check the node's health and nothing else.
+/// A request extension: a balancer sent this request on its own behalf, from an address that the lists do not allow. It
+/// may only check the node's health.
 #[derive(Debug, Clone, Copy)]
 pub struct HealthOnly;
 
@@ -65,7 +65,8 @@ impl Balancers {
         contains(&self.0, addr)
     }
 
-    /// A warning if the address list `list`, called `name`, probably mistakes how these balancers (setting `own`) count.
+    /// Returns a warning if the allowlist `list` (setting `name`) is probably wrong about these balancers (setting
+    /// `own`).
     pub fn allowlist_warning(&self, list: &IpAllowlist, name: &str, own: &str) -> Option<String> {
         let allowed = list.0.as_ref()?;
         let covers = |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
@@ -124,7 +125,7 @@ fn contains(networks: &[IpNet], addr: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(&addr))
 }
 
-/// As in a configuration: a single address has no prefix length.
+/// Formats networks as in a configuration: a single address has no prefix length.
 fn written(networks: &[IpNet]) -> String {
     let one = |network: &IpNet| {
         if network.prefix_len() == network.max_prefix_len() { network.addr().to_string() } else { network.to_string() }

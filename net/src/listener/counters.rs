@@ -23,7 +23,7 @@ impl Counter {
 /// What a listener has seen since it was bound.
 #[derive(Debug, Default)]
 pub struct ListenerCounters {
-    /// Connections taken from the system.
+    /// Connections accepted from the kernel.
     pub accepted: Counter,
     /// Callers refused during the handshake.
     pub handshakes_failed: Counter,
@@ -31,7 +31,7 @@ pub struct ListenerCounters {
     pub refused_full: Counter,
     /// Connections cut because they were slow or stuck.
     pub cut: Counter,
-    /// Times that the system could not hand over a connection (no descriptors, no memory).
+    /// Failed `accept` calls (no descriptors, no memory).
     pub accept_errors: Counter,
     /// Open connections cut because their certificate or address is no longer accepted.
     pub expelled: Counter,

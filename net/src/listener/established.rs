@@ -10,7 +10,7 @@ use super::pending::source_of;
 use super::timeouts::Activity;
 use crate::peer::Peer;
 
-/// Where it calls from, and the name in its certificate.
+/// The source address and the name in the certificate.
 type Owner = (IpAddr, String);
 
 /// The open connections of a listener.

@@ -77,7 +77,7 @@ pub(super) async fn over_tcp(
     }
 }
 
-/// For a connection that a member of the cluster relays from `addr`. Its far end proves itself like any other caller.
+/// For a connection that a cluster member relays from `addr`. Its far end authenticates like any other caller.
 pub(super) async fn over_tunnel(
     shared: &Shared,
     tunnel: Tunnel,
@@ -103,7 +103,7 @@ async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> 
     }
 }
 
-/// `limit` is the time that `until` stands for, for the message.
+/// `limit` is the timeout behind `until`, used only in the error message.
 async fn handshake(
     stream: impl Stream,
     addr: SocketAddr,

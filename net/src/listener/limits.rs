@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-/// A handshake is left alone for this long, two round trips between continents; after that it yields to a waiting one.
+/// A handshake is not evicted for this long, two round trips between continents; after that it yields to a waiting one.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 
 /// Limits of one listener. `Default` suits validator clients and operators, [`ListenerLimits::peer`] other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListenerLimits {
-    /// Open connections of callers that were let in; further ones are closed at once.
+    /// Established connections. Beyond this, an idle one is evicted or the new one is closed.
     pub connections_max: usize,
-    /// Connections in a TLS handshake at one time, a quarter of them from one source; further ones wait until one is
-    /// over, or older than [`HANDSHAKE_GRACE`] and so cut.
+    /// Concurrent TLS handshakes, at most a quarter of them from one source. Further ones wait until one finishes, or
+    /// is older than [`HANDSHAKE_GRACE`] and is evicted.
     pub handshakes_max: usize,
-    /// Connections without a first byte at one time, a quarter of them from one source; a further one cuts the oldest.
+    /// Connections that have sent no byte yet, at most a quarter of them from one source. A further one evicts the
+    /// oldest.
     pub waiting_max: usize,
     /// From accept to the first byte.
     pub first_byte_timeout: Duration,
@@ -21,15 +22,15 @@ pub struct ListenerLimits {
     pub handshake_timeout: Duration,
     /// From the first byte of an HTTP/1.1 request head to its last.
     pub head_timeout: Duration,
-    /// Without any request, after which the connection is closed in an orderly way.
+    /// A connection without requests is closed gracefully after this.
     pub idle_timeout: Duration,
-    /// With a request in flight but no byte moved in either direction, after which the connection is cut.
+    /// A connection with a request in flight is cut if no byte moves in either direction for this long.
     pub stall_timeout: Duration,
-    /// For requests in flight at shutdown, after which their connections are cut.
+    /// How long requests in flight may take at shutdown before their connections are cut.
     pub drain_timeout: Duration,
     /// HTTP/1.1: bytes of a request head, and of the read buffer.
     pub http1_buffer_bytes: usize,
-    /// HTTP/2: requests at one time on one connection.
+    /// HTTP/2: concurrent requests on one connection.
     pub http2_streams_max: u32,
     /// HTTP/2: bytes of a decoded header list.
     pub http2_header_bytes: u32,
@@ -37,7 +38,7 @@ pub struct ListenerLimits {
     pub http2_stream_window: u32,
     /// HTTP/2: bytes of all bodies together that a caller may send on one connection before we have read any.
     pub http2_connection_window: u32,
-    /// HTTP/2: how often an idle caller is pinged; one that does not answer within the same time is gone.
+    /// HTTP/2: how often an idle caller is pinged, and how long it has to reply.
     pub http2_ping_interval: Duration,
 }
 
@@ -76,7 +77,7 @@ impl Default for ListenerLimits {
 }
 
 impl ListenerLimits {
-    /// Between nodes: few connections, many requests at one time on each, bodies of 1 MiB.
+    /// Limits between nodes: few connections, many concurrent requests on each, bodies of 1 MiB.
     pub fn peer() -> Self {
         Self {
             // At most 7 nodes with one connection each, plus those not yet noticed to be dead.

@@ -54,7 +54,7 @@ const CUT_GRACE: Duration = Duration::from_secs(1);
 /// Tunnels that wait to be served: a few per member of a cluster.
 const TUNNELS_MAX: usize = 16;
 
-/// What every listener needs.
+/// The settings of a listener.
 #[derive(Clone)]
 pub struct ListenerOptions {
     /// For logs and metrics: `api`, `peer`, `metrics`.
@@ -85,7 +85,7 @@ pub struct HttpListener {
     tunnels: mpsc::Receiver<Tunnelled>,
 }
 
-/// Hands a listener the connections that arrive inside others.
+/// Passes tunnelled connections to a listener.
 #[derive(Clone, Debug)]
 pub struct TunnelAcceptor(mpsc::Sender<Tunnelled>);
 
@@ -127,8 +127,9 @@ impl HttpListener {
         self
     }
 
-    /// Requires a PROXY header (version 2) from these addresses, and takes the client in it for the caller: for
-    /// [`crate::Peer::addr`], the address rules and the share of open connections. Anybody else's header is refused.
+    /// Requires a PROXY header (version 2) from these addresses, and treats the client named in it as the caller: for
+    /// [`crate::Peer::addr`], the address rules and the share of open connections. A header from any other address is
+    /// refused.
     #[must_use]
     pub fn with_balancers(mut self, balancers: Option<Balancers>) -> Self {
         self.shared.balancers = balancers;
@@ -142,17 +143,17 @@ impl HttpListener {
         self
     }
 
-    /// For connections that arrive inside others.
+    /// The handle for passing in tunnelled connections.
     pub fn tunnel_acceptor(&self) -> TunnelAcceptor {
         self.tunnel_acceptor.clone()
     }
 
-    /// Where it listens, with the port that was taken.
+    /// The bound address, with the actual port.
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// They go on counting after [`Self::serve`] has taken the listener.
+    /// The counters, which stay valid after [`Self::serve`] has consumed the listener.
     pub fn counters(&self) -> Arc<ListenerCounters> {
         self.shared.counters.clone()
     }
@@ -219,7 +220,7 @@ async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl H
     let Some(established) = shared.draining.run_until_cancelled(handshake).await else { return };
     let Err(refused) = async { connection::serve(&shared, established?, service).await }.await else { return };
     if refused.certificate.is_none() && refused.kind != Some(RefusalKind::Address) {
-        // A tunnel that was opened and never used is no attempt to get in.
+        // A tunnel that was opened and never used is not a failed login.
         tracing::debug!(door = %shared.name, %addr, reason = refused.reason, "a tunnel ended");
     } else {
         shared.report(addr, &refused);

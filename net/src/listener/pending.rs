@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// One source holds at most one in this many slots: a few sources together cannot fill a pool, and a whole site
+/// One source holds at most this fraction of the slots: a few sources together cannot fill a pool, and a whole site
 /// behind one address still gets many.
 const SOURCE_SHARE: usize = 4;
 
@@ -47,7 +47,7 @@ pub(super) struct PendingSlot {
 }
 
 impl PendingPool {
-    /// `capacity` is taken as one at least. Nobody is evicted within `grace` of entering.
+    /// A `capacity` of zero counts as one. No connection is evicted within `grace` of entering.
     pub(super) fn new(capacity: usize, grace: Duration) -> Arc<Self> {
         Arc::new(Self { capacity: capacity.max(1), grace, entries: Mutex::default(), left: Notify::new() })
     }

@@ -8,7 +8,7 @@ fn source(number: u8) -> IpAddr {
     IpAddr::from([10, 0, 0, number])
 }
 
-/// Takes a place that must be free or freed at once.
+/// Takes a slot, which must be available without waiting.
 fn enter(pool: &Arc<PendingPool>, number: u8) -> PendingSlot {
     pool.try_enter(source(number), Instant::now()).unwrap_or_else(|_| panic!("no place for {number}"))
 }

@@ -1,4 +1,4 @@
-//! The PROXY protocol, version 2: by which a balancer names its client.
+//! The PROXY protocol, version 2, by which a balancer names its client.
 //!
 //! ```text
 //! 12 bytes signature | 0x20 LOCAL or 0x21 PROXY | family | length, big endian | addresses, then extensions
@@ -28,11 +28,11 @@ const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Signature, command, family, length.
 const HEAD_BYTES: usize = 16;
 
-/// Of what follows the head. Addresses take 36 bytes; extensions (host name, TLS details, a cloud's endpoint id) stay
-/// below 500 in practice.
+/// The limit on the bytes after the head. Addresses take 36 bytes; extensions (host name, TLS details, a cloud's
+/// endpoint id) stay below 500 in practice.
 const BODY_BYTES_MAX: usize = 2048;
 
-/// For whom a balancer connects.
+/// On whose behalf a balancer connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Origin {
     /// For itself: a health check.
@@ -60,8 +60,8 @@ enum HeaderError {
     Address,
 }
 
-/// Takes the header, and not a byte more, off a connection from a balancer. The address of the client; the balancer's
-/// own if it connects for itself.
+/// Reads exactly the header from a balancer's connection. Returns the client's address, or the balancer's own if it
+/// connects for itself.
 pub(super) async fn client_of(
     stream: &mut TcpStream,
     balancer: SocketAddr,
@@ -79,7 +79,7 @@ async fn read(stream: &mut TcpStream) -> Result<Origin, Refused> {
     if matches!(stream.read(&mut head[..1]).await, Ok(0) | Err(_)) {
         return Err(Refused::probe("closed before the PROXY header"));
     }
-    // Whatever else it says will not be longer than a header: nothing to wait for.
+    // Not a header, and it may be shorter than one: do not wait for more.
     if head[0] != FIRST_BYTE {
         return Err(refuse(HeaderError::Missing));
     }
@@ -128,7 +128,7 @@ fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
     Ok(Origin::Client(client))
 }
 
-/// Type, length in two bytes, value; to the last byte.
+/// Each extension is a type, a two-byte length and a value; together they must fill `rest` exactly.
 fn check_extensions(mut rest: &[u8]) -> Result<(), HeaderError> {
     while !rest.is_empty() {
         let ([_kind, length @ ..], value) = rest.split_first_chunk::<3>().ok_or(HeaderError::Extension)?;

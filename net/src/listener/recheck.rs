@@ -15,14 +15,14 @@ use crate::peer::{Peer, PeerCertificate};
 use crate::tls::incoming::ServerSide;
 use crate::tls::reload::Generation;
 
-/// What a client showed in its handshake.
+/// The certificate chain of a client, and the reloads after which it is verified again.
 pub(super) struct ClientProof {
     /// Leaf first; empty if it showed none.
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) reloads: watch::Receiver<Arc<Generation<ServerSide>>>,
 }
 
-/// Returns once `peer` would not be accepted any more, with the reason, which it has reported by then.
+/// Waits until `peer` is no longer accepted, reports that, and returns the reason.
 pub(super) async fn revoked(shared: &Shared, peer: &ArcSwap<Peer>, proof: Option<ClientProof>) -> String {
     let addr = peer.load().addr;
     let reason = tokio::select! {

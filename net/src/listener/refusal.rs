@@ -8,12 +8,12 @@ use std::sync::Arc;
 pub struct Refusal<'a> {
     /// The caller; behind a balancer the client, if it was named.
     pub addr: SocketAddr,
-    /// For people.
+    /// The reason as text.
     pub reason: &'a str,
     /// Subject and fingerprint of the certificate that the caller presented, if it did. The subject is the caller's claim,
     /// with control characters escaped.
     pub certificate: Option<&'a str>,
-    /// For machines.
+    /// The category of the reason.
     pub kind: RefusalKind,
 }
 
@@ -30,7 +30,8 @@ pub enum RefusalKind {
     Expelled,
 }
 
-/// Hears of every refusal. It runs on the accepting thread as often as callers like, so it must neither block nor grow.
+/// Called for every refusal. It runs on the accepting thread at a rate that callers control, so it must neither block
+/// nor use unbounded memory.
 pub type OnRefusal = Arc<dyn Fn(&Refusal<'_>) + Send + Sync>;
 
 /// Why a connection does not get as far as HTTP, or is cut.

@@ -1,4 +1,4 @@
-//! What all connections of a listener share, and how it counts, logs and reports a refusal.
+//! The state that all connections of a listener share, and the counting, logging and reporting of refusals.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct Shared {
     pub(super) counters: Arc<ListenerCounters>,
     /// Cancelled when the shutdown begins: requests in flight may finish.
     pub(super) draining: CancellationToken,
-    /// Cancelled when their time is up.
+    /// Cancelled when the drain timeout is over.
     pub(super) cut: CancellationToken,
     refusal_log: LogThrottle,
     pub(super) overflow_log: LogThrottle,

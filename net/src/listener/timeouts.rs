@@ -1,8 +1,8 @@
 //! Decides when a connection is idle, slow or stuck.
 //!
-//! hyper's own header timeout is not used: it also runs while a kept-alive connection waits for its next request, so
-//! it cannot be short for a dripped head and long for an idle client. Here the socket counts bytes, the service counts
-//! requests, and a pure function looks at both now and then. No clock is read per request.
+//! hyper's own header timeout is not used: it also runs while a kept-alive connection waits for its next request, so it
+//! cannot be short for a slowly sent head and long for an idle client. Here the socket counts bytes, the service counts
+//! requests, and a pure function checks both periodically. No clock is read per request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ const TICK_MAX: Duration = Duration::from_secs(5);
 /// ... and at most this often.
 const TICK_MIN: Duration = Duration::from_millis(10);
 
-/// What socket and service report about one connection.
+/// The counters that socket and service keep for one connection.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     bytes_read: AtomicU64,
@@ -25,9 +25,9 @@ pub(super) struct Activity {
     read_before_head: AtomicU64,
     requests: AtomicU64,
     in_flight: AtomicUsize,
-    /// Answers whose body is not handed over yet.
+    /// Responses whose body has not been fully sent.
     answers: AtomicUsize,
-    /// How often a part of an answer was handed over, or an answer ended.
+    /// Incremented whenever a frame of a response is sent or a response ends.
     answer_steps: AtomicU64,
     http2: AtomicBool,
     /// How long no request had been in flight at the last check, in milliseconds.
@@ -75,7 +75,7 @@ impl Activity {
         self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Neither a request nor its beginning is on the way.
+    /// Whether no request is in flight and no request head has begun.
     pub(super) fn is_idle(&self) -> bool {
         self.in_flight() == 0 && !self.head_began()
     }
@@ -138,15 +138,15 @@ impl Drop for Answering {
 /// What to do with a connection now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Nothing.
+    /// Keep it open.
     Keep,
-    /// Idle: close in an orderly way.
+    /// Idle: close gracefully.
     Close,
     /// Slow or stuck: cut, for this reason.
     Cut(&'static str),
 }
 
-/// What earlier checks of one connection have seen.
+/// The state of earlier checks of one connection.
 #[derive(Debug)]
 pub(super) struct Timeouts {
     requests: u64,
@@ -210,7 +210,7 @@ impl Timeouts {
         if quiet >= limits.idle_timeout { Verdict::Close } else { Verdict::Keep }
     }
 
-    /// An HTTP/2 caller can close its window and go on sending pings: bytes move, and nothing is taken.
+    /// An HTTP/2 caller can close its window and keep sending pings: bytes move, but no response is consumed.
     fn takes_its_answers(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> bool {
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {

@@ -1,4 +1,4 @@
-//! Why a token is refused, and why none can be verified at all.
+//! The errors of token verification, and of the verifier's setup.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use crate::tls::TlsError;
 /// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a listener's whole head may have 64 KiB.
 pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// Why a token is not accepted. Neither text holds any of the token, so both may be logged and sent back.
+/// Why a token is not accepted. No message contains any part of the token, so all may be logged and sent back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     /// Longer than any token should be.
@@ -29,7 +29,7 @@ pub enum JwtError {
     /// No key with this id (and of this algorithm) is in the issuer's set.
     #[error("the token is signed with a key that the issuer does not publish")]
     UnknownKey,
-    /// The key is not in the set at hand, and a newer set cannot be had: the issuer may have rotated its keys.
+    /// The key is not in the current set, and a newer set cannot be fetched: the issuer may have rotated its keys.
     #[error("the token's key is not known here, and the issuer's keys are not available at present")]
     KeysOutdated,
     /// The token names no key, and the issuer has several.
@@ -38,39 +38,39 @@ pub enum JwtError {
     /// Forged, damaged, or signed by somebody else.
     #[error("the token's signature is wrong")]
     Signature,
-    /// A claim that must be there is not.
+    /// A required claim is missing.
     #[error("the token has no {0}")]
     Missing(&'static str),
-    /// A claim is of another type than it must be, or out of range.
+    /// A claim has the wrong type or is out of range.
     #[error("the token's {0} is malformed or out of range")]
     BadClaim(&'static str),
-    /// Another issuer's.
+    /// `iss` is not the configured issuer.
     #[error("the token is of another issuer")]
     Issuer,
-    /// For somebody else.
+    /// `aud` names no configured audience.
     #[error("the token is for another audience")]
     Audience,
-    /// Over, by this many seconds.
+    /// `exp` has passed.
     #[error("the token expired {seconds} s ago")]
     Expired {
-        /// Since its end, the leeway not counted.
+        /// Seconds since `exp`, ignoring the leeway.
         seconds: i64,
     },
-    /// Not yet begun.
+    /// `nbf` is in the future.
     #[error("the token is not valid before {seconds} s from now")]
     NotYetValid {
-        /// Until its begin, the leeway not counted.
+        /// Seconds until `nbf`, ignoring the leeway.
         seconds: i64,
     },
 }
 
 impl JwtError {
-    /// True if the caller may be right and this node cannot know: an answer of 503, not of 401.
+    /// Whether the token may be valid but this node cannot check it, which means 503 instead of 401.
     pub const fn is_unavailable(self) -> bool {
         matches!(self, Self::NoKeys | Self::KeysOutdated)
     }
 
-    /// For the label of the metric.
+    /// The metric label.
     pub const fn label(self) -> &'static str {
         match self {
             Self::TooLong | Self::Malformed(_) | Self::Header(_) | Self::Missing(_) | Self::BadClaim(_) => "malformed",
@@ -100,7 +100,7 @@ pub enum OAuthError {
     /// The file with the key set cannot be read.
     #[error("cannot read {}", .0.display())]
     Read(PathBuf, #[source] io::Error),
-    /// The CA bundle for the URL, or the system's own.
+    /// The CA bundle for the URL, or the system's roots, cannot be used.
     #[error("cannot verify the issuer's server")]
     Tls(#[from] TlsError),
     /// Not a key set.

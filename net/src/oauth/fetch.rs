@@ -1,4 +1,4 @@
-//! Gets the bytes of a key set, from a file or over HTTPS, and trusts neither to be short or quick.
+//! Loads a key set from a file or over HTTPS, with a size limit and, for HTTPS, a deadline.
 
 use std::path::Path;
 use std::time::Duration;

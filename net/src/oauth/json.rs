@@ -1,8 +1,8 @@
 //! JSON in which every name occurs at most once.
 //!
-//! serde_json keeps the last of two equal names, others keep the first: whoever can put a second `sub` into a token or
-//! a second `kid` into a key set must not be able to choose what is seen. RFC 7519, 4: "reject JWTs with duplicate
-//! Claim Names".
+//! serde_json keeps the last of two equal names, other parsers keep the first. An attacker who can add a second `sub`
+//! to a token or a second `kid` to a key set must not be able to choose which one counts. RFC 7519, 4: "reject JWTs
+//! with duplicate Claim Names".
 
 use std::fmt;
 
@@ -11,12 +11,12 @@ use serde_json::Value;
 
 pub(super) type Object = serde_json::Map<String, Value>;
 
-/// One object and nothing behind it. Nesting is bounded by serde_json (128 levels).
+/// Parses exactly one object. Nesting is bounded by serde_json (128 levels).
 pub(super) fn object(bytes: &[u8]) -> Result<Object, &'static str> {
     match serde_json::from_slice(bytes) {
         Ok(Unique(Value::Object(object))) => Ok(object),
         Ok(_) => Err("not a JSON object"),
-        // What serde_json says may quote the input.
+        // serde_json's own message may quote the input.
         Err(why) if why.is_data() => Err("a name occurs twice"),
         Err(_) => Err("not JSON"),
     }

@@ -1,4 +1,4 @@
-//! The issuer's public keys, out of a JWK set (RFC 7517), and signatures made with them.
+//! Parses the issuer's JWK set (RFC 7517) and verifies signatures with its keys.
 //!
 //! A key decides its algorithm (RFC 8725, 3.1); a token only says which one it means. Keys for other purposes are left
 //! out, as RFC 7517, 5 asks: "Implementations SHOULD ignore JWKs within a JWK Set that use "kty" values that are not
@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::error::{JwtError, OAuthError};
 use super::json::{self, Object};
 
-/// Keys of one set: an issuer has two or three at a time. A token without a key id costs one verification each.
+/// The most keys in one set; an issuer has two or three at a time.
 const KEYS_MAX: usize = 64;
 
 /// RFC 7518, 3.3: "A key of size 2048 bits or larger MUST be used"; longer than the upper bound is only slow.
@@ -23,7 +23,7 @@ const RSA_MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 /// 2^33 is the largest exponent that libraries accept; a longer one only makes verification slow.
 const RSA_EXPONENT_BYTES_MAX: usize = 5;
 
-/// What tokens are signed with here.
+/// The supported signature algorithms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Algorithm {
     Rs256,
@@ -47,7 +47,7 @@ impl Algorithm {
 /// The keys of one set that can sign tokens.
 pub(crate) struct Keys {
     keys: Vec<Key>,
-    /// How many others there were.
+    /// The number of keys that were ignored.
     pub(super) left_out: usize,
 }
 
@@ -58,7 +58,7 @@ struct Key {
 }
 
 impl Keys {
-    /// Reads a set. One without a usable key is a set: its issuer signs nothing at present.
+    /// Parses a set. One without a usable key is valid: its issuer currently signs nothing.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, OAuthError> {
         let refuse = |reason: &str| OAuthError::KeySet(reason.to_owned());
         let set = json::object(bytes).map_err(refuse)?;
@@ -82,7 +82,7 @@ impl Keys {
         self.keys.len()
     }
 
-    /// Verifies a signature with the key that is meant.
+    /// Verifies a signature with the key that `algorithm` and `id` select.
     pub(super) fn verify(
         &self,
         algorithm: Algorithm,
@@ -104,7 +104,7 @@ impl Keys {
 }
 
 impl Key {
-    /// `None` for a key that signs no tokens, or not in a way that is verified here.
+    /// `None` for a key that is not for signing, or whose algorithm is unsupported.
     fn parse(key: &Object) -> Option<Self> {
         let text = |name: &str| key.get(name).and_then(Value::as_str);
         // A value of another type is not "absent".

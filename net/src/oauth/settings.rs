@@ -1,4 +1,4 @@
-//! What the verifier is told, and what of it cannot be.
+//! The settings of the token verifier, and their validation.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,21 +14,21 @@ pub const LEEWAY_MAX: Duration = Duration::from_secs(300);
 /// More often would be a load test of the issuer.
 pub const REFRESH_MIN: Duration = Duration::from_secs(10);
 
-/// A key that the issuer withdrew is accepted for as long as this at most while the issuer can be reached.
+/// Bounds how long a withdrawn key is accepted while the issuer is reachable.
 pub const REFRESH_MAX: Duration = Duration::from_secs(86_400);
 
-/// Whose tokens are accepted.
+/// The issuer whose tokens are accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OAuth {
     /// `iss` of every token, compared byte by byte.
     pub issuer: String,
-    /// A token must name one of these in its `aud`. At least one: a token for somebody else must not open this listener.
+    /// A token must name one of these in its `aud`. Must not be empty, or tokens for other services would be accepted.
     pub audiences: Vec<String>,
     /// Where the issuer's public keys are.
     pub keys: KeySet,
     /// How far the issuer's clock may be off; at most [`LEEWAY_MAX`].
     pub leeway: Duration,
-    /// How often the URL is asked again, between [`REFRESH_MIN`] and [`REFRESH_MAX`]. A file is watched instead.
+    /// How often the URL is fetched, between [`REFRESH_MIN`] and [`REFRESH_MAX`]. A file is watched instead.
     pub refresh: Duration,
 }
 
@@ -47,10 +47,7 @@ pub enum KeySet {
 }
 
 impl OAuth {
-    /// What can be said before anything is read.
-    ///
-    /// # Errors
-    /// [`OAuthError::Setting`] names the setting.
+    /// Validates the settings without reading anything. The error names the setting.
     pub fn check(&self) -> Result<(), OAuthError> {
         let refuse = |setting, reason: &str| Err(OAuthError::Setting { setting, reason: reason.to_owned() });
         if self.issuer.is_empty() {
@@ -72,7 +69,7 @@ impl OAuth {
     }
 }
 
-/// Whoever can change the answer on its way can make tokens.
+/// An attacker who can alter the response in transit can forge tokens.
 fn check_url(url: &str) -> Result<(), &'static str> {
     let uri: Uri = url.parse().map_err(|_| "not a URL")?;
     let authority = uri.authority().ok_or("no host")?;

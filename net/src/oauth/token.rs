@@ -1,4 +1,4 @@
-//! One token: from its text to its claims. Pure; the clock is a parameter.
+//! Verifies one token and extracts its claims. Pure; the clock is a parameter.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::json::{self, Object};
 use super::jwk::{Algorithm, Keys};
 use super::settings::OAuth;
 
-/// Dates end with the year 9999; whatever is later is an overflow somewhere.
+/// The end of the year 9999; a later date is an overflow somewhere.
 const NUMERIC_DATE_MAX: f64 = 253_402_300_799.0;
 
 /// `sub` and its stand-ins end up in records and log lines.
@@ -26,8 +26,8 @@ pub struct Claims {
     pub subject: String,
     /// `exp`, in seconds since 1970. The leeway is not in it.
     pub expires_unix: i64,
-    /// Every claim that is a text, a number, a truth value, or a list of such (as text each), by name; `scope` and `scp`
-    /// are split at their spaces. Whatever is nested deeper is left out.
+    /// Every claim that is a string, a number, a boolean or a list of those, as strings by name. `scope` and `scp` are
+    /// split at spaces. More deeply nested claims are left out.
     pub values: BTreeMap<String, Vec<String>>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn verify(token: &str, keys: &Keys, expected: &OAuth, now: i64) -> Re
     let signature = decode(signature)?;
     let message = &token.as_bytes()[..header.len() + 1 + payload.len()];
     keys.verify(algorithm, key_id.as_deref(), message, &signature)?;
-    // Only what the issuer wrote is looked at any further.
+    // The payload is parsed only after its signature has been verified.
     claims(&decode(payload)?, expected, now)
 }
 
@@ -113,7 +113,7 @@ fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
-/// RFC 7519, 2: a number of seconds, fractions allowed; `round` is the one that lets less in.
+/// RFC 7519, 2: a number of seconds, fractions allowed. `round` rounds in the stricter direction.
 #[expect(clippy::cast_possible_truncation, reason = "checked to be in range before")]
 fn date(claims: &Object, name: &str, round: fn(f64) -> f64, what: &'static str) -> Result<Option<i64>, JwtError> {
     let Some(value) = claims.get(name) else { return Ok(None) };

@@ -18,29 +18,29 @@ use super::{JwtError, KeySet, OAuth, OAuthError};
 use crate::file_watch::FileWatch;
 use crate::tls::anonymous_client;
 
-/// While the issuer cannot be reached its keys are accepted for this long: an outage over a day is rare, and a key that
-/// was stolen and withdrawn must not live as long as somebody can keep us from hearing of it.
+/// How long the keys are accepted while the issuer is unreachable. An outage of over a day is rare, and an attacker who
+/// blocks the issuer must not keep a stolen, withdrawn key valid for ever.
 pub const KEYS_AGE_MAX: Duration = Duration::from_secs(86_400);
 
-/// Tokens with key ids that nobody knows make us ask the issuer at most this often.
+/// Tokens with unknown key ids trigger a fetch at most this often.
 const REFETCH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a token waits for such an answer: as long as a fetch may take, and for its turn.
+/// How long a token waits for that fetch: its deadline, plus time for it to start.
 const REFETCH_WAIT: Duration = FETCH_DEADLINE.saturating_add(Duration::from_secs(1));
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// How often the file is looked at (one system call).
+/// How often the file is checked (one system call).
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Verifies tokens. [`Self::run`] must run beside it: it fetches the keys.
 pub struct TokenVerifier {
     settings: OAuth,
     current: ArcSwapOption<Current>,
-    /// The number of fetches that ended, well or not.
+    /// The number of finished fetches, failed ones included.
     fetches: watch::Sender<u64>,
     wanted: Notify,
-    /// When a token last had a key fetched, and how many fetches had ended then.
+    /// When a token last triggered a fetch, and how many fetches had finished by then.
     wanted_last: Mutex<Option<(Instant, u64)>>,
     error: Mutex<Option<String>>,
 }
@@ -52,7 +52,7 @@ struct Current {
     fetched_unix: i64,
 }
 
-/// How the issuer's key set is doing, for readiness and `doctor`.
+/// The state of the issuer's key set, for readiness and `doctor`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OAuthStatus {
     /// Usable keys in the set.
@@ -66,8 +66,8 @@ pub struct OAuthStatus {
 }
 
 impl TokenVerifier {
-    /// Checks the settings and reads the file. A URL is first asked by [`Self::run`]: an issuer that is away must not
-    /// keep a node from starting. Reads files: not for a thread of the runtime.
+    /// Validates the settings and reads the file; blocks. A URL is first fetched by [`Self::run`], because an
+    /// unreachable issuer must not keep a node from starting.
     pub fn new(settings: OAuth) -> Result<Arc<Self>, OAuthError> {
         settings.check()?;
         let current = match &settings.keys {
@@ -95,11 +95,8 @@ impl TokenVerifier {
         };
     }
 
-    /// Verifies a token (the text after `Bearer `). A key that is not known is looked for at the issuer's once more, at
-    /// most every 10 s for all callers together; only then this waits.
-    ///
-    /// # Errors
-    /// Why the token is not accepted, without any of it.
+    /// Verifies a token (the text after `Bearer `). An unknown key triggers a new fetch, at most every 10 s for all
+    /// callers together; only then does this wait. The error contains no part of the token.
     pub async fn verify(&self, token: &str) -> Result<Claims, JwtError> {
         // Subscribed before the check, so that no fetch after it is missed.
         let mut fetches = self.fetches.subscribe();
@@ -119,7 +116,7 @@ impl TokenVerifier {
         verdict
     }
 
-    /// How the key set is doing.
+    /// The state of the key set.
     pub fn status(&self) -> OAuthStatus {
         let current = self.current.load();
         OAuthStatus {
@@ -136,12 +133,12 @@ impl TokenVerifier {
         token::verify(token, &current.ok_or(JwtError::NoKeys)?.keys, &self.settings, now_secs().cast_signed())
     }
 
-    /// A file is as new as it is on the disk.
+    /// Keys from a file never expire.
     fn is_fresh(&self, current: &Current, now: Instant) -> bool {
         matches!(self.settings.keys, KeySet::File(_)) || now.duration_since(current.fetched) < KEYS_AGE_MAX
     }
 
-    /// Whether a fetch for the sake of a token is under way, or may begin.
+    /// Whether a fetch triggered by a token is running, or may start now.
     fn may_refetch(&self) -> bool {
         let mut last = lock(&self.wanted_last);
         let now = Instant::now();

@@ -20,7 +20,7 @@ use crate::wire::{error_response, response};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Of every summary: Web3Signer's and the exporter's usual ones.
+/// The quantiles of every summary: Web3Signer's and the exporter's defaults.
 const QUANTILES: [f64; 9] = [0.0, 0.2, 0.5, 0.8, 0.9, 0.95, 0.99, 0.999, 1.0];
 
 const LOG_DROPPED: &str = "consigner_log_lines_dropped_total";

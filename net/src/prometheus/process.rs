@@ -10,12 +10,12 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// `/proc/self/stat` counts from the boot, whose time systemd's `ProcSubset=pid` hides.
 static START: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
 
-/// Takes the present as the start of the process.
+/// Records the current time as the start of the process.
 pub(super) fn note_start() {
     LazyLock::force(&START);
 }
 
-/// The series as text, because the recorder has no counters of fractions. What cannot be read is left out.
+/// Renders the series as text, because the recorder has no fractional counters. Unreadable values are left out.
 pub(super) fn render() -> String {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -7,19 +7,19 @@ use super::expiry::{Expiry, ExpiryKind};
 /// Seconds of a day.
 const DAY: i64 = 86_400;
 
-/// From here on there is a line every day: time enough to plan a renewal.
+/// Daily log lines start this many days ahead: time enough to plan a renewal.
 const NOTICE_DAYS: i64 = 30;
 
-/// From here on the renewal that should have come by itself has failed.
+/// With this few days left, automatic renewal has failed.
 const WARNING_DAYS: i64 = 7;
 
-/// From here on clients will be refused tomorrow.
+/// With this little time left, clients will be refused tomorrow.
 const ALARM_DAYS: i64 = 1;
 
 /// Revocation lists live for a day or a week: only one with fewer seconds left than this is late.
 const LIST_LATE_S: i64 = 3600;
 
-/// How near the end is.
+/// How close an expiry is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Month,

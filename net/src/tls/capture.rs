@@ -1,4 +1,5 @@
-//! Carries a value out of a certificate verifier, which rustls shares between connections, to the task that shakes hands.
+//! Passes a value from a certificate verifier, which rustls shares between connections, to the task that runs the
+//! handshake.
 
 use std::cell::Cell;
 

@@ -21,7 +21,7 @@ use super::flaws::{GOOD_KEYS, has_good_key};
 #[derive(Clone)]
 pub(crate) struct Authorities {
     pub(super) store: Arc<RootCertStore>,
-    /// The same, as they were read.
+    /// The same CAs as complete certificates.
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) expiries: Vec<Expiry>,
 }
@@ -36,12 +36,12 @@ impl Authorities {
     }
 }
 
-/// A certificate chain with its key, checked: they belong together and the leaf is valid now.
+/// Loads a certificate chain and its key, and checks that they match and that the leaf is valid now.
 pub(super) fn certified_key(cert: &Path, key: &Path, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
     checked_key(cert, key, pem::certificates(cert)?, pem::private_key(key)?, provider)
 }
 
-/// The same of a chain and a key that were read already, from the files that an error should name.
+/// The same checks for a chain and key that are already loaded; the paths are for error messages.
 pub(super) fn checked_key(
     cert: &Path,
     key: &Path,
@@ -73,13 +73,13 @@ pub(super) fn checked_key(
     }
 }
 
-/// The trust anchors in a bundle. Expired ones are left out with a warning (webpki does not look at the dates of an
-/// anchor), and a bundle that holds nothing else is refused.
+/// Loads the trust anchors of a bundle. Expired ones are left out with a warning (webpki does not check the dates of an
+/// anchor), and a bundle with no others is refused.
 pub(super) fn authorities(path: &Path) -> Result<Authorities, TlsError> {
     authorities_in(path, pem::certificates(path)?)
 }
 
-/// The same of certificates that were read already.
+/// Like [`authorities`], for certificates that are already loaded.
 pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'static>>) -> Result<Authorities, TlsError> {
     let mut store = RootCertStore::empty();
     let mut kept = Vec::new();
@@ -111,7 +111,7 @@ pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'stat
     Ok(Authorities { store: Arc::new(store), certificates: kept, expiries })
 }
 
-/// When each certificate of a chain of our own ends.
+/// The expiry of each certificate in our own chain.
 pub(crate) fn chain_expiries(path: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<Expiry>, TlsError> {
     let expiry = |der| {
         let parsed = parse(path, der)?;
@@ -149,7 +149,7 @@ pub(super) fn bad_certificate(path: &Path, why: &dyn std::fmt::Display) -> TlsEr
     TlsError::unusable("certificate", path, why)
 }
 
-/// A file that is not PEM.
+/// Reads a file that is not PEM.
 pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     file::read(path, bytes_max).map_err(|source| TlsError::Read(path.into(), source))
 }

@@ -1,10 +1,11 @@
-//! Revocation lists from PEM files, checked as far as possible before they decide about anybody.
+//! Loads revocation lists from PEM files and validates them as far as possible before use.
 //!
-//! webpki checks a list's signature only when a certificate of its issuer is verified: a damaged list would pass here
-//! and then lock out everybody. So a list whose issuer is one of the listener's CAs must bear that CA's signature now.
+//! webpki checks a list's signature only when it verifies a certificate of that issuer, so a damaged list would load
+//! and then lock everybody out. A list whose issuer is one of the listener's CAs must therefore have a valid signature
+//! at load time.
 //!
-//! A list belongs to the key that signed it: a CA may be renewed with another key under its old name. Of all lists of
-//! one key and scope only the newest counts.
+//! A list belongs to the key that signed it, because a CA may be renewed with a new key under its old name. Of all
+//! lists with the same key and scope, only the newest counts.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -29,38 +30,38 @@ use super::{StaleCrl, TlsError};
 /// By how much the clock of a CA may be ahead, in seconds.
 const CLOCK_SKEW_MAX_S: i64 = 300;
 
-/// The lists that count, out of all files.
+/// The effective lists of all files.
 #[derive(Default)]
 pub(super) struct Crls {
-    /// Each is for a verifier of its own; see [`choices`]. Without any file, one without lists.
+    /// One set of lists per verifier; see [`choices`]. Without any file there is one empty set.
     pub(super) choices: Vec<Vec<CertificateRevocationListDer<'static>>>,
     pub(super) expiries: Vec<Expiry>,
 }
 
-/// One list, and what decides whether it counts.
+/// One list, with the fields that decide whether it counts.
 pub(crate) struct Crl {
     der: CertificateRevocationListDer<'static>,
     /// Raw name.
     issuer: Vec<u8>,
     signer: Signer,
-    /// The raw issuing distribution point: lists with different ones speak of different certificates.
+    /// The raw issuing distribution point: lists that differ in it cover different certificates.
     scope: Option<Vec<u8>>,
     /// When it was issued, and its number.
     version: (i64, Option<BigUint>),
-    /// Whether that lies ahead of the clock. The one before it goes on counting, too.
+    /// Whether it was issued in the future. If so, the previous list still counts too.
     is_early: bool,
-    /// When it ends, or why it cannot be used; that is an error only if no better list counts instead.
+    /// Its expiry, or why it is unusable. The error matters only if no better list replaces it.
     end: Result<Option<Expiry>, TlsError>,
 }
 
-/// Whose key signed a list.
+/// The key that signed a list.
 #[derive(PartialEq, Eq)]
 enum Signer {
     /// A trusted CA, by its public key.
     Trusted(Vec<u8>),
-    /// A CA that is in no bundle, by the identifier that the list gives its key: webpki checks the signature later.
+    /// A CA that is in no bundle, by the list's authority key identifier. webpki checks the signature later.
     Intermediate(Option<Vec<u8>>),
-    /// Another key than those of the trusted CAs of this name.
+    /// Has the name of a trusted CA, but a different key.
     UnknownKey,
 }
 
@@ -69,7 +70,7 @@ impl Crls {
     pub(super) fn named(&self) -> RevokedSerials {
         let mut named = HashSet::new();
         for der in self.choices.iter().flatten() {
-            // `load` took no list that this cannot parse.
+            // `load` has rejected every list that fails to parse.
             let Ok((_, list)) = CertificateRevocationList::from_der(der) else { continue };
             let issuer: Arc<[u8]> = list.tbs_cert_list.issuer.as_raw().into();
             let of_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
@@ -82,8 +83,8 @@ impl Crls {
 /// Raw name of the issuer, and serial number without leading zeros.
 type IssuerAndSerial = (Arc<[u8]>, Box<[u8]>);
 
-/// The certificates on revocation lists, found without any chain: what a client sends beside its certificate, or leaves
-/// out, changes nothing here.
+/// The revoked certificates, looked up without a chain, so the intermediates that a client sends or omits do not
+/// matter.
 #[derive(Debug)]
 pub(super) struct RevokedSerials(HashSet<IssuerAndSerial>);
 
@@ -97,7 +98,7 @@ impl RevokedSerials {
     }
 }
 
-/// Two encoders may differ in how many zeros stand before a number.
+/// Strips leading zeros, in which encoders may differ.
 fn significant(serial: &[u8]) -> &[u8] {
     &serial[serial.iter().take_while(|byte| **byte == 0).count()..]
 }
@@ -138,8 +139,8 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists
 }
 
-/// The newest list of each key and scope, of equal ones the last. The newest of all comes first, because webpki asks
-/// the first that fits.
+/// The newest list of each key and scope; of equal ones, the last. Sorted newest first, because webpki uses the first
+/// match.
 fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists.reverse();
     lists.sort_by_key(|list| Reverse(list.version.clone()));
@@ -156,11 +157,12 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     newest
 }
 
-/// webpki judges a certificate by the first list of its issuer's name, whoever signed it, and refuses it if that was
-/// another key. So where several keys have one name, a verifier gets the lists of one of them, and there are as many
-/// verifiers as keys. So it is with lists of all certificates and of some, and with one that is dated ahead: the first that
-/// fits may be silent where the other revokes. Trusted and intermediate CAs take turns apart: a chain may need a list of
-/// both.
+/// Splits the lists into sets, one per verifier.
+///
+/// webpki checks a certificate against the first list with its issuer's name, and refuses it if another key signed that
+/// list. So where several keys share a name, each key's lists get their own verifier. Full and partial lists, and lists
+/// dated in the future, are separated too: the first match may omit a certificate that another list revokes. Lists of
+/// trusted and of intermediate CAs are combined in every pairing, because a chain may need one of each.
 fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
     let is_trusted = |list: &Crl| !matches!(list.signer, Signer::Intermediate(_));
     let turns = |of_trusted: bool| {
@@ -212,7 +214,7 @@ pub(crate) fn check(
     if !rest.is_empty() {
         return Err(bad("bytes behind its end".to_owned()));
     }
-    // webpki knows better which kinds of list it can use (no delta lists, no unknown critical extensions).
+    // Let webpki decide which kinds of list it can use (no delta lists, no unknown critical extensions).
     WebPkiClientVerifier::builder_with_provider(authorities.store.clone(), provider.clone())
         .with_crls([der.clone()])
         .build()
@@ -249,8 +251,8 @@ fn end(path: &Path, list: &CertificateRevocationList<'_>, stale: StaleCrl) -> Re
     Ok(Some(Expiry { what: ExpiryKind::Crl, subject: issuer, unix: until.timestamp() }))
 }
 
-/// `None`: the list names no key or that of a trusted CA, but none of these signed it. It is damaged, and an older one
-/// must not take its place unnoticed.
+/// `None` if the list names no key or a trusted CA's key, but no trusted CA signed it. It is then damaged, and an older
+/// list must not replace it unnoticed.
 fn signer(
     list: &CertificateRevocationList<'_>,
     authorities: &Authorities,
@@ -270,13 +272,13 @@ fn signer(
     (key.is_some() && !is_theirs).then_some(Signer::UnknownKey)
 }
 
-/// The identifier of the key that signed what has this extension.
+/// The authority key identifier, if this is that extension.
 fn issuer_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
     let ParsedExtension::AuthorityKeyIdentifier(issuer) = extension.parsed_extension() else { return None };
     issuer.key_identifier.as_ref().map(|key| key.0)
 }
 
-/// The identifier of the key of the certificate that has this extension.
+/// The subject key identifier, if this is that extension.
 fn own_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
     let ParsedExtension::SubjectKeyIdentifier(key) = extension.parsed_extension() else { return None };
     Some(key.0)
@@ -286,7 +288,7 @@ fn is_signed_by(list: &CertificateRevocationList<'_>, ca: &X509Certificate<'_>, 
     let key = public_key(ca);
     let message = list.tbs_cert_list.as_ref();
     let signature = &list.signature_value.data;
-    // An algorithm of another kind finds the key malformed, which is a mismatch, too.
+    // An algorithm for another key type rejects the key as malformed, which also counts as a mismatch.
     let algorithms = provider.signature_verification_algorithms.all;
     algorithms.iter().any(|algorithm| algorithm.verify_signature(&key, message, signature).is_ok())
 }

@@ -1,4 +1,4 @@
-//! Why a TLS configuration cannot be built: always the file, always the reason.
+//! The errors of loading TLS files.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// Whether time or the next renewal mends it.
+    /// Whether waiting or the next renewal fixes it.
     pub const fn is_outside_validity(&self) -> bool {
         matches!(self, Self::OutsideValidity(_))
     }

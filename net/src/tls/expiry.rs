@@ -1,6 +1,6 @@
-//! When certificates and revocation lists end.
+//! The expiry dates of certificates and revocation lists.
 
-/// What ends.
+/// The kind of thing that expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ExpiryKind {
     /// A certificate that we present.
@@ -11,10 +11,10 @@ pub enum ExpiryKind {
     Crl,
 }
 
-/// One end of validity.
+/// One expiry date.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Expiry {
-    /// What ends.
+    /// The kind of thing that expires.
     pub what: ExpiryKind,
     /// Distinguished name of the certificate, or of the list's issuer.
     pub subject: String,
@@ -26,7 +26,7 @@ impl ExpiryKind {
     /// Every kind.
     pub const ALL: [Self; 3] = [Self::Certificate, Self::Ca, Self::Crl];
 
-    /// For the label of the metric.
+    /// The metric label.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Certificate => "certificate",

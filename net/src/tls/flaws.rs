@@ -1,9 +1,10 @@
-//! What is wrong with a certificate that loads, but that the other side refuses.
+//! Finds flaws in a certificate that loads here but that the other side would refuse.
 
 use x509_parser::certificate::X509Certificate;
 use x509_parser::public_key::PublicKey;
 
-/// What both rustls and the validator clients' libraries verify: RSA-PSS, RSA and ECDSA with SHA-256 to SHA-512, Ed25519.
+/// The signature algorithms that both rustls and the validator clients' libraries verify: RSA-PSS, RSA and ECDSA with
+/// SHA-256 to SHA-512, Ed25519.
 const SIGNATURES: &[&str] = &[
     "1.2.840.113549.1.1.10",
     "1.2.840.113549.1.1.11",

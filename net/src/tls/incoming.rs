@@ -15,10 +15,10 @@ use super::settings::{ListenerTls, ServerIdentity};
 use super::trust::ClientVerifier;
 use super::{certificates, pkcs12};
 
-/// The TLS configuration of a listener, taken anew for every accepted connection.
+/// The TLS configuration of a listener; each accepted connection uses the current generation.
 pub type ReloadableTls = Reloadable<ListenerTls>;
 
-/// What a listener needs of one generation.
+/// The listener's part of one generation.
 pub struct ServerSide {
     config: Arc<ServerConfig>,
     pub(crate) clients: Arc<ClientVerifier>,
@@ -56,7 +56,7 @@ impl TlsSettings for ListenerTls {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.alpn_protocols = alpn.to_vec();
-        // Whoever lists suites means their order, too.
+        // An explicit list of suites also sets their order.
         config.ignore_client_order = self.suites.are_chosen();
         Ok(Generation { side: ServerSide { config: Arc::new(config), clients }, certificate, expiries })
     }

@@ -1,4 +1,4 @@
-//! What an operator wants to know about a certificate. Nothing here verifies it.
+//! Certificate details for operators. Nothing here verifies the certificate.
 
 use rustls::client::verify_server_name;
 use rustls::server::ParsedCertificate;

@@ -43,10 +43,7 @@ struct Pinned {
 struct Unusable(&'static str);
 
 impl KnownClients {
-    /// Reads the file. One without any client is good, and said so: it lets nobody in.
-    ///
-    /// # Errors
-    /// Unreadable, or a line that is not as described above, with its number.
+    /// Reads the file. One without any client is valid and admits nobody. An error names the bad line.
     pub(super) fn load(path: &Path) -> Result<Self, TlsError> {
         Self::parse(path, &certificates::read(path, FILE_BYTES_MAX)?)
     }
@@ -60,12 +57,12 @@ impl KnownClients {
         let text = text::decode(bytes).map_err(|why| bad(why.line - 1, "not text: save the file as UTF-8"))?;
         let mut pinned = Vec::new();
         for (number, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
-            // Files that were joined have byte-order marks in the middle.
+            // Concatenated files have byte-order marks in the middle.
             let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            // A name may hold a `#`, so a comment is the second guess.
+            // A name may contain `#`, so the line is first tried as a whole, then without its comment.
             let uncommented =
                 |reason| line.split_once(" #").map_or(Err(reason), |(line, _)| Pinned::parse(line.trim_end()));
             pinned.push(Pinned::parse(line).or_else(uncommented).map_err(|reason| bad(number, reason))?);

@@ -1,4 +1,4 @@
-//! TLS configurations from files, and their renewal while connections stand.
+//! Builds TLS configurations from files and reloads them while connections stay open.
 //!
 //! ```text
 //! files -> settings -> one generation (identity, CAs, revocation lists, known clients) -> listeners, outgoing connections

@@ -1,6 +1,6 @@
 //! A client configuration that follows reloads, and the check that ends a connection to a server no longer trusted.
 //!
-//! One [`ClientConfig`] is handed out; in each handshake it looks into the generation in use.
+//! One [`ClientConfig`] is handed out; each handshake uses the current generation.
 
 use std::cell::Cell;
 use std::fmt;
@@ -25,7 +25,7 @@ use super::settings::{ClientTls, OutgoingTls, StaleCrl};
 use super::trust::combine_verdicts;
 use super::{capture, certificates, crl};
 
-/// Certificates expire without any reload, so an open connection checks its server's this often.
+/// Certificates expire without a reload, so an open connection verifies its server again this often.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 tokio::task_local! {
@@ -36,7 +36,7 @@ tokio::task_local! {
 /// The TLS identity of outgoing connections, and the servers that they trust.
 pub type ReloadableClientTls = Reloadable<OutgoingTls>;
 
-/// What outgoing connections need of one generation.
+/// The client's part of one generation.
 pub struct ClientSide {
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
     key: Arc<CertifiedKey>,
@@ -91,7 +91,7 @@ impl ReloadableClientTls {
     }
 }
 
-/// What a server showed on one connection.
+/// The server's certificate chain on one connection, kept to verify it again.
 pub(crate) struct ServerProof {
     in_use: InUse,
     reloads: watch::Receiver<Arc<Generation<ClientSide>>>,
@@ -122,7 +122,7 @@ impl ServerProof {
     }
 }
 
-/// Answers rustls from the generation in use.
+/// Serves rustls's callbacks from the current generation.
 #[derive(Clone)]
 struct InUse(watch::Sender<Arc<Generation<ClientSide>>>);
 

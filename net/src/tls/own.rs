@@ -9,10 +9,10 @@ use x509_parser::prelude::FromDer as _;
 use super::{TlsError, certificates, flaws, info};
 use crate::peer::PeerCertificate;
 
-/// What other sides judge our certificate by.
+/// The properties of our certificate that the other side checks.
 #[derive(Debug, Clone)]
 pub struct OwnCertificate {
-    /// The common name, else the fingerprint: what a listener calls it.
+    /// The common name, else the fingerprint, as a listener would report it.
     pub name: String,
     /// Its DNS names and addresses.
     pub hosts: Vec<String>,
@@ -22,9 +22,9 @@ pub struct OwnCertificate {
     pub may_call: bool,
     /// Whether cipher suites of TLS 1.2 are offered, and none of them works with its key.
     pub lacks_tls12_suite: bool,
-    /// What else clients may refuse it for, one sentence each.
+    /// Other reasons why clients may refuse it, one sentence each.
     pub flaws: Vec<String>,
-    /// The name of its issuer, if that is another and no certificate follows it.
+    /// The issuer's name, if the certificate is not self-issued and the chain holds only the leaf.
     pub absent_issuer: Option<String>,
     /// End of validity, in seconds since 1970.
     pub not_after_unix: i64,

@@ -1,8 +1,7 @@
-//! A server identity out of a PKCS#12 file, as Web3Signer's users have it (`--tls-keystore-file`).
+//! Loads a server identity from a PKCS#12 file, as Web3Signer's users have it (`--tls-keystore-file`).
 //!
-//! The password lies in a file of its own, on the first line. The file must hold exactly one key.
-//! The library leaves a copy of the key in memory that is freed but
-//! not wiped; rustls keeps the key as long as the listener is open anyway.
+//! The password is the first line of a separate file. The PKCS#12 file must hold exactly one key. The library frees a
+//! copy of the key without wiping it; rustls keeps the key in memory as long as the listener is open anyway.
 
 use std::path::Path;
 
@@ -34,8 +33,8 @@ pub(super) fn certified_key(
     if !matches!(opened, Err(TlsError::Pkcs12(..))) {
         return opened;
     }
-    // A tool that was given this very file, such as openssl, took its byte-order mark or carriage return as letters;
-    // `echo` on Windows adds a space.
+    // A tool such as openssl that read this same password file took its byte-order mark or carriage return as part of
+    // the password; `echo` on Windows adds a space.
     let raw = std::str::from_utf8(&saved).unwrap_or(typed);
     let marked = "the byte-order mark or carriage return of this file is part of the password: keep it";
     let padded = "the spaces around the password in this file are no part of it: remove them";
@@ -50,7 +49,7 @@ pub(super) fn certified_key(
     opened
 }
 
-/// The same in the bytes of this file.
+/// Like [`certified_key`], for bytes that are already loaded.
 pub(crate) fn certified_key_in(
     file: &Path,
     bytes: &[u8],

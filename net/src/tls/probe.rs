@@ -34,7 +34,7 @@ pub async fn anonymous(address: &str, host: &str, version: TlsVersion, deadline:
     };
     match tokio::time::timeout(deadline, handshake).await {
         Ok(stream) => Handshake { certificate: recorder.0.get().cloned(), completed: stream.is_some() },
-        // Silence is no refusal.
+        // A timeout does not mean that the version was refused.
         Err(_) => Handshake { certificate: None, completed: false },
     }
 }

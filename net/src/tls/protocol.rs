@@ -36,7 +36,7 @@ pub struct CipherSuites {
 impl FromStr for TlsVersion {
     type Err = Invalid;
 
-    /// Reads `1.2` and `1.3`, and the same behind `TLSv` as Java and OpenSSL write it.
+    /// Parses `1.2` and `1.3`, with or without the prefix `TLSv` that Java and OpenSSL use.
     fn from_str(text: &str) -> Result<Self, Invalid> {
         match text.strip_prefix("TLSv").unwrap_or(text) {
             "1.2" => Ok(Self::Tls12),
@@ -71,19 +71,19 @@ impl CipherSuites {
         Ok(Self { chosen: Some(chosen) })
     }
 
-    /// Whether they were chosen, so that our order counts.
+    /// Whether the suites were configured explicitly, so that our order counts.
     pub(super) const fn are_chosen(&self) -> bool {
         self.chosen.is_some()
     }
 
-    /// The IANA names, most wanted first.
+    /// The IANA names, in order of preference.
     pub fn names(&self) -> Vec<String> {
         let all = self.chosen.as_deref().unwrap_or(aws_lc_rs::DEFAULT_CIPHER_SUITES);
         all.iter().map(|suite| iana_name(suite.suite())).collect()
     }
 }
 
-/// The cryptography of a connection, with only the suites that were chosen.
+/// The crypto provider, limited to the configured suites.
 pub(super) fn provider(versions: TlsVersions, suites: &CipherSuites) -> Result<Arc<CryptoProvider>, Invalid> {
     let mut provider = aws_lc_rs::default_provider();
     // The first random bytes of a process cost some 40 ms of CPU: better now than in the first handshake.

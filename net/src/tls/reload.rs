@@ -13,7 +13,7 @@ use crate::file_watch::FileWatch;
 
 /// The settings of one side of a connection.
 pub trait TlsSettings: fmt::Debug + Send + Sync + 'static {
-    /// What only this side needs.
+    /// The part of a generation that is specific to this side.
     type Side: Send + Sync;
 
     /// Every file that [`Self::read`] reads.
@@ -43,7 +43,7 @@ pub struct Reloadable<S: TlsSettings> {
     pub(crate) generation: watch::Sender<Arc<Generation<S::Side>>>,
     /// The files as they were before the first reading.
     pub(super) files: FileWatch,
-    /// So that of two reloads the one that read last also counts last.
+    /// Serialises reloads, so that older contents never replace newer ones.
     reloading: Mutex<()>,
 }
 
@@ -67,7 +67,7 @@ impl<S: TlsSettings> Reloadable<S> {
         Ok(())
     }
 
-    /// What it was loaded with.
+    /// The settings that it was loaded with.
     pub const fn settings(&self) -> &S {
         &self.settings
     }

@@ -1,4 +1,4 @@
-//! What a listener or an outgoing connection is told about TLS: files and choices, nothing read yet.
+//! The TLS settings of listeners and outgoing connections: file paths and options.
 
 use std::path::PathBuf;
 
@@ -18,10 +18,10 @@ pub struct ServerTls {
 /// Whether a listener insists on a client certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// Without a valid one the handshake fails. Every listener but one kind.
+    /// The handshake fails without a valid certificate.
     Required,
-    /// A client may show none and is then nobody until it proves itself otherwise (a token); one that is shown must be
-    /// valid. For a listener of the key manager's own only.
+    /// A client may present none and is then anonymous until it authenticates otherwise (with a token). A certificate
+    /// that is presented must be valid.
     Optional,
 }
 
@@ -36,22 +36,21 @@ pub struct ClientTls {
     pub ca: PathBuf,
 }
 
-/// Everything behind a listening TLS socket. Made from [`ServerTls`] and then widened field by field:
-/// `ListenerTls { crls, ..files.into() }`.
+/// All TLS settings of a listener. Build it from [`ServerTls`] and override fields: `ListenerTls { crls, ..files.into() }`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ListenerTls {
     /// The certificate that the listener shows.
     pub identity: ServerIdentity,
-    /// Which client certificates are good.
+    /// Which client certificates are accepted.
     pub trust: ClientTrust,
-    /// A second CA bundle, PEM, whose certificates are good, too, and administrators':
+    /// A second CA bundle, PEM, whose certificates are accepted as administrators:
     /// [`crate::PeerCertificate::from_admin_ca`]. A CA that is in both bundles makes all its clients administrators.
     pub admin_ca: Option<PathBuf>,
-    /// Whether one must be shown.
+    /// Whether a client certificate is required.
     pub client_auth: ClientAuth,
-    /// Certificate revocation lists of all client CAs, PEM, one or more lists per file. None: nothing is revoked. With
-    /// any, a CA without a list is a CA whose clients are refused (their status is unknown). Of several lists of one CA
-    /// the newest counts; a CA that was renewed with another key needs one for each key.
+    /// Revocation lists of all client CAs, PEM, one or more per file. If there are none, nothing is revoked. Otherwise
+    /// the clients of a CA without a list are refused (their status is unknown). The newest list of each CA counts; a
+    /// CA that was renewed with a new key needs one for each key.
     pub crls: Vec<PathBuf>,
     /// What an expired list means.
     pub stale_crl: StaleCrl,
@@ -100,15 +99,15 @@ pub enum ClientTrust {
 /// What happens when a revocation list is past its `nextUpdate`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StaleCrl {
-    /// It still refuses all whom it names and lets the others in; every day one ERROR line. The default: a list that
-    /// was not renewed in time says nothing new about anybody, and locking out every validator client costs duties.
+    /// The list stays in force, and an ERROR is logged daily. This is the default: a late list says nothing new about
+    /// any client, and locking out every validator client costs duties.
     #[default]
     Warn,
     /// Every client of its CA is refused until a new list comes; an expired list is refused when it is loaded.
     Refuse,
 }
 
-/// Everything behind outgoing connections. Made from [`ClientTls`] as [`ListenerTls`] is from [`ServerTls`].
+/// All TLS settings of outgoing connections. Built from [`ClientTls`] as [`ListenerTls`] is from [`ServerTls`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct OutgoingTls {
     /// Own certificate and key, CA bundle of the servers.
@@ -151,7 +150,7 @@ impl From<ClientTls> for OutgoingTls {
 }
 
 impl ClientTrust {
-    /// The CA bundle, if one counts.
+    /// The CA bundle, if there is one.
     pub const fn ca(&self) -> Option<&PathBuf> {
         match self {
             Self::Ca(ca) | Self::Both { ca, .. } => Some(ca),
@@ -159,7 +158,7 @@ impl ClientTrust {
         }
     }
 
-    /// The known-clients file, if one counts.
+    /// The known-clients file, if there is one.
     pub const fn known_clients(&self) -> Option<&PathBuf> {
         match self {
             Self::KnownClients(known_clients) | Self::Both { known_clients, .. } => Some(known_clients),

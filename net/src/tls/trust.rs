@@ -1,5 +1,5 @@
-//! Decides about client certificates: by CA and revocation list, by pinned fingerprint, or by either; and which of them
-//! are administrators'.
+//! Verifies client certificates by CA and revocation list, by pinned fingerprint, or by either, and identifies
+//! administrators.
 //!
 //! ```text
 //! client CA --\
@@ -7,9 +7,9 @@
 //! known clients/
 //! ```
 //!
-//! A pin counts only for a certificate that no revocation list names. This is looked up by issuer and serial number: the
-//! caller chooses the chain, and with it the first thing that webpki finds wrong. What a list says about an intermediate
-//! CA does not touch a pin: the chain that would show it need not be sent.
+//! A pin counts only if no revocation list names the certificate. That is looked up by issuer and serial number,
+//! because the caller chooses the chain and with it the first error that webpki finds. Revoking an intermediate CA does
+//! not affect a pin: the caller need not send that CA.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(crate) struct ClientVerifier {
     admins: Vec<Arc<dyn ClientCertVerifier>>,
     known: Option<KnownClients>,
     pub(super) revoked: RevokedSerials,
-    /// Empty where certificates are pinned: a client that sees names of CAs shows no certificate of another issuer
-    /// (Java does so).
+    /// Empty if certificates are pinned: a client that is sent CA names may withhold a certificate of another issuer
+    /// (Java does).
     hints: Vec<DistinguishedName>,
     client_auth: ClientAuth,
     algorithms: WebPkiSupportedAlgorithms,
@@ -87,7 +87,7 @@ impl ClientVerifier {
         })
     }
 
-    /// Verifies the chain of an open connection, leaf first. A client that showed none has nothing to lose.
+    /// Verifies the chain of an open connection, leaf first. An empty chain passes, since there is nothing to revoke.
     pub(crate) fn verify_chain(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
         self.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop)
@@ -147,14 +147,15 @@ impl ClientCertVerifier for ClientVerifier {
         let by_ca = combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
         let Err(why) = by_ca else { return Ok(ClientCertVerified::assertion()) };
         let Some(known) = &self.known else { return Err(why) };
-        // No CA vouches, for a reason that the caller may have chosen (a junk intermediate is expired before anything is
-        // revoked). Not before the CAs' verdicts: a list goes by names here, and two CAs may have the same one.
+        // The caller can choose why the CAs refused: an expired junk intermediate hides a revocation. So look it up
+        // directly, but only after the CAs' verdicts, because this lookup goes by issuer name and two CAs may share
+        // one.
         if is_revoked(&why) || self.revoked.has(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
         match known.check(end_entity, now) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
-            // Not pinned: then what a CA's verifier says is more to the point.
+            // Not pinned, so the CA's error is the more useful one.
             Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => Err(why),
             Err(error) => Err(error),
         }
@@ -183,8 +184,8 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// One verdict out of those of several verifiers. Whoever revokes a certificate means it, also where another vouches or
-/// a name was forgotten in the file of known clients.
+/// Combines the verdicts of several verifiers. A revocation wins, even if another verifier accepts the certificate or
+/// it is still in the known-clients file.
 pub(super) fn combine_verdicts<V>(verdicts: impl Iterator<Item = Result<V, Error>>) -> Result<V, Error> {
     let mut accepted = None;
     let mut errors = Vec::new();
@@ -202,8 +203,8 @@ fn is_revoked(error: &Error) -> bool {
     matches!(error, Error::InvalidCertificate(CertificateError::Revoked))
 }
 
-/// What the issuing CA finds wrong says more than that another did not issue it (by name, or by key only), or that a
-/// list is of another key.
+/// Prefers an error from the issuing CA to one that only says that another CA did not issue the certificate, or that a
+/// list was signed by another key.
 fn most_specific(errors: impl Iterator<Item = Error>) -> Error {
     let is_foreign = |error: &Error| {
         matches!(

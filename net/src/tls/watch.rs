@@ -13,7 +13,7 @@ use super::expiry::{Expiry, ExpiryKind};
 use super::reload::{Reloadable, TlsSettings};
 use crate::file_watch::FileWatch;
 
-/// Two polls and the closing of connections fit into the 2 s within which a revoked client is out. A poll costs one system
+/// A revoked client must be cut within 2 s, which covers two polls and closing its connections. A poll costs one system
 /// call per file.
 pub const TLS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -59,7 +59,7 @@ struct Watched {
 }
 
 impl TlsWatcher {
-    /// `on_reload` hears of every reload, except a retry that fails for the same reason. It may block.
+    /// `on_reload` is called for every reload, except a retry that fails for the same reason. It may block.
     pub fn new(handles: Vec<(String, TlsHandle)>, on_reload: impl Fn(&TlsReload) + Send + Sync + 'static) -> Arc<Self> {
         let watched = |(name, tls)| Mutex::new(Watched { name, tls, error: None, alarm: ExpiryAlarm::default() });
         Arc::new(Self { watched: handles.into_iter().map(watched).collect(), on_reload: Box::new(on_reload) })
@@ -125,7 +125,7 @@ fn record_failure(name: &str, has_failed: bool) {
 
 impl Watched {
     fn is_due(&mut self, now: i64) -> bool {
-        // webpki does not look at the dates of a CA; a reload leaves out the one that has just expired.
+        // webpki does not check the dates of a CA; a reload drops the one that has just expired.
         let has_expired_ca = (self.tls.expiries)().iter().any(|end| end.what == ExpiryKind::Ca && end.unix < now);
         self.tls.files.poll() || (has_expired_ca && self.error.is_none() && !self.tls.files.has_changed())
     }
