@@ -21,7 +21,7 @@ pub struct ConnectArgs {
     /// Where the validator client connects, without TLS: IP:PORT or unix:PATH
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9900", value_parser = listen)]
     listen: Listen,
-    /// URL of a node, e.g. https://node1.example:9000; all of them, with commas [env: CONSIGNER_ENDPOINT]
+    /// URLs of all nodes, comma-separated, e.g. https://node1.example:9000 [env: CONSIGNER_ENDPOINT]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
     /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
@@ -39,40 +39,40 @@ pub struct ConnectArgs {
     /// Directory of `consigner dev`, in place of the five above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
-    /// From a request to its answer, retries included; below the patience of the client (Nimbus: 3 s)
+    /// Time limit of a request, retries included; keep it below the client's timeout (Nimbus: 3 s)
     #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = duration)]
     deadline: Duration,
-    /// After so much silence another node is asked, too
+    /// How long to wait for one node before also asking another
     #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = duration)]
     try_timeout: Duration,
-    /// Follow redirects to nodes that are not among the endpoints, if the CA vouches for them
+    /// Follow redirects to nodes that are not among the endpoints, if the CA issued their certificates
     #[arg(long)]
     follow_any: bool,
-    /// Listen on an address that other machines reach. Whoever connects there signs with this certificate
+    /// Allow an address that other machines can reach. Anyone who connects there can sign with this certificate
     #[arg(long)]
     allow_non_loopback: bool,
     /// Host names that clients may use besides localhost and loopback addresses
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host_allowlist: Vec<String>,
-    /// Where metrics are read: http://IP:PORT/metrics
+    /// Serve metrics at http://IP:PORT/metrics
     #[arg(long, value_name = "IP:PORT", value_parser = address)]
     metrics_listen: Option<SocketAddr>,
-    /// Least severity that is logged: error, warn, info, debug, trace
+    /// Lowest severity that is logged: error, warn, info, debug, trace
     #[arg(long, value_name = "LEVEL", default_value = "info", env = "CONSIGNER_LOG_LEVEL", value_parser = level)]
     log_level: String,
     #[command(flatten)]
     keymanager: KeyManagerArgs,
 }
 
-/// None of these is read from the environment or a profile: nobody opens the key manager by accident.
+/// None of these is read from the environment or a profile, so that the key manager is never enabled by accident.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Key manager")]
 struct KeyManagerArgs {
-    /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be that of --listen. Whoever connects there
-    /// imports and deletes keys
+    /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be the same as --listen. Anyone who
+    /// connects there can import and delete keys
     #[arg(long, value_name = "ADDRESS", value_parser = listen)]
     keymanager_listen: Option<Listen>,
-    /// A certificate that may manage keys, PEM; shown for these calls only [default with --dir: the administrator's]
+    /// A certificate that may manage keys, PEM; used for these calls only [default with --dir: the administrator's]
     #[arg(long, value_name = "FILE", requires_all = ["keymanager_listen", "keymanager_key"])]
     keymanager_cert: Option<PathBuf>,
     /// Its private key, PEM
@@ -81,7 +81,7 @@ struct KeyManagerArgs {
     /// A bearer token for these calls, with the certificate or in its place
     #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
     keymanager_token_file: Option<PathBuf>,
-    /// URLs of the nodes' keymanager.listen, if they have one, with commas [default: those of --endpoint]
+    /// URLs of the nodes' keymanager.listen, if they have one, comma-separated [default: those of --endpoint]
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "keymanager_listen")]
     keymanager_endpoint: Vec<String>,
     /// CA certificates that issued the certificates of those listeners, PEM [default: --ca]
@@ -191,7 +191,7 @@ impl ConnectArgs {
         Ok(Some(KeyManagerOptions { listen, endpoints: endpoints.to_vec(), credential }))
     }
 
-    /// Ours, the address itself, and what was added; `*` stands alone.
+    /// The local host names, the listen addresses and `--host-allowlist`; `*` must be the only entry.
     fn hosts(&self) -> Result<HostAllowlist, Exit> {
         let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
         let mut hosts = self.host_allowlist.clone();
@@ -203,7 +203,7 @@ impl ConnectArgs {
                 Listen::Unix(_) => None,
             });
             let addresses = addresses.chain(self.metrics_listen);
-            // Bare, an IPv6 address is understood, too.
+            // The allowlist accepts an IPv6 address without brackets.
             hosts.extend(addresses.map(|addr| addr.ip().to_string()));
         }
         HostAllowlist::parse(&hosts).map_err(|error| {
@@ -216,7 +216,7 @@ impl ConnectArgs {
 /// Runs the command.
 pub async fn main(args: ConnectArgs) -> Exit {
     logging::start(&LogConfig { level: args.log_level.clone(), format: LogFormat::Text });
-    // It holds the client's private key.
+    // The process holds the client's private key.
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
         tracing::warn!("{hardening}");
@@ -229,7 +229,7 @@ pub async fn main(args: ConnectArgs) -> Exit {
         let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen, sidecar.node_count());
         text.extend(sidecar.metrics.map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
         text.extend(sidecar.key_manager_listen.as_ref().map(|listen| format!("\nconnect: key manager on {listen}")));
-        // Standard output may be the stalled pipe of the log, and this task must go on to hear signals.
+        // Standard output may be the same stalled pipe as the log, and this task must keep handling signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
             tracing::warn!(%error, "the address is not announced on standard output");
         }

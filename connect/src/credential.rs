@@ -1,4 +1,4 @@
-//! What the sidecar shows to the key manager API of the nodes: a certificate, a token, or both.
+//! The sidecar's credential for the nodes' key manager API: a certificate, a token, or both.
 
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Result};
@@ -25,7 +25,7 @@ pub struct CredentialFiles {
     pub read_token: fn(&Path) -> Result<Text>,
 }
 
-/// One reading of the files.
+/// The loaded credential.
 #[derive(Clone)]
 pub(super) struct Credential {
     pub(super) tls: Arc<ClientConfig>,

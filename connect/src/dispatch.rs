@@ -1,4 +1,4 @@
-//! One request of a client to whichever node answers first.
+//! Sends a client's request to the nodes and returns the first good response.
 //!
 //! [`Plan`] decides whom to ask and when; this file asks, classifies the answers and updates [`Nodes`]. Attempts that
 //! lose are dropped, which closes their connections.
@@ -24,8 +24,8 @@ use tokio::time::sleep_until;
 /// Kept-alive connections per node: a large client's burst at the beginning of a slot, without a handshake for each.
 const IDLE_PER_NODE_MAX: usize = 64;
 
-/// Tries at one time that began beside another one. A node that is slow under load must not get the same load twice;
-/// behind a frozen node the first ones wait for the election and the rest follow within milliseconds.
+/// The most concurrent hedged attempts. A node that is slow under load must not get the same load twice; behind a
+/// frozen node the first ones wait for the election and the rest follow within milliseconds.
 const HEDGES_AT_ONCE_MAX: usize = 64;
 
 /// Asks the nodes.
@@ -39,23 +39,23 @@ pub(super) struct Dispatcher {
     hedges: Semaphore,
 }
 
-/// What a client asks, ready for a node.
+/// A client's request, ready to be forwarded.
 pub(super) struct Request {
     pub(super) allowed: AllowedRequest,
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) body: Bytes,
 }
 
-/// What one try gave.
+/// The result of one attempt.
 enum AttemptResult {
-    /// To be passed on.
+    /// A response for the client.
     Good(Response),
-    /// This server leads.
+    /// A redirect to the leader.
     Elsewhere(Server),
-    /// 5xx: this node cannot now.
+    /// 5xx: this node cannot serve the request now.
     NotNow(Response),
     Failed(String),
-    /// Of another cluster: not asked, or its answer is dropped.
+    /// The node belongs to another cluster: it was not asked, or its response is dropped.
     Foreign,
 }
 
@@ -101,8 +101,8 @@ impl Dispatcher {
             match plan.next(Instant::now()) {
                 NextStep::Try { node, hedge } => {
                     if hedge && self.nodes.len() == 1 {
-                        // Behind a balancer every connection of the burst before may lead to the machine that is silent. The
-                        // URL has been used before; a wrong one fails in the try itself.
+                        // Behind a balancer, every idle connection may lead to the silent machine. The result can be
+                        // ignored: a bad URL fails in the attempt itself.
                         drop(self.http().forget_idle(self.nodes.url(node)));
                     }
                     tries.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
@@ -132,7 +132,7 @@ impl Dispatcher {
             return (node, hedge, AttemptResult::Foreign);
         }
         let mut end = AttemptCounter("dropped");
-        // Never closed.
+        // The semaphore is never closed.
         let _turn = if hedge { self.hedges.acquire().await.ok() } else { None };
         if hedge {
             telemetry::hedge("begun");
@@ -155,7 +155,8 @@ impl Dispatcher {
         (node, hedge, tried)
     }
 
-    /// A signature of another cluster must not get out, not even from a node that changed sides since its last probe.
+    /// A signature from another cluster must never be passed on, even if the node changed clusters since its last
+    /// probe.
     fn checked(&self, node: usize, response: Response, path: &str) -> AttemptResult {
         let seen = SeenInstance::of(&response.headers);
         self.nodes.note(node, seen);
@@ -167,7 +168,7 @@ impl Dispatcher {
     }
 }
 
-/// Counts a try when it ends, or when it is dropped.
+/// Counts an attempt when it ends or is dropped.
 struct AttemptCounter(&'static str);
 
 impl Drop for AttemptCounter {
@@ -176,12 +177,12 @@ impl Drop for AttemptCounter {
     }
 }
 
-/// One request under way.
+/// One request in flight.
 struct Dispatch<'r> {
     all: &'r Dispatcher,
     request: &'r Request,
     deadline: Instant,
-    /// Servers outside of the list to which a redirect led; their positions come after the nodes'.
+    /// Redirect targets that are not among the endpoints; their positions follow those of the nodes.
     extra: Vec<Server>,
     /// The last 5xx, which is passed on if nothing better comes.
     not_now: Option<Response>,
@@ -190,7 +191,7 @@ struct Dispatch<'r> {
 }
 
 impl Dispatch<'_> {
-    /// The answer, if this is one.
+    /// Records the result of an attempt, and returns the response if it is final.
     fn take(&mut self, plan: &mut Plan, node: usize, hedge: bool, tried: AttemptResult) -> Option<Response> {
         let now = Instant::now();
         let nodes = &self.all.nodes;
@@ -242,7 +243,7 @@ impl Dispatch<'_> {
         }
     }
 
-    /// Where a redirect leads, if it may be followed.
+    /// The position of a redirect's target, if it may be followed.
     fn position(&mut self, server: &Server) -> Option<usize> {
         let count = self.all.nodes.len();
         let known = self.extra.iter().position(|known| known == server).map(|position| count + position);
@@ -282,8 +283,7 @@ impl Dispatch<'_> {
     }
 }
 
-/// 4xx is the cluster's verdict on the request, 412 above all: asking another node could not
-/// change it and must not.
+/// A 4xx, above all 412, is the cluster's verdict on the request and must not be retried on another node.
 fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
     if status.is_success() || status.is_client_error() {
@@ -310,7 +310,7 @@ fn leader_in(response: &Response, path: &str) -> Option<Server> {
 }
 
 fn client(files: &ClientTls) -> Result<HttpsClient, Error> {
-    // Redirects are the plan's business.
+    // `Plan` handles redirects, so the client follows none.
     Ok(HttpsClient::new(
         client_config(files, ALPN_API).context("cannot use the client certificate")?,
         IDLE_PER_NODE_MAX,

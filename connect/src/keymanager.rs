@@ -1,8 +1,8 @@
 //! Calls of the key manager API: each goes to one node, with the key manager's credential.
 //!
-//! A change is never sent twice. The second answer would call a key a `duplicate` or `not_active`, and a late copy could
-//! undo what the caller did next. So a node is probed first, and the call follows on the same connection. That is
-//! HTTP/2: a node gives an import ten minutes there, and pings tell a slow node from a dead one.
+//! A change is never sent twice: the second response would report a key as `duplicate` or `not_active`, and a late copy
+//! could undo the caller's next change. So a node is probed first, and the call follows on the same connection. It uses
+//! HTTP/2, where a node allows an import ten minutes and pings distinguish a slow node from a dead one.
 
 use super::credential::{Credential, CredentialFiles};
 use super::dispatch::{Dispatcher, Request};
@@ -17,17 +17,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-/// Of a whole call: a node answers within 600 s, if only to say that it is not done.
+/// The deadline of a whole call. A node responds within 600 s, if only to say that it is not done.
 pub(super) const DEADLINE: Duration = Duration::from_secs(660);
 
-/// A node that needs longer for a probe is not given a change.
+/// A node that takes longer to answer a probe is not sent a change.
 const PROBE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// How often every node is tried. With the pauses between, that outlasts an election.
 const ROUNDS: usize = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a call waits in all for a node's rate limit: tools import key by key, and stop at the first 429.
+/// The total time that a call waits for a node's rate limit: tools import key by key and stop at the first 429.
 const RATE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A list of 100,000 keys has 15 MB, their history twice that.
@@ -36,13 +36,13 @@ const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Asks the key manager API of the nodes.
 pub(super) struct KeyManager {
     nodes: Nodes,
-    /// Knows which cluster signs here; keys go to no other.
+    /// Holds the pinned cluster; keys are sent to no other.
     signing: Arc<Dispatcher>,
     files: CredentialFiles,
     credential: RwLock<Credential>,
 }
 
-/// Why a call has no node's answer.
+/// Why a call got no response from a node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unanswered {
     #[error("no node took the call, and nothing was changed: {0}; try again")]
@@ -79,7 +79,7 @@ impl KeyManager {
                 let reason = match self.probe(node, &credential, round == ROUNDS).await {
                     Ok(channel) => match self.call(&channel, request, &credential, deadline).await {
                         Ok(answer) => {
-                            // The next call, which may be the caller's repetition, goes to another node first.
+                            // After a 5xx the next call, which may be the caller's retry, goes to another node first.
                             self.nodes.mark(node, answer.status.is_server_error());
                             return Ok(answer);
                         }
@@ -104,8 +104,8 @@ impl KeyManager {
         Err(Unanswered::NotTaken(reasons.into_values().collect::<Vec<_>>().join("; ")))
     }
 
-    /// A connection to the node, if it answers for our cluster. One that cannot sign may still manage keys, or say why
-    /// not, so it serves as the `last_resort`.
+    /// Connects to the node and checks that it belongs to our cluster. A node that cannot sign may still manage keys or
+    /// report why not, so it is used as the `last_resort`.
     async fn probe(&self, node: usize, credential: &Credential, last_resort: bool) -> Result<PeerChannel, String> {
         let addr = self.nodes.label(node);
         let host = addr.rsplit_once(':').map_or("", |(host, _port)| host).trim_matches(['[', ']']).to_owned();
@@ -146,7 +146,7 @@ impl KeyManager {
             let sent = channel.send(method, &allowed.path, &headers, body.clone(), left, ANSWER_BYTES_MAX);
             let (head, body) = sent.await?.0.into_parts();
             let answer = Response { status: head.status, headers: head.headers, body };
-            // A node answers 429 before it reads the call, so this is no repetition.
+            // A node answers 429 before it reads the call, so retrying is safe.
             let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX) else {
                 let node = channel.addr();
                 let status = answer.status.as_u16();

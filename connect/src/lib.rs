@@ -17,8 +17,9 @@
 //! | `nodes`, `ping` | which nodes answer, and which one leads |
 //! | `pin` | keeps to one cluster |
 //!
-//! Repeating a request to sign is safe: the cluster repeats the signature of a root that it has signed, and refuses another.
-//! The sidecar holds no validator key and judges no message; slashing protection is the cluster's alone.
+//! Retrying a signing request is safe: the cluster returns the same signature for a root that it has signed, and
+//! refuses a conflicting one. The sidecar holds no validator key and checks no message; only the cluster does slashing
+//! protection.
 
 mod credential;
 mod dispatch;
@@ -55,7 +56,7 @@ use tokio_util::sync::CancellationToken;
 /// A scraper or two.
 const METRICS_CONNECTIONS_MAX: usize = 16;
 
-/// A running sidecar. Its addresses name the ports that were taken.
+/// A running sidecar. Its addresses hold the ports that were actually bound.
 pub struct Sidecar {
     /// Where validator clients connect.
     pub listen: Listen,
@@ -128,12 +129,12 @@ impl Sidecar {
         Ok(Self { listen, key_manager_listen, metrics, dispatcher, key_manager, stop, listeners, _loops: loops })
     }
 
-    /// How many nodes it knows.
+    /// The number of distinct endpoints.
     pub fn node_count(&self) -> usize {
         self.dispatcher.nodes.len()
     }
 
-    /// Reads certificates and the token again; a side with a bad file keeps what it had. Requests under way keep their
+    /// Reloads the certificates and the token; a side with a bad file keeps its old ones. Requests in flight keep their
     /// connections.
     pub fn reload(&self) -> Result<(), Error> {
         let signing = self.dispatcher.reload();
@@ -142,7 +143,7 @@ impl Sidecar {
         reloaded
     }
 
-    /// Stops listening and lets requests under way finish within their deadline.
+    /// Stops listening and lets requests in flight finish within their deadline.
     pub async fn stop(mut self) {
         self.stop.cancel();
         while let Some(ended) = self.listeners.join_next().await {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Beyond a request's own deadline, for its answer to be written at a stop.
+/// Added to a request's deadline at shutdown, so that its response can be written.
 const DRAIN_MARGIN: Duration = Duration::from_secs(1);
 
 /// Where the sidecar listens.
@@ -81,7 +81,7 @@ impl Bound {
     }
 }
 
-/// A listener that lets a request take until its `deadline`, also at a stop.
+/// Binds a listener that lets a request run until its `deadline`, even at shutdown.
 pub(crate) async fn bind_tcp(
     name: &str,
     addr: SocketAddr,

@@ -7,7 +7,7 @@ use super::pin::{ForeignEndpoint, InstancePin, SeenInstance};
 use http::Uri;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// HTTPS where a URL names no port (RFC 9110, 4.2.2).
+/// The default port of HTTPS (RFC 9110, 4.2.2).
 const HTTPS_PORT: u16 = 443;
 
 /// All nodes, by position.
@@ -45,7 +45,7 @@ impl std::fmt::Display for Server {
 }
 
 impl Nodes {
-    /// Each URL is `https://HOST[:PORT]`; one server named twice counts once. `Err` holds what is no such URL.
+    /// Each URL is `https://HOST[:PORT]`; a server named twice counts once. `Err` holds the invalid URL.
     pub(crate) fn new(urls: &[String]) -> Result<Self, String> {
         if urls.is_empty() {
             return Err(String::new());
@@ -111,12 +111,12 @@ impl Nodes {
         self.all.iter().position(|node| node.server == *server)
     }
 
-    /// Whom to ask first.
+    /// The node to ask first.
     pub(crate) fn preferred(&self) -> usize {
         self.preferred.load(Ordering::Relaxed)
     }
 
-    /// In which order to ask: the preferred node, then the others from there on, those that are down last.
+    /// The order in which to ask: the preferred node, then those after it, with nodes that are down last.
     pub(crate) fn order(&self) -> Vec<usize> {
         let (count, first) = (self.all.len(), self.preferred());
         let mut order: Vec<usize> = (0..count).map(|step| (first + step) % count).collect();

@@ -1,4 +1,4 @@
-//! What a sidecar is started with, and why it may not start.
+//! The sidecar's options and start-up errors.
 
 use crate::credential::CredentialFiles;
 use crate::listen::Listen;
@@ -49,10 +49,10 @@ pub struct KeyManagerOptions {
 /// Why a sidecar does not run.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The command line is to blame.
+    /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
-    /// A file, an address or the system is.
+    /// A file, an address or a system call failed.
     #[error("{0}")]
     Failed(Error),
 }

@@ -1,8 +1,9 @@
-//! Keeps to one cluster instance: several clusters may hold the same keys by mistake, and each of them would sign.
+//! Pins the sidecar to one cluster instance: several clusters may hold the same keys by mistake, and each would sign.
 //!
-//! No node is asked before every endpoint has been probed once. The instance that most endpoints name is then pinned until
-//! the process ends, if at least half of all name it: silent endpoints may be another cluster, which another sidecar uses. A
-//! tie pins nothing. A cluster without an instance id is served until an instance reaches that number.
+//! No request is sent until every endpoint has been probed once. The instance that most endpoints name is then pinned
+//! for the life of the process, provided that at least half of all endpoints name it: the silent ones may be another
+//! cluster that another sidecar uses. A tie pins nothing. A cluster without an instance id is served until an instance
+//! reaches that threshold.
 
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::primitives::InstanceId;
@@ -13,7 +14,7 @@ use std::time::Instant;
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
-/// What a node's last answer named.
+/// The instance that a node named in its last response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SeenInstance {
     /// Not probed yet.
@@ -26,7 +27,7 @@ pub(crate) enum SeenInstance {
 }
 
 impl SeenInstance {
-    /// What this answer names.
+    /// Reads the instance from the headers of a response.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let named = headers.get(INSTANCE_HEADER).and_then(|named| named.to_str().ok()?.parse().ok());
         named.map_or(Self::Unnamed, Self::Instance)
@@ -46,13 +47,13 @@ struct PinState {
     seen: Vec<SeenInstance>,
 }
 
-/// An endpoint of another cluster, and one that it contradicts.
+/// An endpoint of another cluster, and an endpoint that disagrees with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ForeignEndpoint {
     pub(crate) node: usize,
     pub(crate) instance: InstanceId,
     pub(crate) other: Option<usize>,
-    /// `None`: no instance has enough endpoints, and nobody is asked.
+    /// `None` if no instance has enough endpoints; then no node is asked.
     pub(crate) pinned: Option<InstanceId>,
 }
 
@@ -62,7 +63,7 @@ impl InstancePin {
         Self { known: Mutex::new(known), settled: watch::Sender::new(nodes == 0) }
     }
 
-    /// Notes what a node's answer named. Returns the endpoints newly found to be foreign.
+    /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
         let mut known = self.lock();
         let Some(before) = known.seen.get_mut(node) else { return Vec::new() };
@@ -80,7 +81,7 @@ impl InstancePin {
         news.filter_map(|node| known.foreign_endpoint(node)).collect()
     }
 
-    /// Returns once it is known whom to ask; `false` if the deadline came first.
+    /// Waits until every endpoint has been probed; `false` if the deadline comes first.
     pub(crate) async fn settled(&self, deadline: Instant) -> bool {
         let mut settled = self.settled.subscribe();
         timeout_at(deadline.into(), settled.wait_for(|settled| *settled)).await.is_ok_and(|settled| settled.is_ok())
@@ -91,13 +92,13 @@ impl InstancePin {
         Some((INSTANCE_HEADER, self.lock().pinned?.to_string().parse().ok()?))
     }
 
-    /// Whether an answer that names this may be passed on.
+    /// Whether a response from this instance may be passed on.
     pub(crate) fn accepts(&self, seen: SeenInstance) -> bool {
         self.lock().accepts(seen)
     }
 
-    /// Whether a node is not to be asked. One that never answered may be, for the pinned instance only: it refuses, or its
-    /// answer says whose it is.
+    /// Whether a node must not be asked. One that never responded may be asked once an instance is pinned: it either
+    /// refuses, or its response names its instance.
     pub(crate) fn is_foreign(&self, node: usize) -> bool {
         let known = self.lock();
         if known.seen.contains(&SeenInstance::Pending) {
@@ -123,7 +124,7 @@ impl PinState {
         }
     }
 
-    /// One endpoint that names an instance does not speak for the others.
+    /// A single endpoint that names an instance does not outweigh a majority without one.
     fn serves_unnamed(&self) -> bool {
         let unnamed = self.seen.iter().filter(|seen| **seen == SeenInstance::Unnamed).count();
         self.pinned.is_none() && (unnamed * 2 > self.seen.len() || self.named().next().is_none())
@@ -136,7 +137,7 @@ impl PinState {
         })
     }
 
-    /// The same for every sidecar that sees the same, and after each start.
+    /// Deterministic, so that sidecars that see the same endpoints choose the same instance at every start.
     fn most_named(&self) -> Option<InstanceId> {
         let mut counts = BTreeMap::<InstanceId, usize>::new();
         self.named().for_each(|(_, instance)| *counts.entry(instance).or_default() += 1);
@@ -166,7 +167,7 @@ mod tests {
     const B: SeenInstance = SeenInstance::Instance(InstanceId([0xb; 16]));
     const C: SeenInstance = SeenInstance::Instance(InstanceId([0xc; 16]));
 
-    /// Who may be asked after these answers, and who was news with the last one.
+    /// The nodes that may be asked after these responses, and those newly reported as foreign by the last one.
     fn after(answers: &[(usize, SeenInstance)]) -> (Vec<usize>, Vec<usize>) {
         let pin = InstancePin::new(3);
         let mut news = Vec::new();
@@ -195,7 +196,7 @@ mod tests {
             (&[(0, Unnamed), (1, Unnamed), (2, Unnamed)], &[0, 1, 2], &[]),
             (&[(0, Unnamed), (1, Unnamed), (2, Unnamed), (1, A)], &[0, 2], &[]),
             (&[(0, Unnamed), (1, Unnamed), (2, Unnamed), (1, A), (0, A), (2, B)], &[0, 1], &[2]),
-            // What is settled stays so, whoever goes and whatever they become.
+            // The pin stays, whichever nodes go down or change their instance.
             (&[(0, A), (1, A), (2, B), (0, Silent), (1, Silent)], &[0, 1], &[]),
             (&[(0, A), (1, A), (2, A), (0, B), (1, B), (2, B)], &[], &[2]),
         ];

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Between two probes of one node; a change of leader goes unnoticed for at most this long.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// A node that needs longer for a probe is not one to ask first.
+/// A node that takes longer to answer a probe is asked last.
 const DEADLINE: Duration = Duration::from_secs(1);
 
 /// Probes one node for ever.
@@ -42,7 +42,7 @@ async fn probe(dispatcher: &Dispatcher, node: usize) {
     }
 }
 
-/// 200 on the serving leader only.
+/// `/leader` returns 200 only on the serving leader.
 async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
     let nodes = &dispatcher.nodes;
     let leads = matches!(dispatcher.probe(node, "/leader", DEADLINE).await, Ok(StatusCode::OK));

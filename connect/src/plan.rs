@@ -1,4 +1,5 @@
-//! Whom to ask next for one request, and when: retries, hedges, redirects, rounds. Pure; time is a parameter.
+//! Decides which node to ask next for one request, and when: retries, hedges, redirects, rounds. Pure; time is a
+//! parameter.
 //!
 //! ```text
 //!            order of the nodes, deadlines
@@ -15,10 +16,10 @@ use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;
 use std::time::{Duration, Instant};
 
-/// Tries of one request at one time. One more than a frozen leader needs; more would only multiply an overload.
+/// Concurrent attempts of one request. One more than a frozen leader needs; more would only multiply an overload.
 const TRIES_AT_ONCE_MAX: usize = 3;
 
-/// A redirect to a leader takes one hop, two during an election; and each round may begin anew.
+/// A redirect to a leader takes one hop, two during an election, and each round may start over.
 const HOPS_MAX: usize = 8;
 
 /// After every node refused: nodes hold a request through most of an election, so the next round may well succeed.
@@ -34,9 +35,9 @@ pub(crate) enum NextStep {
         /// Others are being asked already.
         hedge: bool,
     },
-    /// Nothing before a try ends or this moment comes.
+    /// Wait until an attempt ends, or until this time.
     Wait(Instant),
-    /// Nothing any more.
+    /// Stop trying.
     GiveUp,
 }
 
@@ -49,14 +50,14 @@ pub(crate) struct Plan {
     deadline: Instant,
     /// Asked in this round.
     tried: Vec<usize>,
-    /// Being asked, and since when.
+    /// The nodes being asked, and since when.
     running: Vec<(usize, Instant)>,
-    /// A redirect names who is next.
+    /// The target of the last redirect, which is asked next.
     named: Option<usize>,
     hops: usize,
-    /// No try begins before.
+    /// The earliest time for the next attempt.
     due: Instant,
-    /// Before the next round.
+    /// The pause before the next round.
     backoff: Backoff,
     /// The last thing that happened was a failure, not silence.
     refused: bool,
@@ -107,15 +108,15 @@ impl Plan {
         }
     }
 
-    /// The try at this node gave nothing: the next one may begin at once.
+    /// The attempt at this node failed, so the next one may start at once.
     pub(crate) fn failed(&mut self, node: usize, now: Instant) {
         self.end(node);
         self.due = now;
         self.refused = true;
     }
 
-    /// The node sent us on to another one. `false`: not followed, which counts as failed (the other one was asked in
-    /// this round or is being asked, so it is the trouble itself; or there were too many hops).
+    /// The node redirected to another one. Returns `false`, and counts as a failure, if the redirect is not followed:
+    /// the target was already asked in this round or is being asked, or there were too many hops.
     pub(crate) fn redirected(&mut self, node: usize, to: usize, now: Instant) -> bool {
         self.failed(node, now);
         self.hops += 1;
@@ -126,13 +127,13 @@ impl Plan {
         follow
     }
 
-    /// Who is being asked and has not answered in the time that a try has.
+    /// The nodes that have not responded within the timeout of an attempt.
     pub(crate) fn silent(&self, now: Instant) -> impl Iterator<Item = usize> {
         let late = move |(_, since): &&(usize, Instant)| now.duration_since(*since) >= self.try_timeout;
         self.running.iter().filter(late).map(|(node, _)| *node)
     }
 
-    /// Who is being asked.
+    /// The nodes that are being asked.
     pub(crate) fn asked(&self) -> impl Iterator<Item = usize> {
         self.running.iter().map(|(node, _)| *node)
     }
@@ -160,9 +161,10 @@ impl Plan {
         self.order.iter().copied().find(|node| !self.tried.contains(node) && !self.is_running(*node))
     }
 
-    /// Everybody was asked; those who failed are asked again after a pause.
+    /// All nodes have been asked; those that failed are asked again after a pause.
     fn next_round(&mut self, now: Instant) -> NextStep {
-        // The one node there is, silent: on another connection, in case that one is lost or leads to another machine.
+        // A single silent endpoint is retried on another connection, in case the first is dead or leads to a frozen
+        // machine.
         let only = match self.order.as_slice() {
             &[only] if self.running.len() == 1 => Some(only),
             _ => None,

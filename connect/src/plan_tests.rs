@@ -1,4 +1,4 @@
-//! Tests of the plan: a table of what happens and what it does then.
+//! Tests of the plan: sequences of events and the expected steps.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use super::*;
@@ -6,7 +6,7 @@ use super::*;
 const TRY: u64 = 400;
 const DEADLINE: u64 = 2_800;
 
-/// A plan and a clock that stands still until told.
+/// A plan with a manual clock.
 struct Case {
     plan: Plan,
     start: Instant,

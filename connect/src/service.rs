@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout_at;
 use zeroize::Zeroizing;
 
-/// What a node reads as a body; more would only be refused there.
+/// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
 /// The same for keystores.
@@ -34,16 +34,17 @@ const KEY_BODY_BYTES_MAX: usize = 32 << 20;
 /// How long a call of the key manager API may wait for its turn and send its body.
 const KEY_BODY_TIME: Duration = Duration::from_secs(60);
 
-/// Calls of the key manager API at one time. Their bodies take half of the memory at most, so duties find room.
+/// Concurrent calls of the key manager API. Their bodies take at most half of the memory budget, leaving the rest to
+/// duties.
 const KEY_CALLS_MAX: usize = 4;
 
 /// Memory of all bodies together: many small ones, a few blocks.
 const BODIES_KIB_MAX: usize = 256 << 10;
 
-/// Requests at one time, waiting ones included; each holds a connection or a stream.
+/// Concurrent requests, waiting ones included; each holds a connection or a stream.
 const ADMITTED_MAX: usize = 2048;
 
-/// Requests that nodes are being asked for at one time; the rest waits its turn within its own deadline.
+/// Requests in flight to the nodes; the rest queue within their own deadlines.
 const IN_FLIGHT_MAX: usize = 256;
 
 /// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not `User-Agent`, by which a
@@ -68,7 +69,7 @@ struct Shared {
     log_throttle: LogThrottle,
 }
 
-/// Why a request ends here.
+/// Why the sidecar answers a request itself.
 #[derive(Debug, thiserror::Error)]
 enum Denied {
     #[error(transparent)]
@@ -165,7 +166,7 @@ impl Shared {
         let begun = Instant::now();
         let turn = timeout_at((begun + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
         let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
-        // It holds passwords, and a buffer that grows leaves copies behind.
+        // The body holds passwords, and a buffer that grows leaves copies behind.
         let mut whole = Zeroizing::new(Vec::with_capacity(length));
         let _memory = self.read(body, &mut whole, KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME).await?;
         let request = Request { headers: passed_on(headers), allowed, body: Bytes::from_owner(whole) };
@@ -198,7 +199,7 @@ impl Shared {
         }
     }
 
-    /// At most a few lines per second. A wrong path or method is only answered.
+    /// Logs at most a few lines per second. A wrong path or method is logged at DEBUG only.
     fn log_denied(&self, denied: &Denied) {
         if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
             tracing::debug!(reason = %denied, "not passed");
@@ -228,7 +229,7 @@ impl Denied {
         }
     }
 
-    /// In the shape of a node's errors.
+    /// The response, in the format of a node's errors.
     fn response(&self) -> http::Response<Full<Bytes>> {
         let mut response = error_response(self.status(), &self.to_string());
         let headers = response.headers_mut();
@@ -257,7 +258,7 @@ fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
     PASSED_ON.into_iter().flat_map(of).chain([(USER_AGENT, AGENT)]).collect()
 }
 
-/// The error of a node with all of its fields: a node of an older release leaves some out.
+/// Completes a node's error body: older releases leave some fields out.
 fn completed_error(answer: &Response) -> Option<Bytes> {
     if answer.status.is_success() {
         return None;

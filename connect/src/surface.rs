@@ -1,35 +1,34 @@
-//! What passes from the plain side to the cluster: Web3Signer's signing surface, the key manager API where it is
-//! offered, and nothing that administers.
+//! Decides which requests are forwarded: Web3Signer's signing API, the key manager API if enabled, and no
+//! administration.
 //!
-//! A request becomes a [`AllowedRequest`], or a [`Refusal`] that is answered here. Whoever reaches the plain
-//! socket speaks with the sidecar's certificate, so this list is a permission, not a convenience: neither `/admin`, nor
-//! a way to spell it differently. The cluster's policy applies on top of it.
+//! Anyone who reaches the plain socket acts with the sidecar's certificate, so this list is a security boundary:
+//! `/admin` must not pass in any spelling. The cluster's policy applies on top of it.
 
 use consigner_net::HostAllowlist;
 use http::header::{HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode, Uri};
 
-/// Below this every path passes; the nodes know which ones there are.
+/// Every path below this is forwarded; the nodes know which ones exist.
 const SIGNER: &str = "/api/v1/eth2/";
 
 /// The paths of the key manager API.
 const KEY_MANAGER: [&str; 2] = ["/eth/v1/keystores", "/eth/v1/remotekeys"];
 
-/// Set by every browser of the last years and by no validator client.
+/// Sent by every recent browser and by no validator client.
 const FETCHED_BY_A_PAGE: &str = "sec-fetch-site";
 
-/// What one listener serves, besides health checks.
+/// The APIs that one listener serves, besides health checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ServedApis {
     pub(crate) signing: bool,
     pub(crate) key_manager: bool,
 }
 
-/// How long to go on asking.
+/// How long a request is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryPolicy {
-    /// Every node once: "no" is an answer, and monitors ask each second.
+    /// Each node once: a failure is a valid result, and monitors poll every second.
     OneRound,
     /// As long as the deadline allows: an election is over soon.
     UntilDeadline,
@@ -38,37 +37,37 @@ pub(crate) enum RetryPolicy {
 /// A request that passes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AllowedRequest {
-    /// Towards the node.
+    /// The method to send to the node.
     pub(crate) method: Method,
     /// Normalised, with its query.
     pub(crate) path: String,
-    /// How long to go on.
+    /// How long to retry.
     pub(crate) retry: RetryPolicy,
-    /// It goes with the key manager's credential, not with the signing certificate.
+    /// Whether it is sent with the key manager's credential instead of the signing certificate.
     pub(crate) manages_keys: bool,
 }
 
 /// Why a request does not pass.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    /// Not part of the surface.
+    /// The path is not forwarded.
     #[error(
         "consigner connect passes /api/v1/eth2/*, /upcheck, /healthcheck and /reload only; ask a node for the rest"
     )]
     NoSuchPath,
-    /// Part of it, but not on this listener.
+    /// A key manager path on a listener that only signs.
     #[error("the key manager API is not served here: consigner connect serves it on --keymanager-listen")]
     NoKeyManager,
-    /// Part of it, but not on this listener.
+    /// Another path on a listener that only manages keys.
     #[error("only the key manager API is served here; to sign here too, give --listen the same address")]
     OnlyKeyManager,
-    /// Part of it, but not with this method.
+    /// The path is forwarded, but not with this method.
     #[error("method not allowed; allowed: {0}")]
     Method(&'static str),
     /// The request names no host, or several.
     #[error("the request needs one Host header")]
     NoHost,
-    /// The request names a host that is not us.
+    /// The host is not on the allowlist.
     #[error("host not on the allowlist; add it with --host-allowlist if clients must use it")]
     Host,
     /// A web page sent it through somebody's browser.
@@ -77,7 +76,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// How it is answered.
+    /// The status of the response.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
             Self::NoSuchPath | Self::NoKeyManager | Self::OnlyKeyManager => StatusCode::NOT_FOUND,
@@ -88,7 +87,7 @@ impl Refusal {
     }
 }
 
-/// Judges a request head. `hosts` is `None` on a Unix socket, which no name leads to.
+/// Checks a request head. `hosts` is `None` on a Unix socket, which has no host name.
 pub(crate) fn check_request(
     parts: &Parts,
     hosts: Option<&HostAllowlist>,
@@ -104,7 +103,7 @@ pub(crate) fn check_request(
     let (methods, retry) = route(&path, served)?;
     let manages_keys = methods == GET_POST_AND_DELETE;
     let method = match parts.method {
-        // The answer's body is left away on its way back.
+        // For HEAD, the body of the response is dropped on the way back.
         Method::GET | Method::HEAD => Method::GET,
         Method::POST if methods == GET_AND_POST || manages_keys => Method::POST,
         Method::DELETE if manages_keys => Method::DELETE,
@@ -128,15 +127,15 @@ fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), 
         _ if is_key_manager && served.key_manager => Ok((GET_POST_AND_DELETE, RetryPolicy::OneRound)),
         _ if is_key_manager => Err(Refusal::NoKeyManager),
         _ if !served.signing => Err(Refusal::OnlyKeyManager),
-        // `GET` tells of the last reload; `POST` would start one.
+        // `GET` reports the last reload; `POST` would start one.
         "/reload" => Ok((GET_ONLY, RetryPolicy::OneRound)),
         _ if path.starts_with(SIGNER) => Ok((GET_AND_POST, RetryPolicy::UntilDeadline)),
         _ => Err(Refusal::NoSuchPath),
     }
 }
 
-/// The path without empty segments: a base URL that ends in `/` gives `//` (Prysm, Lodestar). `None` for what a proxy
-/// before the nodes might read as another path.
+/// The path without empty segments: a base URL that ends in `/` gives `//` (Prysm, Lodestar). `None` if a proxy in
+/// front of the nodes might read it as another path.
 fn normalised(path: &str) -> Option<String> {
     let mut clean = String::with_capacity(path.len());
     for segment in path.split('/').filter(|segment| !segment.is_empty()) {
@@ -156,7 +155,7 @@ fn is_bare_health_check(parts: &Parts) -> bool {
     !names_a_host && matches!(parts.uri.path(), "/upcheck" | "/healthcheck")
 }
 
-/// A name that leads to loopback in somebody's browser (DNS rebinding) is not one of ours.
+/// Guards against DNS rebinding, where a foreign name resolves to loopback in a browser.
 fn check_host(headers: &HeaderMap, uri: &Uri, hosts: &HostAllowlist) -> Result<(), Refusal> {
     let mut named = headers.get_all(HOST).iter();
     let header = named.next().map(http::HeaderValue::as_bytes);

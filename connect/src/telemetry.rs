@@ -1,4 +1,4 @@
-//! What the sidecar counts, each name in one place. Labels are bounded: words of this file, and configured nodes.
+//! The sidecar's metrics. Label values are bounded: fixed words and the configured nodes.
 
 use super::nodes::Nodes;
 use http::StatusCode;
@@ -41,17 +41,17 @@ pub(super) fn request(outcome: &'static str) {
     counter!(REQUESTS, "outcome" => outcome).increment(1);
 }
 
-/// How long one took that was passed on.
+/// The duration of a forwarded request.
 pub(super) fn took(time: Duration) {
     histogram!(DURATION).record(time.as_secs_f64());
 }
 
-/// A try ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because another one won.
+/// An attempt ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because another one won.
 pub(super) fn try_ended(word: &'static str) {
     counter!(TRIES, "outcome" => word).increment(1);
 }
 
-/// A try began beside another one (`begun`), or gave the answer (`won`).
+/// A hedged attempt started (`begun`) or supplied the response (`won`).
 pub(super) fn hedge(word: &'static str) {
     counter!(HEDGES, "outcome" => word).increment(1);
 }

@@ -1,6 +1,6 @@
 //! The plain side on a Unix socket, mode 0600: only the user of the sidecar reaches it.
 //!
-//! It needs none of a TCP listener's defences: whoever opens this file may also read the sidecar's memory.
+//! It needs none of a TCP listener's defences: anyone who can open this file can also read the sidecar's memory.
 
 use consigner_net::HttpService;
 use hyper::server::conn::http1;
@@ -21,7 +21,8 @@ use tokio_util::task::TaskTracker;
 /// Connections at one time; more wait in the kernel.
 const CONNECTIONS_MAX: usize = 256;
 
-/// A request head, and the wait for the next one: clients keep idle connections for up to 90 s (Go, reqwest).
+/// The timeout for a request head, including the wait for it: clients keep idle connections for up to 90 s (Go,
+/// reqwest).
 const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Bytes of a request head.
@@ -37,10 +38,10 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Binds the file. One that a dead process left behind is replaced; one that is served is not.
+    /// Binds the socket. A file left by a dead process is replaced; one that is in use is not.
     pub(super) fn bind(path: &Path) -> io::Result<Self> {
         remove_stale(path)?;
-        // From its first moment nobody else may connect.
+        // The file must be private from the moment it exists.
         let before = rustix::process::umask(Mode::from_raw_mode(0o177));
         let bound = UnixListener::bind(path);
         rustix::process::umask(before);
@@ -49,13 +50,13 @@ impl Socket {
         Ok(Self { listener, path: path.to_owned() })
     }
 
-    /// Serves until `stop`, then lets requests under way finish within `drain`.
+    /// Serves until `stop`, then lets requests in flight finish within `drain`.
     pub(super) async fn serve(self, service: impl HttpService, stop: CancellationToken, drain: Duration) -> usize {
         let tasks = TaskTracker::new();
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let next = async {
-                // Never closed.
+                // The semaphore is never closed.
                 let slot = slots.clone().acquire_owned().await.ok();
                 self.listener.accept().await.map(|(stream, _)| (stream, slot))
             };

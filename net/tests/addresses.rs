@@ -1,4 +1,4 @@
-//! Who may knock from where, directly and behind a balancer.
+//! Address allowlists, directly and behind a balancer.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 #![expect(clippy::print_stderr, reason = "what a test skips must be seen")]
@@ -28,7 +28,7 @@ fn rules(entries: &[&str]) -> Arc<AddressRules> {
     AddressRules::new(list(entries))
 }
 
-/// What was told about refusals: kind, address, reason.
+/// The reported refusals: kind, address, reason.
 type Told = Arc<Mutex<Vec<(RefusalKind, SocketAddr, String)>>>;
 
 async fn open(config: ListenerOptions, rules: Arc<AddressRules>, balancers: &[&str]) -> (Open, Told) {
@@ -62,9 +62,9 @@ fn header(client: [u8; 4]) -> Vec<u8> {
     header
 }
 
-/// Says something and reads until the door closes the connection, which it must do by itself.
+/// Sends bytes and reads until the listener closes the connection, which it must do by itself.
 async fn closed_after(mut stream: TcpStream, says: &[u8]) -> Vec<u8> {
-    // A door that has closed already may answer with a reset.
+    // A listener that has closed already may answer with a reset.
     let _closed = stream.write_all(says).await;
     let mut heard = Vec::new();
     let _reset = tokio::time::timeout(support::PATIENCE, stream.read_to_end(&mut heard)).await.expect("left open");

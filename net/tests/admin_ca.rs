@@ -1,4 +1,4 @@
-//! A CA of its own for administrators, beside the one for everybody.
+//! A separate CA for administrators, beside the clients' CA.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

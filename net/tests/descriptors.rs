@@ -1,4 +1,4 @@
-//! A door that has run out of file descriptors waits and goes on. In a binary of its own: the limit is per process.
+//! A listener that has run out of file descriptors waits and goes on. In a binary of its own: the limit is per process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -22,7 +22,7 @@ async fn no_descriptors_left_neither_kills_nor_spins_the_door() {
     let open_now = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64;
     let before = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: Some(open_now + 20), ..before }).unwrap();
-    // Each caller takes one descriptor, and one more at the door: the door runs out while callers still connect.
+    // Each caller takes one descriptor, and one more at the listener, which runs out while callers still connect.
     let (began, mut callers) = (std::time::Instant::now(), Vec::new());
     while let Ok(stream) = TcpStream::connect(door.addr).await {
         callers.push(stream);

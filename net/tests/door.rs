@@ -1,4 +1,4 @@
-//! Caps, deadlines and the orderly end of a door.
+//! Limits, deadlines and the graceful shutdown of a listener.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -27,7 +27,7 @@ fn limited(name: &str, pki: Option<&Pki>, change: impl FnOnce(&mut ListenerLimit
     config
 }
 
-/// Reads until the door closes the connection, which it must do by itself.
+/// Reads until the listener closes the connection, which it must do by itself.
 async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
     let read = timeout(support::PATIENCE, stream.read_to_end(&mut all)).await.expect("the door should have closed it");
@@ -178,7 +178,7 @@ async fn an_idle_connection_is_closed_and_the_client_connects_again() {
 #[tokio::test]
 async fn a_connection_does_not_outlive_its_certificate() {
     let pki = Pki::new();
-    // A short head timeout makes the door look at its connections often.
+    // A short head timeout makes the listener check its connections often.
     let door = open(limited("outlive", Some(&pki), |limits| limits.head_timeout = SHORT)).await;
     let now = || std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     let brief = |seconds: u64| {

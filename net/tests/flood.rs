@@ -20,8 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 /// Honest callers that come one after another while the flood goes on.
 const HONEST: usize = 10;
 
-/// On a machine that is busy with other work the flood may come round before an honest caller's first byte; not again
-/// and again.
+/// On a busy machine the flood may evict an honest caller before its first byte, but not this many times in a row.
 const TRIES: usize = 10;
 
 /// Sockets that are opened again as soon as they are closed.
@@ -69,7 +68,7 @@ async fn serves(door: &Open, pki: &Pki) {
     }
 }
 
-/// From one source, so that the honest share its part.
+/// From one source, so that the honest callers compete for its share.
 async fn silent_flood(name: &str, limits: ListenerLimits) {
     let pki = Pki::new();
     let mut config = config(name, pki.server());
@@ -83,7 +82,7 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
     until("the flood to come again", || flood.opened() > before + callers as u64).await;
     let open = door.counters.open() as usize;
     assert!(open < callers + HONEST, "{open} are open");
-    // Those that nobody displaced met their deadline.
+    // Those that were not evicted ran into their deadline.
     let lines = logs::warnings(name);
     assert!(lines.iter().any(|line| line.contains("silent, and others waited")), "{lines:#?}");
 }
@@ -125,7 +124,7 @@ async fn who_stops_in_its_handshake_makes_room() {
     let mut halfway = TcpStream::connect(door.addr).await.unwrap();
     halfway.write_all(HALF_A_HELLO).await.unwrap();
     until("it to be in", || door.counters.open() == 1).await;
-    // One source has one of the four places.
+    // One source may hold one of the four slots.
     let honest = pki.https("honest");
     let answer = honest.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await;
     assert_eq!(answer.unwrap().status, StatusCode::OK);

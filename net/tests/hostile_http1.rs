@@ -1,4 +1,4 @@
-//! What HTTP/1.1 was never meant to be: malformed, oversized, ambiguous, slow.
+//! Malformed, oversized, ambiguous and slow HTTP/1.1.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 const SHORT: Duration = Duration::from_millis(300);
 
-/// A door that counts the requests that reach the program, with their bodies.
+/// A listener that counts the requests that reach the program, with their bodies.
 struct Counting {
     door: Open,
     served: Arc<AtomicUsize>,
@@ -53,10 +53,10 @@ impl Counting {
         self.served.load(Ordering::SeqCst)
     }
 
-    /// Everything that is answered to these bytes until the door closes the connection.
+    /// Everything that is answered to these bytes until the listener closes the connection.
     async fn says(&self, bytes: &[u8]) -> String {
         let mut stream = TcpStream::connect(self.door.addr).await.unwrap();
-        // A door that has refused a head does not read the rest.
+        // A listener that has refused a head does not read the rest.
         let _cut_short = stream.write_all(bytes).await;
         let mut answer = Vec::new();
         let read = timeout(PATIENCE, stream.read_to_end(&mut answer)).await;

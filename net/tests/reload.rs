@@ -1,4 +1,4 @@
-//! Certificates that are renewed while connections stand.
+//! Certificates that are renewed while connections stay open.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -106,7 +106,7 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
     let watching = watch(vec![("under-load", tls.into())]);
     let stop = CancellationToken::new();
     let mut callers = tokio::task::JoinSet::new();
-    // One caller keeps its connection, the others come anew each time.
+    // One caller keeps its connection, the others reconnect each time.
     for idle in [1, 0, 0] {
         let (door, stop, tls) = (door.clone(), stop.clone(), pki.client_tls(&format!("caller-{idle}")));
         callers.spawn(async move {

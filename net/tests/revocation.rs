@@ -138,7 +138,7 @@ fn bad_lists_are_named_with_the_reason() {
     }
 }
 
-/// A door where `/slow` waits for a word.
+/// A listener where `/slow` waits for a notification.
 async fn open_slow(name: &str, tls: Arc<ReloadableTls>) -> (Open, Arc<Notify>, Arc<Notify>) {
     let (entered, go_on) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let words = (entered.clone(), go_on.clone());

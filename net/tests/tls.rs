@@ -1,4 +1,4 @@
-//! Who gets in and who does not, over real handshakes.
+//! Which clients are accepted, over real handshakes.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -164,7 +164,7 @@ async fn a_refused_client_learns_why_whatever_it_was_sending() {
     let door = open(config("why", pki.server())).await;
     let stranger = old_trust(&foreign, &pki);
     for _ in 0..20 {
-        // Sent behind a TLS 1.3 handshake that the client believes to be over: never read by the door as a request.
+        // Sent behind a TLS 1.3 handshake that the client believes to be over: never read by the listener as a request.
         let body = Bytes::from(vec![0; 8 << 10]);
         let error = stranger.request(Method::POST, &door.url("/"), &[], body, LONG).await.expect_err("a stranger");
         assert!(matches!(error, ClientError::Tls { .. }), "{error:?}");

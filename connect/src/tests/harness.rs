@@ -1,4 +1,4 @@
-//! Nodes behind real TLS listeners that do as they are told, a sidecar before them, a plain client.
+//! Scripted nodes behind real TLS listeners, a sidecar in front of them, and a plain client.
 
 use super::certificates::CertificateDir;
 use crate::{ConnectOptions, Listen, Sidecar};
@@ -29,9 +29,9 @@ pub const SIGN: &str = "/api/v1/eth2/sign/0xab";
 #[derive(Debug, Clone)]
 pub enum Manner {
     Answer(u16, &'static str, &'static str),
-    /// To this base URL, same path.
+    /// Redirects to the same path below this base URL.
     Redirect(String),
-    /// To exactly there.
+    /// Redirects to exactly this URL.
     RedirectTo(String),
     /// Takes the request and never answers; everything else it answers.
     Frozen,
@@ -46,7 +46,7 @@ pub enum Manner {
 pub const SIGNED: Manner = Manner::Answer(200, "application/json", r#"{"signature":"0x01"}"#);
 pub const NOT_NOW: Manner = Manner::Answer(503, "application/json", r#"{"error":"no leader"}"#);
 
-/// What a node was asked below `/api`.
+/// A request below `/api` that a node received.
 #[derive(Debug, Clone)]
 pub struct Seen {
     pub method: Method,
@@ -63,7 +63,7 @@ pub struct FakeNode {
     manner: Arc<Mutex<Manner>>,
     seen: Arc<Mutex<Vec<Seen>>>,
     arrived: Arc<Notify>,
-    /// What its answers name.
+    /// The instance that its responses name.
     instance: Arc<Mutex<Option<&'static str>>>,
     leads: Arc<AtomicBool>,
     /// Connections that were used.
@@ -179,7 +179,7 @@ impl FakeNode {
         self.seen.lock().unwrap().len()
     }
 
-    /// Until a request below `/api` is there.
+    /// Waits for a request below `/api`.
     pub async fn asked(&self) {
         self.arrived.notified().await;
     }
@@ -208,7 +208,7 @@ impl World {
         tls(&self.certs)
     }
 
-    /// Deadlines that no loaded machine reaches, and a short patience with each try.
+    /// Deadlines that no loaded machine reaches, and a short timeout for each attempt.
     pub fn options(&self, endpoints: &[&str]) -> ConnectOptions {
         ConnectOptions {
             listen: Listen::Tcp("127.0.0.1:0".parse().unwrap()),

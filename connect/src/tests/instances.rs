@@ -33,7 +33,7 @@ async fn a_leader_of_another_cluster_is_never_asked() {
     assert_eq!(first.count() + second.count(), 1);
     let asked = [first.seen(), second.seen()].concat().remove(0);
     assert_eq!(asked.headers[INSTANCE_HEADER], OURS, "a node that changed sides refuses");
-    // Not even when nobody else can; and not after the next looks, which find it leading.
+    // Not even when no other node can sign, nor after the next probes find it leading.
     first.behave(NOT_NOW);
     second.behave(NOT_NOW);
     assert_eq!(world.sign(&sidecar).await.status, StatusCode::SERVICE_UNAVAILABLE);
@@ -51,7 +51,7 @@ async fn among_equals_nobody_is_asked() {
     assert_eq!((one.count(), other.count()), (0, 0));
 }
 
-/// Between two looks: the node signs, and the sidecar keeps the signature to itself.
+/// Between two probes: the node signs, and the sidecar withholds the signature.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signature_of_a_node_that_changed_sides_does_not_get_out() {
     let world = World::new();

@@ -20,7 +20,7 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
     let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: Some(token), read_token };
     let endpoints: Vec<String> = managing.iter().map(|url| (*url).to_owned()).collect();
-    // The port is free when it is looked at, but another test may take it first.
+    // The port is free when it is checked, but another test may take it first.
     for _ in 0..20 {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut options = world.options(&[&signing.url]);

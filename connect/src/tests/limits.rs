@@ -1,4 +1,4 @@
-//! Where it listens, what it holds, how it stops and renews its certificates.
+//! The sidecar's listen addresses, limits, shutdown and certificate reloads.
 
 use super::harness::{FakeNode, Manner, PATIENCE, SIGNED, World, is_signed};
 use crate::{ConnectError, Listen, Sidecar};
@@ -131,7 +131,7 @@ async fn metrics_tell_of_requests_and_nodes() {
     }
 }
 
-/// More than may be asked twice at one time: nobody waits for ever, and nobody is forgotten.
+/// More requests than may be hedged at once: each of them is still answered.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_gets_past_a_frozen_node() {
     const BURST: usize = 200;
@@ -147,7 +147,7 @@ async fn a_burst_gets_past_a_frozen_node() {
     assert!(frozen.count() > 0);
 }
 
-/// Nothing that was left idle after a burst leads anywhere: a new connection does.
+/// After a burst, every idle connection leads to the frozen machine; only a new one works.
 #[tokio::test(flavor = "multi_thread")]
 async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
     let world = World::new();

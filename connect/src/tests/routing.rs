@@ -1,4 +1,4 @@
-//! Whose answer the client gets.
+//! Which node's response the client gets.
 
 use super::harness::{FakeNode, Manner, NOT_NOW, PATIENCE, SIGN, SIGNED, World, error_of, is_signed};
 use crate::Sidecar;
@@ -70,7 +70,7 @@ async fn what_a_node_cannot_now_another_one_does() {
         let sidecar = world.sidecar(&[&first, &second]).await;
         assert!(is_signed(&world.sign(&sidecar).await), "{status}");
         assert_eq!((first.count(), second.count()), (1, 1), "{status}");
-        // Who answered is asked first from now on.
+        // The node that responded is asked first from now on.
         assert!(is_signed(&world.sign(&sidecar).await));
         assert_eq!((first.count(), second.count()), (1, 2), "{status}");
     }
@@ -205,7 +205,7 @@ async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     assert_eq!((answer.status, error_of(&answer).as_str()), (StatusCode::SERVICE_UNAVAILABLE, "no leader"));
     assert!(first.count() > 1 && second.count() > 1, "asked again until the deadline");
 
-    // A health check is asked of everybody once and does not wait for better times.
+    // A health check goes to each node once and is not retried.
     let (before, begun) = (first.count() + second.count(), std::time::Instant::now());
     let mut options = world.options(&[&first.url, &second.url]);
     options.deadline = PATIENCE;

@@ -26,7 +26,7 @@ async fn call(channel: &PeerChannel, body: &'static [u8]) -> Result<(StatusCode,
     channel.call("/raft", &[], Bytes::from_static(body), LONG, LIMIT).await
 }
 
-/// A door where `/never` gets no answer and everything else an echo, `/far` a late one.
+/// A listener where `/never` gets no answer and everything else an echo, `/far` a late one.
 async fn open_with_silence(config: ListenerOptions) -> Open {
     open_with(config, |request: Request<Incoming>| async move {
         match request.uri().path() {
@@ -139,8 +139,8 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
 /// A silence of less than this is no reason to give a connection up.
 const SILENCE: Duration = Duration::from_millis(200);
 
-/// Makes an attempt that must keep the connection unless it was silent for long. An attempt on which the machine itself
-/// was held up so long says nothing and is made again.
+/// Runs an attempt that must keep the connection unless it was silent for long. An attempt during which the machine
+/// itself stalled that long proves nothing and is repeated.
 async fn unless_held_up(attempt: impl AsyncFn() -> (Duration, bool)) {
     for _ in 0..50 {
         let (silence, is_kept) = attempt().await;
@@ -309,7 +309,7 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
     for _ in 0..4 {
         waiting.spawn(tokio::time::timeout(LONG, tokio::net::TcpStream::connect(addr)));
     }
-    // The first of them stand; the rest goes on knocking, as a caller would.
+    // The first connections are established; the rest keep retrying, as a caller would.
     let _stands = waiting.join_next().await;
     let channel = Pki::new().channel("node1", &addr.to_string());
     let nowhere: Detour = Arc::new(|| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 
 const BODY: &[u8] = br#"{"type":"ATTESTATION"}"#;
 
-/// A door that redirects everything to the same path below `to`.
+/// A listener that redirects everything to the same path below `to`.
 async fn open_redirect(name: &str, pki: &Pki, code: StatusCode, to: String) -> Open {
     open_with(config(name, pki.server()), move |request: Request<Incoming>| {
         let location = format!("{to}{}", request.uri().path());

@@ -20,7 +20,7 @@ use tokio::io::AsyncWriteExt as _;
 /// What an attack may cost: buffers of one connection are far below, a flood that is kept is far above.
 const MEMORY_MIB: usize = 128;
 
-/// A door whose program counts.
+/// A listener whose program counts.
 struct Counting {
     pki: Pki,
     door: Open,
@@ -144,7 +144,7 @@ async fn floods_of_control_frames_meet_back_pressure_or_an_end() {
         let door = Counting::open(name, |limits| limits.idle_timeout = Duration::from_secs(3)).await;
         let mut hostile = door.hostile().await;
         let hundred = one.repeat(100);
-        // Nothing is read: whatever the door answers piles up.
+        // Nothing is read: whatever the listener answers piles up.
         let end = hostile.flood(20_000, |_| hundred.clone()).await;
         door.is_unaffected().await;
         // Such frames are no requests: the connection is idle all the while.

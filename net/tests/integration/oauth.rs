@@ -1,4 +1,4 @@
-//! Tokens that must be believed, and all those that must not.
+//! Tokens that must be accepted, and those that must not.
 
 use crate::support;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 const LEEWAY: i64 = 30;
 
-/// An issuer with a key of each algorithm, whose key set lies in a file.
+/// An issuer with a key of each algorithm, whose key set is in a file.
 struct Issuer {
     dir: TempDir,
     rsa: Signer,
@@ -52,7 +52,7 @@ impl Issuer {
         self.verifier.verify(token).await.unwrap_or_else(|why| panic!("{why}: {token}"))
     }
 
-    /// Why not; the reason must not give any of the token away.
+    /// Returns the error, which must not reveal any part of the token.
     async fn refuses(&self, token: &str) -> JwtError {
         let why = self.verifier.verify(token).await.expect_err(token);
         let said = format!("{why} {why:?}");

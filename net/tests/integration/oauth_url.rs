@@ -1,4 +1,4 @@
-//! Key sets behind a URL: fetched, refreshed, replaced, away, slow, hostile.
+//! Key sets behind a URL: fetched, refreshed, replaced, unreachable, slow, hostile.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};

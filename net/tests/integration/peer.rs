@@ -1,4 +1,4 @@
-//! What a door learns from a certificate.
+//! What a listener learns from a certificate.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

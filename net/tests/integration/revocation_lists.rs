@@ -201,7 +201,7 @@ async fn a_list_of_a_key_that_left_the_bundle_does_no_harm_beside_a_sound_one() 
     assert_eq!(enter(&door, &pki, &pki.issue_numbered("one", 1)).await, None);
     assert!(enter(&door, &pki, &pki.issue_numbered("two", 2)).await.is_some());
 
-    // A damaged list of the CA itself is no such list: the older one would let in whom it names.
+    // A damaged list of the CA itself must not be skipped: the older one would admit the clients that it revokes.
     let newest = pki.crl_pem(&List::of(&[1, 2]).since(2021));
     let mut der = CertificateRevocationListDer::from_pem_slice(newest.as_bytes()).unwrap().to_vec();
     *der.last_mut().unwrap() ^= 1;

@@ -291,7 +291,7 @@ fn pkcs12(file: &Path, password_file: &Path) -> impl FnOnce(&mut ListenerTls) {
     move |tls| tls.identity = ServerIdentity::Pkcs12 { file, password_file }
 }
 
-/// Runs a tool of the machine; `None` (said aloud) if it has none or if it cannot do this.
+/// Runs an installed tool; prints a note and returns `None` if it is missing or cannot do this.
 fn tool(program: &str, arguments: &[&str]) -> Option<()> {
     let ran = Command::new(program).args(arguments).output();
     match ran {

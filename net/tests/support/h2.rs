@@ -37,9 +37,9 @@ const BLOCKED: Duration = Duration::from_secs(2);
 /// How an attack ended.
 #[derive(Debug, PartialEq, Eq)]
 pub enum End {
-    /// The door closed the connection.
+    /// The listener closed the connection.
     Closed,
-    /// The door stopped reading.
+    /// The listener stopped reading.
     Blocked,
     /// Everything was taken.
     Taken,
@@ -59,7 +59,7 @@ pub struct Hostile {
 }
 
 impl Hostile {
-    /// With a valid certificate: who has none does not come this far.
+    /// Connects with a valid certificate, without which no frame is read.
     pub async fn connect(pki: &Pki, door: &Open) -> Self {
         let mut config = (*pki.client_tls("hostile")).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -70,7 +70,7 @@ impl Hostile {
         Self { reader, writer }
     }
 
-    /// And has said hello, with these settings: (identifier, value).
+    /// Connects and sends the preface with these settings: (identifier, value).
     pub async fn greeted(pki: &Pki, door: &Open, settings: &[(u16, u32)]) -> Self {
         let mut hostile = Self::connect(pki, door).await;
         let mut hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
@@ -118,7 +118,7 @@ impl Hostile {
     }
 }
 
-/// A frame, of whatever sense.
+/// Encodes a frame, valid or not.
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()

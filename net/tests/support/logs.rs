@@ -1,4 +1,4 @@
-//! Captures log lines of all tests in a binary; a test finds its own by the name of its door.
+//! Captures log lines of all tests in a binary; a test finds its own by the name of its listener.
 
 use std::io;
 use std::sync::{Mutex, Once};
@@ -29,12 +29,12 @@ pub fn capture() {
     });
 }
 
-/// WARN lines of the named door so far.
+/// WARN lines of the named listener so far.
 pub fn warnings(door: &str) -> Vec<String> {
     of_level("WARN", door)
 }
 
-/// ERROR lines of the named door so far.
+/// ERROR lines of the named listener so far.
 pub fn errors(door: &str) -> Vec<String> {
     of_level("ERROR", door)
 }

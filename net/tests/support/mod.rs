@@ -1,4 +1,4 @@
-//! Real certificates, real doors, and the log lines they write.
+//! Real certificates, real listeners, and the log lines they write.
 
 #![allow(dead_code, reason = "each test binary uses a part")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 /// How long a test waits for anything before it fails.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A door that serves in the background.
+/// A listener that serves in the background.
 pub struct Open {
     pub name: String,
     pub addr: SocketAddr,
@@ -63,12 +63,12 @@ pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> ListenerOptions {
     ListenerOptions { name: name.to_owned(), addr, tls, limits: ListenerLimits::default() }
 }
 
-/// An address to which a door can come back.
+/// An address to which a listener can come back.
 pub fn lasting() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], ports::free_port()))
 }
 
-/// Opens a door with a service of its own.
+/// Opens a listener with a service of its own.
 pub async fn open_with<F, R>(config: ListenerOptions, service: F) -> Open
 where
     F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
@@ -77,7 +77,7 @@ where
     open_built(config, |door| door, service).await
 }
 
-/// Opens a door with more than its configuration says.
+/// Opens a listener with more than its configuration says.
 pub async fn open_built<F, R>(
     config: ListenerOptions,
     build: impl FnOnce(HttpListener) -> HttpListener,
@@ -98,7 +98,7 @@ where
     Open { name, addr, counters, shutdown, served }
 }
 
-/// Opens a door that echoes bodies, and says who called in the header `peer`.
+/// Opens a listener that echoes bodies, and says who called in the header `peer`.
 pub async fn open(config: ListenerOptions) -> Open {
     open_with(config, echo).await
 }

@@ -6,7 +6,7 @@ use consigner_raft::Cluster;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// What the HTTP surface asks; the task ends with `background`.
+/// Returns the API's handle to the archive; the task ends with `background`.
 #[cfg(feature = "postgres")]
 pub(super) fn start(
     config: &Config,

@@ -51,7 +51,7 @@ impl Parts {
     }
 }
 
-/// Opened before anything that is told to it; reads a file of up to `audit.rotate-size`.
+/// Opens the audit before anything can record to it; reads a file of up to `audit.rotate-size`.
 async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>), ServeError> {
     let Some(settings) = config.audit.clone() else { return Ok((Auditor::to_log_only(), None)) };
     let (node, cluster_id, sample) = (config.node.id, config.cluster_id, settings.attestation_sample);
@@ -121,7 +121,7 @@ pub(super) fn cluster_options(
     }
 }
 
-/// How keys begin that arrive without a history, whatever way they come.
+/// The floor for keys that arrive without a history, by any route.
 pub(super) fn key_floor(
     config: &Config,
     chain: &Arc<Network>,
@@ -177,7 +177,7 @@ fn keymanager(config: &Config, token: Option<&TokenFile>) -> Option<KeyManagerPo
     Some(KeyManagerPolicy { token: token.map(TokenFile::hash), rate: keymanager_rate(keymanager.rate) })
 }
 
-/// `None` is as often as one likes.
+/// `None` means unlimited.
 pub(super) fn keymanager_rate(rate: Option<RateLimit>) -> RateLimit {
     rate.unwrap_or(RateLimit { per_second: u32::MAX, burst: u32::MAX })
 }

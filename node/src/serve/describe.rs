@@ -27,7 +27,8 @@ pub(super) fn describer(
     })
 }
 
-/// The certificate or CA that ends first. Revocation lists always end within days, and would hide it.
+/// The certificate or CA that expires first. Revocation lists are left out: they always expire within days and would
+/// hide it.
 fn first(peer_tls: &ReloadableClientTls, listeners: &[(&str, Arc<ReloadableTls>)]) -> Option<CertificateEnd> {
     let all = listeners.iter().map(|(name, tls)| (*name, tls.expiries())).chain([("peer", peer_tls.expiries())]);
     let ends = all.flat_map(|(name, ends)| ends.into_iter().map(move |end| (name, end)));

@@ -1,4 +1,4 @@
-//! Why a node cannot start, and how it is told that it must not go on.
+//! The errors of starting a node, and the callback for fatal errors.
 
 use consigner_net::BindError;
 use consigner_storage::AuditError;
@@ -25,7 +25,7 @@ pub enum ServeError {
     /// A port is taken.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The pid file.
+    /// The pid file cannot be written.
     #[error("node.pid-file: {} cannot be written", .0.display())]
     PidFile(std::path::PathBuf, #[source] std::io::Error),
     /// Signals cannot be caught.

@@ -32,7 +32,7 @@ const BATCH_DEADLINE: Duration = Duration::from_secs(10);
 /// How often followers check for the keys, and the leader retries.
 const POLL: Duration = Duration::from_millis(100);
 
-/// A sealer that is down is not asked more often.
+/// The pause between retries while a sealer is down.
 const SEALER_PAUSE: Duration = Duration::from_secs(2);
 
 /// Name of the marker in the data directory.
@@ -41,7 +41,7 @@ const MARKER: &str = "import.done";
 /// Why keys cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// A line is no secret key. Never holds the line.
+    /// A line is not a secret key. Never contains the line.
     #[error("{}:{line}", path.display())]
     Secret {
         /// The file.

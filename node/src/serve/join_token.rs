@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// Far longer than a token.
 const FILE_BYTES_MAX: u64 = 1024;
 
-/// The hash of what lies in the file now; `None` with a line in the log, if there is nothing.
+/// Reads the file at each call and returns the token's hash; logs and returns `None` if there is no token.
 pub(super) fn reader(file: Option<PathBuf>) -> JoinTokenHash {
     std::sync::Arc::new(move || {
         let file = file.as_deref()?;

@@ -4,7 +4,7 @@ use consigner_keys::KeyLoader;
 use consigner_raft::KeyringUpdate;
 use std::sync::Arc;
 
-/// Takes one change.
+/// Applies one change.
 pub fn feed(key_loader: &Arc<KeyLoader>, feed: KeyringUpdate<'_>) {
     match feed {
         KeyringUpdate::Added { sealed, data_key } => key_loader.add(sealed, data_key),

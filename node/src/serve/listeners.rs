@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 /// Operators and their scripts: a few connections at one time.
 const OPERATOR_CONNECTIONS_MAX: usize = 64;
 
-/// Prometheus, and somebody who looks.
+/// Prometheus and the occasional operator.
 const METRICS_CONNECTIONS_MAX: usize = 64;
 
 /// All listeners of a node.
@@ -118,7 +118,7 @@ pub(super) async fn open_listeners(
     }
     let peers = peers.with_tunnel_acceptor(peer.tunnel_acceptor());
     let peer = RunningListener::spawn("peer", peer, peers, on_fatal);
-    // Also where nobody reads metrics: they are recorded all the same.
+    // Needed even without a metrics listener, because samples are recorded anyway.
     tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
     Ok(Listeners { clients, peer, metrics })
 }
@@ -169,7 +169,7 @@ fn is_optional(own: &Listener) -> bool {
     own.tls.client_auth == ClientAuth::Optional
 }
 
-/// What the key manager API's own listener asks of its callers.
+/// The authentication and limits of the key manager API's own listener.
 fn keymanager_options(config: &Config, own: &Listener, token: Option<&TokenFile>) -> KeyManagerListener {
     let rate = assembly::keymanager_rate(config.keymanager.as_ref().and_then(|keymanager| keymanager.rate));
     let token = token.map(TokenFile::hash);

@@ -54,17 +54,17 @@ use tokio_util::sync::CancellationToken;
 pub use error::{OnFatal, ServeError};
 pub use stop::until_stopped;
 
-/// Everything after the requests in flight: a last hand-over, Raft, storage.
+/// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
 const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
 
-/// Since the signal: stepping aside, the balancers' delay, and whatever is left of it for requests in flight. With
-/// [`LAST_ANCHOR`] and [`CLUSTER_STOP`] the stop ends before it would be cut.
+/// Counted from the signal: the leader transfer, the balancers' delay, and the rest for requests in flight. Together
+/// with [`LAST_ANCHOR`] and [`CLUSTER_STOP`] it stays within the deadline of the stop.
 const LISTENERS_CLOSED_BY: Duration = Duration::from_secs(6);
 
-/// How long a leader that stops looks for a successor while it still serves; the usual time is some 20 ms.
+/// How long a stopping leader tries to transfer leadership while still serving; it usually takes about 20 ms.
 const STEP_ASIDE: Duration = Duration::from_secs(1);
 
-/// How long the stop waits for the cluster to note where the audit ends.
+/// How long the stop waits for the cluster to record the end of the audit.
 const LAST_ANCHOR: Duration = Duration::from_secs(1);
 
 /// A running node.
@@ -72,7 +72,7 @@ pub struct Node {
     cluster: Cluster,
     keyring: Arc<Keyring>,
     readiness: Readiness,
-    /// The listeners through which clients and operators ask.
+    /// The listeners for clients and operators.
     clients: Vec<RunningListener>,
     peer: RunningListener,
     metrics: Option<RunningListener>,
@@ -85,10 +85,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node; returns when all listeners are open. It becomes ready later, with its cluster.
-    ///
-    /// # Errors
-    /// See [`ServeError`]; nothing is left open.
+    /// Starts a node and returns when all listeners are open. It becomes ready later, with its cluster. After an error
+    /// nothing is left open.
     pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self, ServeError> {
         let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
         let chain = Arc::new(chain);
@@ -112,7 +110,7 @@ impl Node {
             Ok(opened) => opened,
             Err(error) => {
                 background.cancel();
-                // The storage is closed in order, so that the next start finds it so.
+                // Close the storage cleanly for the next start.
                 cluster.shutdown(CLUSTER_STOP).await;
                 return Err(error);
             }
@@ -169,17 +167,17 @@ impl Node {
         self.reload.files().await;
     }
 
-    /// Stops in order: not ready, leadership moves, balancers notice, no new requests, requests in flight finish, peers are
-    /// told, storage is closed, the other listeners close.
+    /// Stops in this order: report not ready, transfer leadership, wait for balancers, refuse new requests, finish
+    /// those in flight, notify peers, close the storage, close the other listeners.
     pub async fn stop(self) {
         let begun = Instant::now();
         self.readiness.set_stopping();
         self.background.cancel();
-        // While every listener is open: requests that come meanwhile wait for the successor here, and are signed here.
+        // All listeners are still open: requests that arrive meanwhile wait for the new leader and are signed here.
         self.cluster.step_aside(STEP_ASIDE).await;
-        // Still serving: whoever asks `/ready` sends clients elsewhere from now on.
+        // Keep serving while balancers see `/ready` fail and send clients elsewhere.
         tokio::time::sleep(self.drain_delay).await;
-        // Together: each may wait for its requests in flight.
+        // Concurrently, since each may wait for its requests in flight.
         let listeners = futures::future::join_all(self.clients.into_iter().map(RunningListener::stop));
         if tokio::time::timeout(LISTENERS_CLOSED_BY.saturating_sub(begun.elapsed()), listeners).await.is_err() {
             tracing::warn!("requests in flight took too long and are cut");
@@ -194,7 +192,7 @@ impl Node {
             metrics.stop().await;
         }
         if let Some(audit) = self.audit {
-            // Nobody is left who could tell it anything.
+            // Nothing can record to the audit any more.
             let _panicked = tokio::task::spawn_blocking(move || audit.close()).await;
         }
         tracing::info!(milliseconds = begun.elapsed().as_millis(), "node stopped");
@@ -206,7 +204,7 @@ fn write_pid_file(config: &Config) -> Result<Option<PidFile>, ServeError> {
     config.node.pid_file.as_deref().map(write).transpose()
 }
 
-/// Runs until the stop what a node cannot do without: if it ended earlier, the node would only look alive.
+/// Runs a task until the stop. It is fatal if it ends earlier, because the node would only look alive.
 fn spawn_essential(
     what: &'static str,
     run: impl Future<Output = ()> + Send + 'static,

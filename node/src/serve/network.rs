@@ -1,4 +1,4 @@
-//! The chain of the configuration, with its genesis validators root known.
+//! Loads the configured network and its genesis validators root.
 
 use crate::config::keys::Form;
 use crate::config::{Config, Diagnostics, NetworkConfig};
@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Why there is no chain to sign for.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainError {
-    /// Neither a network of the binary nor a file.
+    /// Neither a built-in network nor a file.
     #[error("network {0:?} is not known, and there is no such file; give {allowed}", allowed = Form::Network.allowed())]
     Unknown(String),
     /// The network file cannot be read.
@@ -26,7 +26,7 @@ pub enum ChainError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The network file is no network configuration.
@@ -37,7 +37,7 @@ pub enum ChainError {
         /// Which key is wrong.
         source: NetworkError,
     },
-    /// Nobody says which chain it is.
+    /// The genesis validators root is not known.
     #[error(
         "the genesis validators root of network {0} is not known; set genesis-validators-root (for a running chain: \
          `curl BEACON-NODE/eth/v1/beacon/genesis`)"
@@ -117,8 +117,8 @@ fn public() -> impl Iterator<Item = Network> {
     Network::NAMES.iter().filter_map(|name| Network::by_name(name))
 }
 
-/// When the public network began that this one is, by name or as a file. A public root beside the schedule of another public
-/// network is a line that was left standing, and makes no chain of one's own.
+/// The genesis time of the public network that this one is, by name or as a file. A public root with the schedule of
+/// another public network is a leftover setting, not a private chain.
 fn public_genesis_time(network: &Network) -> Option<u64> {
     let root = network.genesis_validators_root()?;
     public().find(|public| public.genesis_validators_root() == Some(root))?;
@@ -132,9 +132,9 @@ fn is_borrowed(config: &NetworkConfig, network: &Network) -> bool {
     public.is_some() && network.genesis_validators_root() != public
 }
 
-/// A chain that borrows the schedule of a public one has another begin, which only `genesis-time` tells.
+/// A chain that borrows the schedule of a public one has its own genesis, which only `genesis-time` gives.
 fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
-    // A public network that has no time built in did not begin with another one: floors by that clock lie years off.
+    // A public network without a built-in genesis time must not use another's: its floors would be years off.
     let is_public = public().any(|public| public.genesis_validators_root() == network.genesis_validators_root());
     let is_left_over = is_public
         && public_genesis_time(network).is_none()
@@ -145,13 +145,13 @@ fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
     config.genesis_time.is_some() || (network.genesis_time().is_some() && !is_borrowed(config, network))
 }
 
-/// The network, if it is known when this chain began.
+/// The network, if its genesis time is known.
 #[must_use]
 pub fn clock(config: &NetworkConfig, network: &Arc<Network>) -> Option<Arc<Network>> {
     has_clock(config, network).then(|| network.clone())
 }
 
-/// What a node tells the others of its network.
+/// The description of the network that a node sends to its peers.
 #[must_use]
 pub fn spec(config: &NetworkConfig, network: &Network) -> NetworkSpec {
     NetworkSpec::of(network, has_clock(config, network))

@@ -17,16 +17,16 @@ pub(super) struct Parts {
     pub decrypt: Arc<DecryptPool>,
     /// Where key sources and the API record what they do.
     pub audit: Auditor,
-    /// Its lines on disk; `None`: the configuration wants none.
+    /// The audit log on disk; `None` if it is disabled.
     pub node_audit: Option<Arc<NodeAudit>>,
-    /// What each listener shows and trusts, by section.
+    /// The TLS configuration of each listener, by section.
     pub listener_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
     /// The identity towards the other nodes.
     pub peer_tls: Arc<ReloadableClientTls>,
-    /// From where the listeners are reached.
+    /// The addresses that may reach each listener.
     pub address_rules: Arc<ListenerRules>,
-    /// Of the key manager API.
+    /// The bearer token of the key manager API.
     pub token: Option<TokenFile>,
-    /// What verifies access tokens.
+    /// The verifier of access tokens.
     pub oauth: Option<Arc<TokenVerifier>>,
 }

@@ -18,12 +18,12 @@ struct Reasons {
 }
 
 impl Readiness {
-    /// Whether keys are still on their way into the cluster.
+    /// Sets whether keys are still being imported.
     pub fn set_importing(&self, importing: bool) {
         self.0.importing.store(importing, Ordering::Release);
     }
 
-    /// From now on for ever.
+    /// Marks the node as stopping, irreversibly.
     pub fn set_stopping(&self) {
         self.0.stopping.store(true, Ordering::Release);
     }

@@ -1,4 +1,4 @@
-//! Refused connections, from the listeners to the audit.
+//! Records refused connections in the audit.
 
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome, Proof};
 use consigner_net::{OnRefusal, Refusal, RefusalKind};
@@ -9,7 +9,7 @@ pub(super) fn to_audit(audit: Auditor, door: &'static str) -> OnRefusal {
     Arc::new(move |refusal: &Refusal<'_>| {
         let Refusal { addr, reason, certificate, kind, .. } = *refusal;
         let identity = certificate.unwrap_or("anonymous").to_owned();
-        // What it showed was not accepted, or not any more.
+        // The caller's certificate was not accepted, or is no longer.
         let proof = match kind {
             RefusalKind::Expelled if certificate.is_some() => Proof::Certificate,
             RefusalKind::Expelled | RefusalKind::Address | RefusalKind::Unproved | RefusalKind::Full => Proof::Nothing,

@@ -1,6 +1,7 @@
-//! What SIGHUP and `POST /reload` read again: TLS files, the token of the key manager API, key sources.
+//! Reloads TLS files, the key manager's token and key sources on SIGHUP and `POST /reload`.
 //!
-//! What cannot be read stays as it was, and the log and `GET /reload` say so. The rest of the configuration needs a restart.
+//! Anything unreadable keeps its old value, which the log and `GET /reload` report. The rest of the configuration needs
+//! a restart.
 
 use super::sources::Sources;
 use super::token::TokenFile;
@@ -13,7 +14,7 @@ use std::time::SystemTime;
 
 /// Everything that can be read again.
 pub(super) struct Reload {
-    /// Without sources there are none to read.
+    /// `None` if no key source is configured.
     sources: Option<Arc<Sources>>,
     token: Option<TokenFile>,
     audit: Auditor,
@@ -55,7 +56,7 @@ impl Reload {
         *self.state() = Files { is_running: false, ended: Some(SystemTime::now()), error };
     }
 
-    /// What is wrong with the token's file, if anything is.
+    /// Reloads the token file and returns the error, if any.
     fn token_again(&self) -> Option<String> {
         let token = self.token.as_ref()?;
         let result = token.read_again().map_err(|error| error.to_string());

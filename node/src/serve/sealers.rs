@@ -34,7 +34,7 @@ pub enum SealersError {
     NotSetUp(&'static str),
 }
 
-/// Builds what is set up.
+/// Builds the configured sealers.
 pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Sealers, SealersError> {
     let mut sealers: Vec<Arc<dyn Sealer>> = Vec::new();
     if let Some(local) = config.local.clone() {

@@ -13,11 +13,10 @@ use tokio::sync::oneshot;
 /// A stop takes at most this long, so that the process ends within the promised 10 s; what hangs longer is cut.
 const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 
-/// Runs a node until it is asked to stop, then stops it in order.
+/// Runs a node until it is asked to stop, then stops it gracefully.
 ///
-/// # Errors
-/// See [`ServeError`]. A fatal error later (disk, divergence) ends the process at once with exit code 1: nothing may be
-/// acknowledged after it, and a tidy shutdown would write to the same disk.
+/// A fatal error after the start (disk, divergence) ends the process at once with exit code 1: nothing may be
+/// acknowledged after it, and a graceful shutdown would write to the same disk.
 pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<(), ServeError> {
     let hardening = consigner_keys::harden_process();
     if hardening.complete() {
@@ -25,7 +24,7 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
     } else {
         tracing::warn!("{hardening}");
     }
-    // Caught before anything else starts: a signal during the start stops it in order as well.
+    // Installed first, so that a signal during the start also stops the node gracefully.
     let mut terminate = signal(SignalKind::terminate()).map_err(ServeError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ServeError::Signals)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(ServeError::Signals)?;
@@ -49,7 +48,7 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
 
 fn exit_on_fatal() -> OnFatal {
     Arc::new(|reason: &str| {
-        // Whatever happens to the line, the process ends: dropped even if logging panics.
+        // Dropped even if logging panics, so the process always exits.
         let _exit = Exit;
         tracing::error!(reason, "the node must not go on");
     })

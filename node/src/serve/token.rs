@@ -33,19 +33,19 @@ impl TokenFile {
         Ok(Self { path: path.to_owned(), hash: read(path, reader)?.1 })
     }
 
-    /// What callers are held against, also after it was read again.
+    /// The hash that callers' tokens are compared with; it follows reloads.
     pub(super) fn hash(&self) -> TokenHash {
         self.hash.clone()
     }
 
-    /// Takes the token that lies in the file now; if there is none, the old one stays.
+    /// Reloads the token; after an error the old one stays.
     pub(super) fn read_again(&self) -> Result<(), Error> {
         self.hash.replace(&read(&self.path, &FileUser::this_process()).context("keymanager.token-file")?.1);
         Ok(())
     }
 }
 
-/// The token in a file that only its owner may read, if a node would take it.
+/// Reads a token from a private file, with the same checks as a node.
 pub fn read_token(path: &Path) -> Result<Text, Error> {
     Ok(read(path, &FileUser::this_process())?.0)
 }

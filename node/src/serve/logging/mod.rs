@@ -1,4 +1,4 @@
-//! Where log lines go: stderr, as text or JSON, by way of a queue. Whoever logs never waits for the reader.
+//! Writes log lines to stderr, as text or JSON, through a queue, so that logging never waits for the reader.
 
 mod noise;
 mod queue;
@@ -18,17 +18,17 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// Set once a thread writes from it.
+/// Set once the writer thread is running.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
-/// How long a thread that panics waits for its line: a second panic would abort the process.
+/// How long a panicking thread waits for its line to be written: a second panic would abort the process.
 const PANIC_PATIENCE: Duration = Duration::from_millis(50);
 
-/// These tell their inner life at INFO. [`Noise`] leaves out more of openraft.
+/// These libraries log their internals at INFO. [`Noise`] filters openraft further.
 const QUIET: [&str; 3] = ["openraft=warn", "sled=warn", "hyper_util=warn"];
 
-/// Libraries that log requests and answers at DEBUG and TRACE, tokens and secrets among them; each name stands for all
-/// modules that begin so. Those at OFF log failed calls that this program reports itself, with less in them.
+/// Libraries that log requests and responses at DEBUG and TRACE, including tokens and secrets. Each name is a module
+/// prefix. Those set to OFF log failed calls that this program reports itself, with fewer details.
 const CAPPED: [(&str, LevelFilter); 9] = [
     ("aws_", LevelFilter::INFO),
     ("rustify", LevelFilter::OFF),
@@ -41,7 +41,7 @@ const CAPPED: [(&str, LevelFilter); 9] = [
     ("tower", LevelFilter::INFO),
 ];
 
-/// Starts logging for the whole process, once. [`finish`] must precede its end.
+/// Starts logging for the whole process, once. Call [`finish`] before the process exits.
 pub fn start(config: &LogConfig) {
     let queue = Arc::new(Queue::default());
     let theirs = queue.clone();
@@ -104,12 +104,12 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
     }
 }
 
-/// Whoever debugs sees every failed call.
+/// No filter when debugging, so that every failed call is logged.
 fn noise(level: &str) -> Option<Noise> {
     (!matches!(level, "debug" | "trace")).then(Noise::default)
 }
 
-/// The level, and what is below it: a cap lowers a level and never raises it.
+/// The filter directives for a level. A cap lowers a library's level and never raises it.
 fn directives(level: &str) -> String {
     let wanted: LevelFilter = level.parse().unwrap_or(LevelFilter::INFO);
     let capped = CAPPED.iter().map(|(target, cap)| format!("{target}={}", wanted.min(*cap)));
@@ -124,7 +124,7 @@ mod tests {
     use tracing_subscriber::Layer;
     use tracing_subscriber::layer::Context;
 
-    /// Remembers who logged at which level.
+    /// Records the target and level of each event.
     #[derive(Clone, Default)]
     struct Seen(Arc<Mutex<Vec<String>>>);
 

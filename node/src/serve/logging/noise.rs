@@ -9,16 +9,16 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Modules that complain about each call between nodes.
+/// Modules that log each failed call between nodes.
 const REPEATING: [&str; 2] = ["consigner_raft::peer", "consigner_raft::rejoin"];
 
-/// How often the same complaint is written.
+/// How often the same message is logged.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-/// So many different complaints are remembered; further ones are written each time.
+/// How many distinct messages are remembered; further ones are logged each time.
 const REMEMBERED_MAX: usize = 256;
 
-/// Leaves out what openraft says about single calls, and repeats of our own complaints about a peer.
+/// Drops openraft's lines about single calls, and repeats of our own messages about a peer.
 #[derive(Default)]
 pub struct Noise(Mutex<HashMap<String, Instant>>);
 
@@ -45,7 +45,7 @@ impl<S: Subscriber> Layer<S> for Noise {
         }
         let mut line = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
-            // A running count makes no new complaint.
+            // A changing count does not make it a new message.
             if field.name() != "not_logged" {
                 let _infallible = write!(line, "{value:?} ");
             }

@@ -1,4 +1,4 @@
-//! A bounded queue between those who log and the one thread that writes, so that a stalled reader blocks nobody else.
+//! A bounded queue between logging threads and the one writer thread, so that a stalled reader blocks no other thread.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 /// Some ten thousand lines: a bulk import logs one for each key.
 const BYTES_MAX: usize = 4 << 20;
 
-/// What is kept of a backlog at the end of the process.
+/// How much of a backlog is kept when the process exits.
 const LAST_BYTES: usize = 16 << 10;
 
 /// A write that has taken this long is stalled; nobody waits for it.
 const STALLED: Duration = Duration::from_secs(2);
 
-/// Lines that wait to be written. The oldest make room, so that the last words of a process are kept.
+/// Lines waiting to be written. The oldest are dropped first, so that the last lines of a process survive.
 #[derive(Default)]
 pub struct Queue {
     state: Mutex<State>,
