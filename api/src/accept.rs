@@ -21,12 +21,12 @@ pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
     if json_preference(headers) == Some(true) { Format::Json } else { Format::Text }
 }
 
-/// Whether the client takes JSON from an endpoint that has nothing else; no header at all means that it does.
+/// Whether the client accepts JSON from an endpoint that offers nothing else. Without the header, it does.
 pub(crate) fn takes_json(headers: &HeaderMap) -> bool {
     !headers.contains_key(ACCEPT) || json_preference(headers) == Some(true)
 }
 
-/// What the most specific range that covers `application/json` says; `None` if no range does.
+/// Whether the most specific range that covers `application/json` accepts it; `None` if no range covers it.
 fn json_preference(headers: &HeaderMap) -> Option<bool> {
     let ranges =
         headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));

@@ -1,4 +1,4 @@
-//! What the handlers are built from.
+//! The state and the settings that handlers share.
 
 use crate::admission::listener::ListenerKind;
 use crate::admission::recent::RecentCallers;
@@ -23,38 +23,38 @@ use tokio::sync::Semaphore;
 
 /// Everything that the endpoints need.
 pub struct App {
-    /// The cluster that agrees.
+    /// The Raft cluster.
     pub cluster: Cluster,
     /// The keys that sign.
     pub keyring: Arc<Keyring>,
-    /// The way of sealed keys into that keyring, and what seals new ones.
+    /// Unseals keys into the keyring, and seals new ones.
     pub key_loader: Arc<KeyLoader>,
-    /// How keys begin that arrive without a history.
+    /// Gives a floor to keys that arrive without a history.
     pub key_floor: Arc<KeyFloor>,
-    /// Where keystores are decrypted.
+    /// Decrypts keystores.
     pub decrypt: Arc<DecryptPool>,
     /// The chain that requests are parsed for.
     pub network: Arc<Network>,
-    /// Who this cluster becomes when `POST /admin/v1/cluster/init` makes it: configured id, network name and root.
+    /// The identity that `POST /admin/v1/cluster/init` gives the cluster: configured id, network name and root.
     pub identity: ClusterIdentity,
     /// Which hosts a request may name.
     pub hosts: HostAllowlist,
-    /// The balancers before the API port.
+    /// The load balancers in front of the API port.
     pub balancers: Option<Balancers>,
-    /// Who asked lately; starts empty.
+    /// Recent callers; starts empty.
     pub recent_callers: RecentCallers,
     /// What a follower does with a request that only the leader can order.
     pub follower_requests: FollowerRequests,
     /// Common names of the client certificates that may do everything, `/admin` included, while no policy is applied.
     pub admins: Vec<String>,
-    /// Whose client certificates may sign and list keys on the API port; with a policy, those of them that it allows.
+    /// The client certificates that may sign and list keys on the API port. A policy restricts them further.
     pub clients: ClientPolicy,
     /// Whether a certificate counts for administration and key management only if the administrators' own CA issued it
     /// ([`consigner_net::PeerCertificate::from_admin_ca`]): where one is configured.
     pub admin_ca_required: bool,
     /// Whether `/admin/v1` is served on the API port: unless it has a listener of its own ([`crate::admin_router`]).
     pub admin_on_api: bool,
-    /// What verifies access tokens (JWT) of an issuer; `None`: none is configured.
+    /// Verifies an issuer's access tokens (JWT); `None` if no issuer is configured.
     pub oauth: Option<Arc<TokenVerifier>>,
     /// See [`Limits`].
     pub limits: Limits,
@@ -62,7 +62,7 @@ pub struct App {
     pub keymanager: Option<KeyManagerPolicy>,
     /// Records changes, decisions and refused attempts.
     pub audit: Auditor,
-    /// What `/reload` starts; `None`: there are no key sources.
+    /// Serves `/reload`; `None` if there are no key sources.
     pub reload: Option<Arc<dyn Reloader>>,
     /// The archive in a database; `None`: the segments of each node are the archive.
     pub archive: Option<Arc<dyn ArchiveAccess>>,
@@ -91,7 +91,7 @@ pub enum FollowerRequests {
     Forward,
 }
 
-/// Whose client certificates may use the endpoints of validator clients.
+/// The client certificates that may use the endpoints of validator clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ClientPolicy {
     /// Every client whose certificate the listener accepted.
@@ -102,7 +102,7 @@ pub enum ClientPolicy {
 }
 
 impl ClientPolicy {
-    /// Whether a certificate with this common name may come in.
+    /// Whether a certificate with this common name is allowed.
     #[must_use]
     pub fn allows(&self, common_name: Option<&str>) -> bool {
         match self {
@@ -121,7 +121,7 @@ const HISTORY_FILES_MAX: usize = 1;
 /// Calls that change keys at one time: each may hold 32 MiB of keystores, and all wait for the same decryption pool.
 const KEY_CALLS_MAX: usize = 2;
 
-/// What the handlers of one listener share.
+/// The state that the handlers of one listener share.
 pub(crate) struct ListenerState {
     pub(crate) app: Arc<App>,
     pub(crate) listener: ListenerKind,

@@ -1,7 +1,6 @@
-//! What the HTTP surface knows of an archive in a database: how it stands, what lies in it, how it is filled again.
+//! The API's interface to an archive database: status, reads and backfill.
 //!
-//! In: questions. Out: plain values. [`ArchiveAccess`] is a trait because `node` sits above this crate, and because this
-//! crate knows no database. Deliberately absent: the replicated mark and the outbox, which the cluster knows.
+//! [`ArchiveAccess`] is a trait because `node` implements it, and this crate knows no database.
 
 use consigner_raft::Recorded;
 use consigner_rules::archive::ArchiveCursor;
@@ -11,43 +10,38 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 
-/// What a call of the archive becomes.
+/// The future of a call to the archive.
 pub type ArchiveCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, ArchiveAccessError>> + Send + 'a>>;
 
 /// The archive of a node that has one in a database.
 pub trait ArchiveAccess: Send + Sync {
-    /// How the export stands. Must not wait.
+    /// The exporter's status. Must not block.
     fn status(&self) -> ExporterStatus;
 
-    /// What was recorded after log index `after`, up to and with `upto`, out of the database: whole entries in log order,
-    /// at most about `rows` changes. Fewer than there are only if that bound was reached.
+    /// Reads the records after log index `after` up to and including `upto` from the database: whole entries in log
+    /// order, at most about `rows` changes. The result is incomplete only if that bound was reached.
     ///
-    /// # Errors
-    /// The database is away, or holds something else.
+    /// Fails if the database is unreachable or holds another archive.
     fn recorded(&self, after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>>;
 
-    /// The log index after which the database misses nothing that was archived: the end of its last gap, 0 without one.
-    ///
-    /// # Errors
-    /// As [`ArchiveAccess::recorded`].
+    /// The log index after which the database has every archived row: the end of its last gap, or 0.
     fn complete_after(&self) -> ArchiveCall<'_, u64>;
 
-    /// What these validators signed at most, by every cluster of this chain that ever wrote there; nothing of those that
-    /// it does not know.
+    /// The highest slots and epochs that these validators signed, in any cluster of this chain that ever wrote to the
+    /// database. Unknown validators are left out.
     ///
-    /// # Errors
-    /// The database is away, or holds another chain.
+    /// Fails if the database is unreachable or holds another chain.
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>>;
 
-    /// Brings a database that lost something, or an outbox with a hole, to where the export goes on, as the exporter
-    /// does by itself. With `accept_gap`, members that do not answer are not waited for before a gap is written.
+    /// Repairs a database that lost rows, or an outbox with a hole, so that the export can continue; the exporter also
+    /// does this by itself. With `accept_gap`, a gap is written without waiting for members that do not answer.
     ///
-    /// # Errors
-    /// This node does not lead, the database is away or has another content, or a member is waited for.
+    /// Fails if this node does not lead, the database is unreachable or has other content, or a member must still
+    /// answer.
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport>;
 }
 
-/// What the exporter of a node does.
+/// The state of a node's exporter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ExporterState {
@@ -56,16 +50,16 @@ pub enum ExporterState {
     Following,
     /// It exports, or has nothing to export.
     Exporting,
-    /// It cannot yet, by nobody's fault: no cluster, older rules, no look at the database so far.
+    /// It cannot export yet, which is no error: no cluster, older rules, or the database is not yet checked.
     Waiting,
-    /// Something is wrong; it tries again by itself.
+    /// An error occurred; it retries by itself.
     Paused,
 }
 
-/// How the export stands, by the node that was asked.
+/// The exporter's status on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExporterStatus {
-    /// What it does.
+    /// Its state.
     pub state: ExporterState,
     /// Why it does not export; `None` while it does.
     pub reason: Option<String>,
@@ -73,20 +67,20 @@ pub struct ExporterStatus {
     pub database: String,
     /// Whether the connection is neither encrypted nor verified (`archive.postgres.insecure-no-tls`).
     pub insecure: bool,
-    /// How far the database was when this node looked last; only the leader looks.
+    /// The database's head when this node last checked; only the leader checks.
     pub head: Option<CursorView>,
     /// Entries of the log that wait for the archive.
     pub lag_entries: u64,
     /// How long the oldest of them has waited, by the clock of its proposer.
     pub lag_seconds: u64,
-    /// What is wrong now.
+    /// The current error.
     pub trouble: Option<ExportFailure>,
-    /// What was wrong last, and is over.
+    /// The last error that has ended.
     pub last_trouble: Option<ExportFailure>,
-    /// Ranges of the log whose rows the database says are lost, each as (after, up to and with); only the leader looks.
+    /// Log ranges whose rows the database records as lost, each as `(after, upto]`; only the leader checks.
     #[serde(default)]
     pub gaps: Vec<(u64, u64)>,
-    /// What is risky about the database though the export goes on: standbys of which none is synchronous.
+    /// A risk that does not stop the export: the database has standbys, but none is synchronous.
     #[serde(default)]
     pub warning: Option<String>,
 }
@@ -96,7 +90,7 @@ pub struct ExporterStatus {
 pub struct ExportFailure {
     /// As in `consigner_archive_errors_total`.
     pub class: String,
-    /// What exactly, and what to do.
+    /// The details, and what to do.
     pub reason: String,
     /// When it began, milliseconds since the Unix epoch.
     pub since_ms: u64,
@@ -106,14 +100,14 @@ pub struct ExportFailure {
     pub times: u64,
 }
 
-/// A mark, for people and programs that are not this one.
+/// The archive's cursor, as people and other programs see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CursorView {
-    /// All entries up to and with this log index are archived.
+    /// All entries up to and including this log index are archived.
     pub index: u64,
     /// Rows so far.
     pub rows: u64,
-    /// The chain over them, hexadecimal.
+    /// The hash chain over them, hexadecimal.
     pub chain: String,
 }
 
@@ -123,50 +117,50 @@ impl From<&ArchiveCursor> for CursorView {
     }
 }
 
-/// What a backfill did.
+/// The result of a backfill.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackfillReport {
-    /// Where the database was before; `None`: it was empty.
+    /// The database's head before; `None` if it was empty.
     pub before: Option<CursorView>,
-    /// Where it is now; the export goes on from there.
+    /// Its head now, from which the export continues.
     pub after: Option<CursorView>,
     /// Rows that were written again.
     pub rows: u64,
-    /// Ranges of the log whose rows no node has any more, each as (after, up to and with).
+    /// Log ranges whose rows no node has any more, each as `(after, upto]`.
     pub gaps: Vec<(u64, u64)>,
-    /// Validators whose greatest signed numbers were written in place of the rows of a gap.
+    /// Validators whose highest signed slots and epochs were written in place of the rows of a gap.
     pub baseline: u64,
-    /// Which nodes still had which rows below the mark; they are among `rows`.
+    /// Rows below the cursor that nodes still had; they are included in `rows`.
     #[serde(default)]
     pub given: Vec<RecoveredRange>,
-    /// Nodes that were asked for such rows and gave none that could be used, by id, and why: they may still have some.
+    /// Nodes that supplied no usable rows below the cursor, by id, with the reason. They may still have some.
     #[serde(default)]
     pub unheard: BTreeMap<u64, String>,
 }
 
-/// Rows of a part of the log that nodes still had below the mark.
+/// A range of rows below the cursor that nodes still had.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveredRange {
-    /// Who had them, by id, each the same. Of a single one nobody can tell whether it is right.
+    /// The nodes that supplied identical copies, by id. A single copy cannot be verified.
     pub nodes: Vec<u64>,
-    /// They are those behind this log index ..
+    /// The log index after which the range starts.
     pub after: u64,
-    /// .. up to and with this one.
+    /// The last log index of the range.
     pub upto: u64,
-    /// How many.
+    /// The number of rows.
     pub rows: u64,
 }
 
-/// Why a call of the archive has no answer.
+/// Why a call to the archive failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveAccessError {
-    /// The database is away, or does not let this node in.
+    /// The database is unreachable, or refuses this node.
     #[error("the archive's database gives no answer: {0}")]
     Away(String),
     /// Only the leader can do it.
     #[error("this node does not lead; ask the leader: {0}")]
     NotLeader(String),
-    /// It is not to be done as things are.
+    /// The current state does not allow it.
     #[error("{0}")]
     Refused(String),
 }

@@ -17,11 +17,11 @@ use consigner_rules::policy::{AdminVerb, KeyManagerVerb, Operation};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For signing and for everything that only looks. Teku gives up after 5 s and Nimbus after 3 s, but a large body on a
-/// slow link may need longer.
+/// For signing and for quick reads. Teku gives up after 5 s and Nimbus after 3 s, but a large body on a slow link may
+/// need longer.
 const SHORT: Deadline = Deadline::from_secs(10);
 
-/// For changes that an operator waits for: a file of hundreds of MiB must cross, or every node must confirm.
+/// For changes that an operator waits for: a file of hundreds of MiB must be transferred, or every node must confirm.
 const LONG: Deadline = Deadline::from_secs(300);
 
 /// For calls that change keys: hundreds of scrypt keystores take minutes to decrypt. The listener cuts an HTTP/1.1
@@ -121,7 +121,7 @@ pub(crate) fn administration() -> Vec<Endpoint> {
         admin(path::HISTORY_RECORDED, HistoryExport, LONG, get(history_recorded::get)),
         admin(path::WATERMARKS, HistoryExport, LONG, get(watermarks::show)),
         admin(path::WATERMARKS_RAISE, HistoryImport, LONG, post(watermarks::raise::post)),
-        // The only calls about histories that can allow again what was refused.
+        // Needs `Cluster`: these are the only history calls that can allow what was refused before.
         admin(path::HIGH_WATERMARK, Cluster, LONG, post(watermarks::high::set)),
         admin(path::HIGH_WATERMARK_CLEAR, Cluster, LONG, post(watermarks::high::clear)),
         admin(path::KEYS, KeysList, SHORT, get(keys::list)),
@@ -141,7 +141,7 @@ pub(crate) fn administration() -> Vec<Endpoint> {
         admin(path::TOKENS_REVOKE, Tokens, LONG, post(tokens::revoke)),
         admin(path::AUDIT_ANCHORS, Audit, SHORT, get(audit_anchors::get)),
         admin(path::ARCHIVE, Status, SHORT, get(archive::show)),
-        // It can declare rows lost for ever.
+        // Needs `Cluster`: it can declare rows lost for good.
         admin(path::ARCHIVE_BACKFILL, Cluster, LONG, post(archive::backfill)),
     ]
 }

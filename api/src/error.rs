@@ -50,7 +50,7 @@ pub(crate) enum ApiError {
     NotAcceptable,
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// Slashable; `log_index` is where the cluster's log has the refusal.
+    /// Slashable; `log_index` is the index of the refusal in the cluster's log.
     #[error("{violation}")]
     Refused { violation: Violation, log_index: u64 },
     #[error(
@@ -68,7 +68,7 @@ pub(crate) enum ApiError {
     Conflict(String),
     #[error("{0}; try again")]
     Unavailable(String),
-    /// The "no" of a health endpoint, in that endpoint's own shape.
+    /// A health endpoint's negative answer, in that endpoint's own format.
     #[error("this node does not serve")]
     NotServing(Value),
     #[error("internal error; the log of this node has the reason")]
@@ -97,7 +97,7 @@ impl ApiError {
         self
     }
 
-    /// A word for metrics.
+    /// The `outcome` label in metrics.
     pub(crate) const fn outcome(&self) -> &'static str {
         match self {
             Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => "unavailable",
@@ -113,7 +113,7 @@ impl ApiError {
         }
     }
 
-    /// Whether the node, not the request, is why there is no answer.
+    /// Whether the node is at fault, rather than the request.
     pub(crate) fn is_our_failure(&self) -> bool {
         self.status().is_server_error()
     }
@@ -152,7 +152,7 @@ impl ApiError {
         if let Self::NotServing(body) = self { body.clone() } else { json!(self.to_string()) }
     }
 
-    /// `None`: the leader advertises a URL that cannot stand in a header.
+    /// `None` if the leader's advertised URL is not a valid header value.
     fn location(&self) -> Option<HeaderValue> {
         let Self::NotLeader { api_url, target } = self else { return None };
         let target = target.as_ref().map_or("/", |target| target.0.as_str());
@@ -180,7 +180,7 @@ impl IntoResponse for ApiError {
             headers.insert(LOCATION, location);
         }
         if leaves_body {
-            // What is left of the body is thrown away for a while only; no request can follow it on this connection.
+            // The rest of the body is drained only for a while, so no request can follow on this connection.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         if let Some(retry_after) = retry_after {

@@ -24,7 +24,7 @@ use http::header::USER_AGENT;
 const FOLLOWING: &[&str] =
     &["go-http-client", "node", "undici", "node-fetch", "aiohttp", "io.serenita.vero", "lighthouse", "grandine"];
 
-/// What is to be done with a request of this client if this node follows.
+/// How a follower routes this client's request.
 pub(crate) fn routing(mode: FollowerRequests, headers: &HeaderMap) -> Routing {
     match mode {
         FollowerRequests::Redirect => Routing::Redirect,

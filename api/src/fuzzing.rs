@@ -1,4 +1,4 @@
-//! Parsers of outside bytes, for the fuzz targets in `api/fuzz`. Each answers whether its input parsed.
+//! Parsers of untrusted input, for the fuzz targets in `api/fuzz`. Each returns whether its input parsed.
 
 use crate::admin::policy::{apply, check, tokens};
 use crate::admin::{cluster, keys};
@@ -10,10 +10,10 @@ use http::{HeaderMap, HeaderValue};
 
 const ROOT: Root = Root([0x11; 32]);
 
-/// An `Authorization` header; lines of the input are several headers.
+/// An `Authorization` header; each line of the input is one header.
 ///
 /// # Panics
-/// When something is understood that must not be.
+/// If an invalid header is accepted.
 #[must_use]
 pub fn authorization(bytes: &[u8]) -> bool {
     let values = bytes.split(|byte| *byte == b'\n').filter_map(|line| HeaderValue::from_bytes(line).ok());
@@ -43,7 +43,7 @@ pub fn keystores_import(body: &[u8]) -> bool {
     wanted.iter().all(|(text, password)| parse_keystore(text, password).is_ok())
 }
 
-/// The body of any endpoint of administration that takes JSON, one after the other.
+/// Tries the input as the JSON body of each admin endpoint in turn.
 #[must_use]
 pub fn admin_bodies(body: &[u8]) -> bool {
     let read = [

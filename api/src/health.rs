@@ -77,7 +77,7 @@ pub(crate) async fn healthcheck(
     Err(ApiError::NotServing(body))
 }
 
-/// Sets the gauge that says what `/ready` says; call before each scrape.
+/// Sets the gauge that mirrors `/ready`; call before each scrape.
 pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
     gauge!(READY).set(f64::from(can_serve(app, node_ready, &Cached::default()).is_ok()));
 }

@@ -37,7 +37,7 @@ pub(crate) fn check_future<'h>(
 pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<String> {
     let clock = app.key_floor.clock.as_deref()?;
     let current = clock.epoch_at_time(now_ms())?;
-    // Whoever moves a validator raises it a little ahead on purpose.
+    // An operator who moves a validator raises its history a little ahead on purpose.
     let ahead = ahead(clock, history, current.saturating_add(RESUME_MARGIN + 1))?;
     Some(format!(
         "warning: epoch {} lies in the future, at {} (now is epoch {current}): nothing below it is signed",
@@ -104,7 +104,7 @@ pub(crate) async fn merge(
     Ok(results)
 }
 
-/// Sums up for the audit the statuses of a merge, each of which is `changed`, "unchanged" or "error".
+/// The audit outcome and summary of a merge. Each status is `changed`, "unchanged" or "error".
 pub(crate) fn tally<'a>(changed: &str, statuses: impl Iterator<Item = &'a str> + Clone) -> (Outcome, String) {
     let count = |wanted: &str| statuses.clone().filter(|status| *status == wanted).count();
     let failed = count("error");

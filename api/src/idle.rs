@@ -33,7 +33,7 @@ impl IdleWindow {
         let signed_here = || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
         let by_clock = clock.and_then(|clock| clock.epoch_at_time(now_ms()));
         let present = by_clock.or_else(|| signed_here().map(|mark| mark.max_target).max());
-        // Where nothing was signed here either, no imported record counts as lying in the future.
+        // If nothing was signed here either, no imported record counts as being in the future.
         let present = present.or_else(|| marks(state).filter_map(|(_, mark)| Some(mark?.max_target)).max());
         Self { present: present.unwrap_or(0), epochs }
     }
@@ -60,7 +60,7 @@ fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
     clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX).map(format_ms)
 }
 
-/// Looks at the keys that `reached` leaves.
+/// Reports on the keys that the filter `reached` keeps.
 pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> IdleReport {
     let clock = app.key_floor.clock.as_deref();
     let (window, marks) =
@@ -115,7 +115,7 @@ impl IdleGauges {
     }
 }
 
-/// How many are idle, and which are named: keys that wait for activation must not crowd out those that stopped.
+/// The number of idle validators, and those to name: keys that wait for activation must not crowd out stopped ones.
 fn census(
     window: IdleWindow,
     marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>,

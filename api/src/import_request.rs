@@ -1,4 +1,4 @@
-//! An import that a caller asked for, through either API: which keys are taken, and a result for each.
+//! Key imports through the admin and key manager APIs: decides which keys are accepted, and reports a result for each.
 //!
 //! Histories are merged before any key is enabled.
 
@@ -65,7 +65,7 @@ impl KeyResult {
     }
 }
 
-/// Keys that are not taken, and why.
+/// Refused keys, with the reasons.
 type Objections = BTreeMap<PublicKey, String>;
 
 /// The slashing protection that comes with the keys of a request.
@@ -154,7 +154,7 @@ impl ImportRequest {
         Ok(Self { admin, protection, import_policy, source })
     }
 
-    /// Imports the keys that nothing speaks against; one result per item, in order. The caller has just rechecked the
+    /// Imports the keys without an objection; one result per item, in order. The caller has just rechecked the
     /// authorization.
     pub(crate) async fn import(&self, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
         let app = &self.admin.app;
@@ -205,11 +205,11 @@ impl ImportRequest {
         self.record(items.into_iter().map(result).collect()).await
     }
 
-    /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file must not find them
-    /// without one. Returns the keys whose history was not merged.
+    /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file must not import
+    /// them without a history. Returns the keys whose history was not merged.
     ///
-    /// Whoever may import a key may say what it signed. For a key that is held already this could stop it from signing,
-    /// and takes the right to import histories.
+    /// The right to import a key includes its history. But for a key that is held already, a history could stop it from
+    /// signing, so that needs the right to import histories.
     async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
         let Self { admin, protection, .. } = self;
         let cluster = &admin.app.cluster;

@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An import waits so long for the archive, and then goes without it.
+/// How long an import waits for the archive before it continues without it.
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Entries of the log in which the newest time is looked for: not all of them leave a record.
+/// How many recent log entries are searched for the newest time: not all of them leave a record.
 const LAST_ENTRIES: u64 = 32;
 
 /// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in every epoch, and
@@ -26,11 +26,11 @@ const AGE_MAX: u64 = 10;
 
 /// Stands in for the history of keys that the cluster does not hold and that arrive without one, or with an old one.
 pub struct KeyFloor {
-    /// Tells the running epoch; `None`: nobody knows when the chain began.
+    /// Gives the current epoch; `None` if the genesis time is unknown.
     pub clock: Option<Arc<Network>>,
     /// The keys of a development cluster may sign any epoch: they get no floor from the clock.
     pub is_development: bool,
-    /// Is asked for what it knows of a key.
+    /// Consulted for a key's archived history.
     pub archive: Option<Arc<dyn ArchiveAccess>>,
 }
 
@@ -44,9 +44,9 @@ pub(crate) struct Candidate {
 /// The history that a key starts with when it arrives without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialHistory {
-    /// What it counts as having signed; `None`: nothing.
+    /// The history that is assumed, if any.
     pub history: Option<HistoryImport>,
-    /// From when on it signs, for people.
+    /// A note for people on when the key starts signing.
     pub note: String,
 }
 
@@ -65,7 +65,7 @@ impl KeyFloor {
         // Another node may have imported it since the call began.
         let held_now = held_keys(cluster, &names);
         let now_ms = now_ms().max(agreed_ms(cluster).await);
-        // Why each is not believed to be whole.
+        // Why each key's history may be incomplete.
         let mut doubts = BTreeMap::new();
         for Candidate { public_key, history, .. } in batch.iter() {
             let doubt = match history {
@@ -94,12 +94,12 @@ impl KeyFloor {
         doubts.into_iter().filter_map(said).collect()
     }
 
-    /// The initial history of each of these keys, but for those that may sign at once.
+    /// The initial history of each of these keys, except those that may sign at once.
     pub async fn of(&self, cluster: &Cluster, keys: &[PublicKey]) -> BTreeMap<PublicKey, InitialHistory> {
         self.beginnings(keys, Vec::new(), now_ms().max(agreed_ms(cluster).await)).await
     }
 
-    /// How many epochs ago a history ended, if that is so long that it may not be whole.
+    /// How many epochs ago a history ended, if that is long enough for it to be incomplete.
     pub(crate) fn too_old(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
         let clock = self.clock.as_deref().filter(|_| !self.is_development)?;
         let age = clock.epoch_at_time(now_ms)?.saturating_sub(newest_epoch(clock, history)?);
@@ -165,7 +165,7 @@ impl KeyFloor {
     }
 }
 
-/// The clock says nothing without it.
+/// Without a genesis time, the clock gives no epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct NoGenesisTime;
 
@@ -180,7 +180,7 @@ impl InitialHistory {
     }
 }
 
-/// The time of the newest of the last entries: the clock of this node may be behind that of the others. 0 if none is left.
+/// The newest timestamp in the last log entries, or 0: this node's clock may be behind the others'.
 async fn agreed_ms(cluster: &Cluster) -> u64 {
     let cluster = cluster.clone();
     let entries = move || cluster.recorded_after(cluster.applied_index().saturating_sub(LAST_ENTRIES), usize::MAX);

@@ -16,27 +16,27 @@ use std::sync::Arc;
 /// of an entry and lets intents to sign pass between two batches.
 pub(crate) const BATCH: usize = 200;
 
-/// What became of one secret.
+/// The result of importing one secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportResult {
     /// The validator.
     pub public_key: PublicKey,
     /// Whether the cluster holds its key.
     pub status: ImportStatus,
-    /// Where the cluster's log has its import; `None` where it has none, as far as is known.
+    /// The log index of its import, if one is known.
     pub log_index: Option<u64>,
-    /// From when on a new key signs, if that is not at once; for people.
+    /// A note for people on when a new key starts signing, if not at once.
     pub note: Option<String>,
 }
 
 /// Whether the cluster holds a key after its import.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImportStatus {
-    /// It does, and did not before.
+    /// The key is new.
     Imported,
-    /// It did before; the history that came with it was merged.
+    /// The key was held already; the history that came with it was merged.
     Duplicate,
-    /// Not as far as is known; the import may be repeated.
+    /// The key is not known to be held; the import may be repeated.
     Failed(String),
 }
 
@@ -45,18 +45,18 @@ pub enum ImportStatus {
 pub enum ImportPolicy {
     /// A caller asked for it, having seen these deletions: a key that was deleted since stays deleted.
     Asked(Deletions),
-    /// A source that is read again and again offers it: a key that was ever deleted stays deleted.
+    /// A source that is read repeatedly offers it: a key that was ever deleted stays deleted.
     Offered,
 }
 
-/// Who imports, for the audit.
+/// The origin of an import, for the audit.
 #[derive(Clone, Copy)]
 pub struct ImportOrigin<'a> {
     /// The audit.
     pub audit: &'a Auditor,
-    /// Who.
+    /// The importer.
     pub actor: &'a Actor,
-    /// From where, for people.
+    /// The source of the keys, for people.
     pub reason: &'a str,
 }
 
@@ -69,12 +69,12 @@ impl ImportOrigin<'_> {
     }
 }
 
-/// How often keys had been deleted at some moment.
+/// A snapshot of how often each key has been deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deletions(BTreeMap<PublicKey, u64>);
 
 impl Deletions {
-    /// As the node sees it now; taken behind a barrier at the beginning of a call.
+    /// The counts in this node's state. Take them after a barrier at the start of a call.
     #[must_use]
     pub fn seen(cluster: &Cluster) -> Self {
         cluster.read(|state| {
@@ -183,7 +183,7 @@ pub(crate) async fn import(
     Ok(results)
 }
 
-/// What became of one key of a batch.
+/// The result for one key of a batch.
 enum KeyAttempt {
     Committed(Logged<Result<(), Rejection>>),
     /// It was not proposed.
@@ -192,7 +192,7 @@ enum KeyAttempt {
         /// Because its data key is not open here (any more).
         is_closed: bool,
     },
-    /// Nobody knows.
+    /// It may or may not have been committed.
     Unknown(String),
 }
 

@@ -87,7 +87,7 @@ fn start_at_zero() {
     for name in [MISSING_IDENTIFIER, MALFORMED, PERMITTED, PREVENTED, UNKNOWN_FORK, AUDIT_NOT_KEPT] {
         counter!(name).increment(0);
     }
-    // To name a summary is enough for it to be exported.
+    // Registering a summary is enough for it to be exported.
     let _summaries = [histogram!(SIGNING_DURATION), block_agreements(), attestation_agreements()];
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn audit_not_kept() {
     counter!(AUDIT_NOT_KEPT).increment(1);
 }
 
-/// Somebody asked too often.
+/// A caller exceeded a rate limit.
 pub(crate) fn limited(exhausted: Exhausted) {
     let name = match exhausted {
         Exhausted::Identity => "identity",
@@ -112,7 +112,7 @@ pub(crate) fn limited(exhausted: Exhausted) {
     counter!(LIMITED, "used_up" => name).increment(1);
 }
 
-/// A body is no sign request.
+/// The body of a sign request did not parse.
 pub(crate) fn not_parsed(error: &ParseError) {
     if matches!(error, ParseError::UnknownFork { .. }) {
         counter!(UNKNOWN_FORK).increment(1);
@@ -153,7 +153,7 @@ pub(crate) fn sign_not_admitted(error: &ApiError) {
     counter!(SIGN_REQUESTS, "type" => "unknown", "outcome" => error.outcome()).increment(1);
 }
 
-/// A sign request was answered. `signing_type` is known once its body was understood.
+/// A sign request was answered. `signing_type` is known once its body was parsed.
 pub(crate) fn sign_answered(signing_type: Option<SigningType>, error: Option<&ApiError>, took: Duration) {
     let name = signing_type.map_or("unknown", SigningType::name);
     let outcome = error.map_or("signed", ApiError::outcome);

@@ -10,18 +10,18 @@ pub trait Reloader: Send + Sync {
     /// The last reload. Must not block.
     fn status(&self) -> ReloadStatus;
 
-    /// How many sources and keys the last finished one could not import. Must not wait.
+    /// How many sources and keys the last finished reload could not import. Must not block.
     fn failures(&self) -> usize {
         0
     }
 
-    /// What the last finished one made of each source that Web3Signer loads in bulk. Must not wait.
+    /// The last finished reload's result for each source that Web3Signer loads in bulk. Must not block.
     fn bulk_loads(&self) -> Vec<BulkLoad> {
         Vec::new()
     }
 }
 
-/// What came of one source, for `/healthcheck`.
+/// The result for one source, for `/healthcheck`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BulkLoad {
     /// Web3Signer's id of the check, such as `aws-bulk-loading`.
@@ -37,28 +37,28 @@ pub struct BulkLoad {
 #[error("a reload is running already")]
 pub struct AlreadyRunning;
 
-/// What became of the last reload.
+/// The status of the last reload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReloadStatus {
     /// Its state.
     pub state: ReloadState,
-    /// When it began, if it runs, or ended; `None` before the first.
+    /// When it started, while it runs; else when it ended. `None` before the first.
     pub last_operation: Option<SystemTime>,
-    /// What went wrong, after [`ReloadState::CompletedWithErrors`] and [`ReloadState::Failed`]. No secret.
+    /// The error, after [`ReloadState::CompletedWithErrors`] and [`ReloadState::Failed`]. Holds no secret.
     pub last_error: Option<String>,
 }
 
 /// The states of Web3Signer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ReloadState {
-    /// There was none since the start.
+    /// No reload since the start.
     #[default]
     Idle,
-    /// One runs.
+    /// A reload is running.
     Running,
     /// Everything that was found is held.
     Completed,
-    /// Some of it is not.
+    /// Some of what was found could not be imported.
     CompletedWithErrors,
     /// It could not be done.
     Failed,

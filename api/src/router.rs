@@ -34,8 +34,8 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
     assemble(shared, hosts, endpoints::all())
 }
 
-/// The key manager API alone, to be served by a listener of its own. Beside [`App::keymanager`], which is about the API
-/// port, and with limits of its own.
+/// The key manager API alone, for a dedicated listener with its own limits. Independent of [`App::keymanager`], which
+/// configures the API port.
 pub fn keymanager_router(app: Arc<App>, door: KeyManagerListener) -> Router {
     let KeyManagerListener { hosts, proof, rate } = door;
     let listener = ListenerKind::KeyManager { certificate: proof.requires_certificate() };
@@ -49,11 +49,11 @@ pub fn keymanager_router(app: Arc<App>, door: KeyManagerListener) -> Router {
 pub struct AdminListener {
     /// Which hosts a request may name there.
     pub hosts: HostAllowlist,
-    /// What the handshake asks for.
+    /// Whether the handshake requires a certificate.
     pub proof: AdminProof,
 }
 
-/// What the handshake of the administrators' listener asks for.
+/// Whether the handshake of the admin listener requires a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdminProof {
     /// A client certificate; tokens and access tokens count on top of it.
@@ -75,9 +75,9 @@ pub struct TokenListener {
     pub hosts: HostAllowlist,
 }
 
-/// The endpoints of validator clients for callers with a token of the cluster (`Bearer`, or `Basic` with the token as
-/// password), to be served by a listener whose client certificate is optional. Health endpoints want a proof, too: there is
-/// none in the handshake.
+/// The endpoints of validator clients for callers with a cluster token (`Bearer`, or `Basic` with the token as
+/// password), for a listener whose client certificate is optional. Health endpoints require credentials too, since the
+/// handshake checks none.
 pub fn token_router(app: Arc<App>, door: TokenListener, node_ready: NodeReadiness) -> Router {
     let shared = ListenerState { node_ready, ..ListenerState::new(app, ListenerKind::Token) };
     assemble(shared, door.hosts, endpoints::validator_clients()).layer(map_response(offering_basic))

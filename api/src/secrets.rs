@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::error::Category;
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// Room for a body of unknown length to begin with.
+/// The initial capacity for a body of unknown length.
 const FIRST_ROOM: usize = 64 << 10;
 
 /// Reads the whole body into memory that is erased when dropped.
@@ -40,7 +40,7 @@ pub(crate) async fn read(request: Request, rules: BodyLimits) -> Result<Zeroizin
     tokio::time::timeout(time_max, collect).await.unwrap_or(Err(BodyError::Slow(time_max)))
 }
 
-/// A vector that grows by itself leaves its old memory behind as it was.
+/// Grows the buffer by hand: a vector that reallocates leaves its old memory unerased.
 fn append(whole: &mut Zeroizing<Vec<u8>>, data: &[u8]) {
     let needed = whole.len() + data.len();
     if needed > whole.capacity() {
@@ -51,7 +51,7 @@ fn append(whole: &mut Zeroizing<Vec<u8>>, data: &[u8]) {
     whole.extend_from_slice(data);
 }
 
-/// Where the piece is ours alone; otherwise it is part of a buffer that its connection goes on using.
+/// Erases the chunk if we own it alone; otherwise it is part of a buffer that its connection still uses.
 fn erase(data: Bytes) {
     if let Ok(mut own) = data.try_into_mut() {
         own.zeroize();
@@ -73,7 +73,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
     serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         let text = error.to_string();
-        // The names in these two are the program's own.
+        // These two messages quote only the program's own field names.
         let named = ["missing field", "duplicate field"].into_iter().any(|known| text.starts_with(known));
         let why = match error.classify() {
             Category::Data if named => text,

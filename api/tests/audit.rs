@@ -1,5 +1,5 @@
-//! Every action on keys is one line of the audit, and no line of any kind holds a secret. In a binary of its own: the
-//! log is captured per process.
+//! Every action on keys is one audit record, and no log line holds a secret. A separate binary, because the log is
+//! captured per process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -51,7 +51,7 @@ fn line(words: &[&str]) -> String {
     found.to_owned()
 }
 
-/// Does all there is to do, and tells the answers.
+/// Performs every action on keys, and returns the answers.
 async fn a_run(node: &Node) -> Vec<String> {
     let router = router(node.app_with(enabled_with_token));
     let (_, root) = mainnet();
@@ -70,7 +70,7 @@ async fn a_run(node: &Node) -> Vec<String> {
     let imported = with_body(Method::POST, "/admin/v1/keys/import", &plain).through(&router).await;
     assert_eq!(statuses(&imported.json()), ["imported", "error"], "{}", imported.body);
     answers.push(imported.body);
-    // Not understood, in ways that a parser likes to quote.
+    // Malformed in ways that a parser tends to quote.
     for (path, body) in [
         (KEYSTORES, json!({"keystores": [], "passwords": PASSWORD})),
         (KEYSTORES, json!([PASSWORD])),

@@ -1,4 +1,4 @@
-//! A client cannot fill a disk with log lines, and what is not written is counted. In a binary of its own: the log is
+//! A client cannot fill a disk with log lines, and suppressed lines are counted. A separate binary, because the log is
 //! captured per process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
@@ -34,10 +34,10 @@ impl io::Write for Writer {
     }
 }
 
-/// Lines of one kind that were written, and the number that the lines about the others tell.
+/// The number of lines of one kind that were written, and the number reported as suppressed.
 fn lines(written: &str, further: &str) -> (usize, usize) {
     let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
-    // Of the log `count=7 ..`, of the audit `reason="7 further lines: .."`.
+    // In the log `count=7 ..`, in the audit `reason="7 further lines: .."`.
     let number = |text: &str| text.split(' ').next()?.parse::<usize>().ok();
     let told = |line: &str| {
         line.split_once("count=").or_else(|| line.split_once("reason=\"")).and_then(|(_, text)| number(text))
@@ -77,7 +77,7 @@ async fn refusals_write_few_lines_and_count_the_rest() {
         assert_eq!(get("/admin/v1/cluster/status").of(&node).await.status, 403);
         assert_eq!(get("/upcheck").header(HOST, "evil.example").of(&node).await.status, 403);
     };
-    // Many at once: one after the other, on a slow disk, they may come no faster than lines are written.
+    // Concurrently: in sequence on a slow disk, requests might stay below the rate limit of the log.
     for _ in 0..FLOOD / AT_ONCE {
         join_all((0..AT_ONCE).map(|_| one())).await;
     }

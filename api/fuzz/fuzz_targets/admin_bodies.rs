@@ -1,4 +1,4 @@
-//! Bodies of administration: policies, questions about them, tokens, members, secrets.
+//! Request bodies of the admin API: policies, policy checks, tokens, members, secrets.
 #![no_main]
 
 use consigner_api::fuzzing::admin_bodies;

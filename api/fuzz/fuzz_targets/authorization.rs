@@ -1,4 +1,4 @@
-//! The `Authorization` headers of a request from anybody.
+//! The `Authorization` headers of an unauthenticated request.
 #![no_main]
 
 use consigner_api::fuzzing::authorization;

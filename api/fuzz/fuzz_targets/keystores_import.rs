@@ -1,4 +1,4 @@
-//! The body of an import of keystores: understood or refused, never a panic.
+//! The body of a keystore import: parsed or refused, never a panic.
 #![no_main]
 
 use consigner_api::fuzzing::keystores_import;

@@ -1,8 +1,6 @@
-//! `GET /admin/v1/archive`: how far the archive has come, as this node sees it. `POST /admin/v1/archive/backfill`: fills
-//! a database again that lost what it had confirmed, on the leader.
+//! `GET /admin/v1/archive`: the archive's progress as this node sees it; changes nothing.
 //!
-//! In: `{"accept_gap": true}`. Out: mark, outbox, exporter; what was written again and what is lost. Deliberately absent:
-//! any deed on a look, and the database itself ([`crate::ArchiveAccess`]).
+//! `POST /admin/v1/archive/backfill`, on the leader: refills a database that lost rows it had confirmed.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::archive::{ArchiveAccessError, BackfillReport, CursorView, ExporterStatus};
@@ -14,10 +12,10 @@ use consigner_raft::{Leadership, OutboxStatus};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// One switch.
+/// The body is a single flag.
 const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
 
-/// How the archive stands, as one node sees it.
+/// The state of the archive, as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveView {
     /// The node that answers.
@@ -29,13 +27,13 @@ pub struct ArchiveView {
     pub leader: bool,
     /// `postgres`, or `embedded`: the segments of each node are the archive.
     pub mode: String,
-    /// How far the cluster has agreed that the archive is.
+    /// The archive's cursor, as the cluster has committed it.
     pub mark: Option<CursorView>,
     /// The last log index that this node has applied.
     pub applied_index: u64,
-    /// What waits here, or with `embedded` lies here.
+    /// The rows that wait for export on this node or, with `embedded`, are stored here.
     pub outbox: OutboxStatus,
-    /// What this node does about the database; `None` without one.
+    /// This node's exporter; `None` without a database.
     pub exporter: Option<ExporterStatus>,
 }
 

@@ -1,5 +1,5 @@
-//! `GET /admin/v1/audit/anchors`: how far the cluster knows the nodes' audit logs to have come, for
-//! `consigner audit verify`: a log that was shortened or rewritten does not lead to its anchor.
+//! `GET /admin/v1/audit/anchors`: the newest line of each node's audit log that the cluster remembers. With these,
+//! `consigner audit verify` detects a log that was truncated or rewritten.
 
 use crate::admission::Admin;
 use crate::error::ApiError;

@@ -1,6 +1,6 @@
-//! `/admin/v1/keys/data-keys`: the data keys of the cluster as this node sees them; making one, removing unused ones.
+//! `/admin/v1/keys/data-keys`: lists and creates data keys, and removes unused ones.
 //!
-//! What is open, waits or failed is this node's own view: whoever moves keys asks every member before it goes on.
+//! The list shows only this node's view of which are open, waiting or failed, so a rewrap must ask every member.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
@@ -23,15 +23,15 @@ use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Data keys that one call removes, each named once: for each the state machine looks through all keys, and nobody signs
-/// meanwhile. There are a handful in a cluster.
+/// The most data keys that one call removes. For each, the state machine scans all keys while signing waits. A cluster
+/// has only a handful.
 const REMOVED_MAX: usize = 16;
 
-/// For the question which master key is current: a service that is well answers it in milliseconds.
+/// Timeout for asking a sealer for its current master key; a healthy service answers in milliseconds.
 const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Asks the sealers whose master key lies elsewhere which one is current: an alias may have been moved, a key rotated.
-/// Why it is not known, by kind; what was known before counts on then.
+/// Asks the remote sealers for their current master key: an alias may have been moved, or a key rotated. Returns the
+/// errors by sealer kind; such a sealer keeps its previous answer.
 async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
     let elsewhere = app.key_loader.sealers().iter().filter(|sealer| sealer.kind() != LOCAL_SEALER);
     let asked = elsewhere.map(|sealer| async move {
@@ -47,7 +47,7 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
-    // Whoever asks is about to decide something: a trial of 20 s ago will not do.
+    // The caller is about to act on the answer, so a probe from 20 s ago is too old.
     let trials = join_all(app.key_loader.sealers().iter().map(|sealer| app.key_loader.probe_sealer(sealer)));
     let (unknown, _late) = futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
     app.barrier().await?;
@@ -61,7 +61,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         }
     });
     admin.recheck_locally()?;
-    // One that was made here but is not in the state (any more) counts for nothing.
+    // Leaves out data keys that were created here but are not in the replicated state.
     let known = app.key_loader.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));
     let data = known.map(|data_key| DataKeyEntry {
         id: hex::encode(data_key.id),

@@ -19,7 +19,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     let only = history_query::only_keys(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
-    // What was acknowledged before the export was asked for must be in it (invariant S2).
+    // The export must contain everything acknowledged before the request (invariant S2).
     admin.app.barrier().await?;
     admin.key_access()?.only(only.as_ref())?;
     check_records_complete(cluster)?;

@@ -18,11 +18,12 @@ use consigner_rules::{HistoryImport, Root};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A complete history of 6,000 validators over the 250 epochs that Web3Signer keeps; the minimal history of 500,000.
-/// Half of what `rules` would read, because here the text comes over the network and lies in memory beside its meaning.
+/// Fits a complete history of 6,000 validators over the 250 epochs that Web3Signer keeps, or the minimal history of
+/// 500,000. Half the limit of `rules`, because here the text comes over the network and is in memory beside its parsed
+/// form.
 const BODY: BodyLimits = BodyLimits { bytes_max: 256 << 20, time_max: Duration::from_secs(120) };
 
-/// What lets a history end far ahead of the clock.
+/// The query parameter that allows a history to end far ahead of the clock.
 const ALLOW_FUTURE: (&str, &str) = ("allow-future", "true");
 
 pub(crate) async fn post(

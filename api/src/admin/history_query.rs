@@ -1,4 +1,4 @@
-//! What the calls about histories have in common: lists of keys in a query or a body, numbers as decimal text.
+//! Parsers that the history endpoints share: key lists in a query or a body, and numbers as decimal text.
 
 use crate::wire::Number;
 use consigner_rules::PublicKey;
@@ -36,7 +36,7 @@ pub(super) fn only_keys(query: &str) -> Result<Option<BTreeSet<PublicKey>>, Stri
 }
 
 impl Number {
-    /// The number of this field.
+    /// The value; `field` names it in the error.
     pub(super) fn read(&self, field: &str) -> Result<u64, String> {
         match self {
             Self::Whole(number) => Ok(*number),

@@ -1,11 +1,13 @@
-//! `GET /admin/v1/history/recorded`: every record of the archive in the database, as far as this node has purged it, and
-//! of this node's outbox, page by page: the parts of a complete export.
+//! `GET /admin/v1/history/recorded`: the pages of a complete export, read from this node's outbox and, for rows purged
+//! from it, from the archive database.
 //!
-//! In: `?after=INDEX` (of the log; 0 begins), `&upto=INDEX` (of the first page, so that a cluster that goes on signing
-//! has an end), `&pubkeys=0x..,0x..`. Out: an interchange with what these entries recorded, where the next page begins,
-//! and from which log index on nothing is missing. A page for which the database is needed is 503 while that is away.
-//! Each page is of bounded size. What was imported is listed as the cluster keeps it: by its maxima.
-//! Deliberately absent: the sum of the pages. Who joins them also asks for the minimal export, which covers every gap.
+//! Parameters: `after=INDEX` (a log index; 0 to start), `upto=INDEX` (taken from the first page, so that the export
+//! ends while the cluster keeps signing) and `pubkeys=0x..,0x..`. Each page has a bounded size. It holds an
+//! interchange, the start of the next page, and the log index from which no record is missing. A page that needs the
+//! database is 503 while that is unreachable.
+//!
+//! Imported histories appear as their maxima. The client joins the pages and adds the minimal export, which covers
+//! every gap.
 
 use super::history_query;
 use crate::admission::Admin;
@@ -25,21 +27,21 @@ use consigner_rules::{Change, PublicKey, Root};
 use http::header::CONTENT_TYPE;
 use std::collections::BTreeSet;
 
-/// Records after which a page ends: some 10 MB of text, and one entry of the log (about a thousand records) more.
+/// A page ends after this many records, about 10 MB of text. Its last log entry may add about a thousand more.
 const PAGE_RECORDS: usize = 50_000;
 
 /// Rows read at one time; a row holds one entry of the log, at most 256 KiB.
 const ROWS_AT_ONCE: usize = 128;
 
-/// Entries that one page looks through, so that a call for one validator in a long log ends in time.
+/// The most entries that one page scans, so that a query for one validator in a long log ends in time.
 const PAGE_ROWS: usize = 20_000;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let asked = Asked::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
-    // What was acknowledged before the export was asked for must be in it (invariant S2); and whoever lost the right
-    // meanwhile is known to have lost it.
+    // The export must contain everything acknowledged before the request (invariant S2). The barrier also reveals a
+    // permission that was revoked meanwhile.
     admin.app.barrier().await?;
     admin.key_access()?.only(asked.only.as_ref())?;
     check_records_complete(cluster)?;
@@ -56,7 +58,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     Ok(([(CONTENT_TYPE, JSON)], page.to_json(cluster.node_id(), upto)).into_response())
 }
 
-/// What the query asks for.
+/// The parsed query.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Asked {
     after: u64,
@@ -89,7 +91,8 @@ struct Page {
     /// The last log index of this page, if more follow.
     next: Option<u64>,
     since: u64,
-    /// Greatest end of a hole that rows were read over. It may be filled before the page ends; they are missing in it.
+    /// The end of the last hole that the read skipped. Even if it is filled before the page ends, the page lacks its
+    /// rows.
     passed: u64,
 }
 
@@ -143,12 +146,12 @@ impl Page {
         self
     }
 
-    /// Asked for last: what was purged while the page was read is not claimed.
+    /// Called last, so that the page does not claim rows that were purged while it was read.
     async fn complete_after(&self, app: &App, used_archive: bool) -> Result<u64, ApiError> {
         let since = since(&app.cluster).await?;
         let mark = app.cluster.archive_cursor().map_or(0, |mark| mark.index);
         match &app.archive {
-            // What this node lacks lies in the database, but for the gaps there.
+            // The database has what this node lacks, except for its own gaps.
             Some(archive) if since <= mark => match archive.complete_after().await {
                 Ok(after) => Ok(after),
                 Err(fault) if used_archive => Err(fault.into()),
@@ -161,7 +164,7 @@ impl Page {
     /// The numbers as text, as in the interchange.
     fn to_json(&self, node: u64, upto: u64) -> String {
         let next = self.next.map_or_else(|| "null".to_owned(), |next| format!("\"{next}\""));
-        // `since` at its greatest: nothing is promised.
+        // If `since` is the maximum, no completeness is claimed.
         let from = self.since.saturating_add(1);
         let file = self.file.to_json();
         format!(
@@ -172,14 +175,14 @@ impl Page {
     }
 }
 
-/// The database and its mark, if what comes after `after` is not here any more, but there.
+/// The database and its cursor, if the rows after `after` were purged here and are archived there.
 fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u64)> {
     let archive = app.archive.as_deref().filter(|_| after < since)?;
     let mark = app.cluster.archive_cursor()?.index;
     (after < mark).then_some((archive, mark))
 }
 
-/// What this node has; `None`: it was purged meanwhile, and lies in the database.
+/// The rows in this node's outbox; `None` if they were purged meanwhile and are now in the database.
 async fn kept(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> {
     let reader = app.cluster.clone();
     let rows = compute(move || reader.recorded_after(after, ROWS_AT_ONCE)).await?.map_err(failed)?;

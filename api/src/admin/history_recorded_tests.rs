@@ -14,7 +14,7 @@ type Mark = (PublicKey, Option<u64>, Option<(u64, u64)>);
 /// Histories to import, and what to sign after that.
 type Play = (Vec<HistoryImport>, Vec<(PublicKey, AgreedDuty, Root)>);
 
-/// A cluster without nodes: what `apply` changed, in order.
+/// A state machine without nodes, and the changes that `apply` made, in order.
 struct Applied {
     state: State,
     changes: Vec<Change>,
@@ -56,11 +56,11 @@ impl Applied {
         }
     }
 
-    /// What alone decides about everything but repeats.
+    /// The watermarks, which alone decide every verdict except on repeats.
     fn marks(&self) -> Vec<Mark> {
         let mark = |history: HistoryImport| {
-            // A source above the target, which an import may leave, is written with the target raised to it: no signer
-            // takes a file with a source after its target, and nothing but a vote with equal epochs lies in between.
+            // An import may leave a source above the target. The export raises the target to it: no signer accepts a
+            // file with a source after its target, and only a vote with equal epochs lies in between.
             let target = |maxima: ImportedAttestation| maxima.max_target_epoch.max(maxima.max_source_epoch);
             let votes = history.attestation.map(|maxima| (maxima.max_source_epoch, target(maxima)));
             (history.public_key, history.block.map(|block| block.slot), votes)
@@ -110,8 +110,8 @@ fn plays(file: &Value) -> Vec<Play> {
     file["steps"].as_array().unwrap().iter().map(step).collect()
 }
 
-/// A complete export, imported into an empty cluster, leads to the same verdicts; only a repeat, which wants a root that
-/// the cluster judged itself, is refused there.
+/// A complete export, imported into an empty cluster, leads to the same verdicts. Only repeats are refused there, since
+/// a repeat needs a root that the cluster itself approved.
 #[test]
 fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
     let Some(files) = vectors() else { return };

@@ -1,4 +1,4 @@
-//! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for so long.
+//! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for that long.
 
 use super::history_query::pairs;
 use crate::admission::Admin;

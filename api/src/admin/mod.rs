@@ -1,4 +1,4 @@
-//! `/admin/v1` and `/reload`: the endpoints of operators. `router` says which permission each needs.
+//! `/admin/v1` and `/reload`: the endpoints for operators. `endpoints` lists the permission that each needs.
 
 pub(crate) mod archive;
 pub(crate) mod audit_anchors;

@@ -14,7 +14,7 @@ use consigner_raft::restore::{ResumeAt, Resumption, resume_floor};
 use consigner_rules::command::{Floor, Rejection, proposal};
 use std::time::Duration;
 
-/// A number.
+/// The body is a number and a flag.
 const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
 
 /// For one command, an election included.

@@ -90,7 +90,7 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
 
 type Blocked = std::collections::BTreeMap<[u8; 16], usize>;
 
-/// Keys that can be moved from here, and the number of those that cannot by the data key that is not open.
+/// The keys that this node can move, and the number of the others per data key that is not open here.
 fn candidates(state: &Agreed, key_loader: &KeyLoader, to: &[u8; 16]) -> (Vec<Arc<SealedKey>>, Blocked) {
     let open: BTreeSet<[u8; 16]> =
         state.data_keys().map(|data_key| data_key.id).filter(|id| key_loader.is_open(id)).collect();
@@ -111,7 +111,7 @@ fn lies_under(state: &Agreed, key: &SealedKey, data_key: &[u8; 16]) -> bool {
     held.is_some_and(|sealed| sealed.data_key == *data_key)
 }
 
-/// Seals a batch anew; a key that does not open must not hold up the others.
+/// Reseals a batch. A key that cannot be unsealed must not hold up the others.
 async fn reseal(
     app: &App,
     batch: Vec<Arc<SealedKey>>,

@@ -34,7 +34,7 @@ pub(crate) struct Admin {
     pub(crate) caller: Caller,
     pub(crate) actor: Actor,
     needs: Requirement,
-    /// Returned with the last clone, so that it also bounds work that outlives its request.
+    /// Released with the last clone, so that it also bounds work that outlives its request.
     permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
@@ -179,7 +179,7 @@ impl<T> Audited<T> {
     }
 }
 
-/// What the key manager's token file decides by itself; `None` where the policy decides.
+/// The decision by the key manager's token file alone; `None` if the policy decides.
 pub(super) fn by_token_file(shared: &ListenerState, caller: &Caller) -> Option<Result<(), ApiError>> {
     let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else { return None };
     let has_policy = shared.app.cluster.read(|state| state.policy().is_some());

@@ -1,6 +1,6 @@
 //! Verifies the credentials of a request.
 //!
-//! An invalid credential is refused even if another one would do. Errors say what is wrong, never what was shown.
+//! An invalid credential is refused even if another one would suffice. Errors never repeat the credential.
 
 use super::caller::Caller;
 use super::credentials::{self, Credential};
@@ -18,9 +18,10 @@ use subtle::ConstantTimeEq as _;
 
 const NO_POLICY: &str = "tokens count for nothing before a policy is applied: consigner policy apply";
 
-/// The caller, if `operation` may be asked from its address. `node_token` is the token file's, where that counts.
+/// Identifies the caller, if its address may request `operation`. `node_token` is the token file's, on listeners that
+/// accept it.
 ///
-/// Only a node in contact with a quorum says that an address or a token is unknown; any other answers 503.
+/// Only a node in contact with a quorum refuses an address or an unknown token; any other answers 503.
 pub(super) async fn authenticate(
     parts: &Parts,
     shared: &ListenerState,

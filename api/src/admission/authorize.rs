@@ -13,23 +13,23 @@ use http::request::Parts;
 /// The answer to a caller without any credential, on a listener that requires no certificate.
 pub(super) const NO_CREDENTIALS: &str = "a client certificate or a bearer token is required: Authorization: Bearer ..";
 
-/// What the caller of an endpoint needs. The router puts it into the extensions of each request.
+/// The permission that an endpoint requires. The router puts it into the extensions of each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Requirement {
-    /// Only to be let in by the listener.
+    /// None beyond what the listener checks.
     Nothing,
-    /// To be known. What it may sign, and with which key, is checked once the request is parsed.
+    /// A known caller. The message type and the key are checked once the request is parsed.
     Signing,
     /// This operation.
     Operation(Operation),
-    /// This operation, by the node's own state: the endpoint is for when there is no quorum to ask.
+    /// This operation, checked against local state only: the endpoint must work without a quorum.
     WithoutQuorum(Operation),
-    /// One of these operations, from any address that either may be asked from.
+    /// One of these operations, each from its own allowed addresses.
     Either(Operation, Operation),
 }
 
 impl Requirement {
-    /// What the route that was chosen needs.
+    /// The requirement of the matched route.
     pub(super) fn of(parts: &Parts) -> Result<Self, ApiError> {
         parts.extensions.get().copied().ok_or_else(|| {
             tracing::error!(method = %parts.method, "a route that names no permission lets nobody in");
@@ -70,8 +70,8 @@ pub(super) async fn admit(parts: &Parts, shared: &ListenerState, access: audit::
 
 /// Checks the caller's rate and permission.
 ///
-/// Only a node in contact says no: any other may have an outdated policy. A call that changes something is permitted
-/// behind a barrier; a signature is checked again under the lease, in `raft`.
+/// Only a node in contact with a quorum denies: any other may have an outdated policy. A change is permitted after a
+/// barrier; a signature is checked again under the lease, in `raft`.
 pub(super) async fn authorize(shared: &ListenerState, caller: &Caller, needs: Requirement) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
     let permission = authorize_locally(shared, caller, needs);
@@ -80,8 +80,8 @@ pub(super) async fn authorize(shared: &ListenerState, caller: &Caller, needs: Re
         let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
         shared.limiter.admit(&permission.client, rate)
     });
-    // A cluster is made before there is one. But a node without state may also have lost it, so its own configuration
-    // permits nothing else: the cluster's policy might not.
+    // Cluster calls must work before a cluster exists. But a node without state may also have lost it, so its own
+    // configuration permits nothing else: the cluster's policy might forbid it.
     let manages_cluster = needs.operation() == Some(Operation::Admin(AdminVerb::Cluster));
     let is_empty = cluster.read(|state| state.identity().is_none());
     if needs_no_quorum || (is_empty && (manages_cluster || decision.is_err())) {

@@ -1,4 +1,4 @@
-//! Reads a request body within a size, a time, and the memory that all bodies share.
+//! Reads a request body within limits on its size, its duration, and the memory that all bodies share.
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// What one kind of body may cost.
+/// The limits for one kind of body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BodyLimits {
     /// Bytes.
@@ -31,7 +31,7 @@ impl BodyLimits {
     pub(crate) const SECRET_KEYS: Self = Self { bytes_max: 32 << 20, time_max: Duration::from_secs(60) };
 }
 
-/// Why there is no body.
+/// Why a body could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {
     /// Longer than allowed; no more of it was kept.
@@ -40,10 +40,10 @@ pub(crate) enum BodyError {
         /// The limit.
         bytes_max: usize,
     },
-    /// The bodies of all requests together need more memory than they may.
+    /// All bodies together would exceed their memory budget.
     #[error("too many request bodies are in flight")]
     NoRoom,
-    /// Not there in time.
+    /// It did not arrive in time.
     #[error("the body did not arrive within {} s", .0.as_secs())]
     Slow(Duration),
     /// The connection broke off, or the framing is wrong.

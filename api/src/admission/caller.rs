@@ -62,7 +62,7 @@ impl Caller {
         }
     }
 
-    /// What it had proved when it was admitted.
+    /// The credentials that were verified on admission.
     pub(crate) fn credentials(&self) -> policy::Caller<'_> {
         let certificate = self.certificate().map(|certificate| CertificateNames {
             common_name: certificate.common_name.as_deref(),

@@ -20,7 +20,7 @@ pub(crate) struct Client {
     /// For records and logs.
     pub(crate) name: String,
     pub(crate) caller: Caller,
-    /// The slot of the clock when it was admitted. No safety rests on it.
+    /// The wall-clock slot at admission. Safety does not depend on it.
     slot: Option<Slot>,
 }
 
@@ -29,8 +29,8 @@ impl Client {
         Authorizer { shared: &self.shared, caller: &self.caller }
     }
 
-    /// Whether the policy of `state` lets the caller have this signed. Asked when the intent is made, whenever the policy
-    /// changes while it is under way, and before the signature leaves.
+    /// Checks that the policy of `state` lets the caller have this signed. Called when the intent is created, whenever
+    /// the policy changes while it is in flight, and before the signature is released.
     pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
         self.authorizer().may_sign(state, request, self.slot).map(drop)
     }

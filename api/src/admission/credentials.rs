@@ -7,28 +7,28 @@ use http::{HeaderMap, HeaderValue};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-/// Longest `Authorization` header that is looked at, in bytes. Access tokens with many claims have some KiB; hyper takes
-/// heads of hundreds of KiB, and hashing or decoding those is work for nothing.
+/// The longest `Authorization` header that is parsed, in bytes. Access tokens with many claims have some KiB; hyper
+/// accepts hundreds of KiB, which would be wasteful to hash or decode.
 pub(crate) const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// How tokens of the cluster begin: so that a search for leaked secrets finds them.
+/// The prefix of cluster tokens, so that scanners for leaked secrets find them.
 pub(crate) const TOKEN_PREFIX: &str = "cst_";
 
-/// Bytes of a token's id and of its secret part; both stand in the text as lower-case hexadecimal, joined by `_`.
+/// Bytes of a token's id and of its secret part. The text has both in lower-case hexadecimal, joined by `_`.
 pub(crate) const TOKEN_ID_BYTES: usize = 8;
 pub(crate) const TOKEN_SECRET_BYTES: usize = 32;
 
-/// What a request shows.
+/// The credential in a request's `Authorization` header.
 pub(crate) enum Credential {
     /// No `Authorization` header.
     Nothing,
     /// `Bearer ..` (RFC 6750, 2.1).
     Bearer(Zeroizing<String>),
-    /// The password of `Basic ..` (RFC 7617); the user name is not looked at.
+    /// The password of `Basic ..` (RFC 7617); the user name is ignored.
     Basic(Zeroizing<String>),
 }
 
-/// Why a header is not understood.
+/// Why the header does not parse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CredentialProblem {
     /// One could hide behind the other.
@@ -88,7 +88,7 @@ fn password(pair: &str) -> Result<Zeroizing<String>, CredentialProblem> {
     Ok(Zeroizing::new(password.to_owned()))
 }
 
-/// What a text with the shape of a token says: which token it claims to be, and the hash that would prove it.
+/// An unverified token: the id that it claims, and the hash to compare.
 pub(crate) struct TokenClaim {
     pub(crate) id: [u8; TOKEN_ID_BYTES],
     /// SHA-256 over the whole text.
@@ -112,7 +112,7 @@ pub(crate) fn token_claim(text: &str) -> Option<TokenClaim> {
     Some(TokenClaim { id: bytes, hash: token_hash(text) })
 }
 
-/// What is kept of a token.
+/// The hash that is stored in place of a token.
 pub(crate) fn token_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.as_bytes()).into()
 }

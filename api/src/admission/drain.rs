@@ -23,25 +23,25 @@ const DRAIN_BYTES_MAX: usize = 64 << 20;
 /// How long that may take.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Unwanted bodies read at one time; without a place the connection is simply closed or the stream reset.
+/// The most unwanted bodies read at one time. Beyond that, the connection is closed or the stream reset.
 pub(crate) const DRAINS_MAX: usize = 32;
 
-/// A body with its rest.
+/// A body whose unread rest is drained when it is dropped.
 struct Drained {
     body: Body,
     places: Arc<Semaphore>,
-    /// The client sends: it did not ask first, or was told to go on because somebody wanted to read.
+    /// The client is sending: it did not wait for `100 Continue`, or a read has triggered one.
     is_coming: bool,
     is_over: bool,
 }
 
-/// Sees to the rest of this request's body; `places` bounds how many are read at one time.
+/// Wraps a body so that its rest is drained; `places` bounds how many are drained at one time.
 pub(super) fn drained(parts: &Parts, body: Body, places: &Arc<Semaphore>) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {
         return body;
     }
-    // Reading would tell the client to go on, after the answer.
+    // Draining would send `100 Continue` after the answer.
     let asks_first = parts.version < Version::HTTP_2 && expects_continue(&parts.headers);
     Body::new(Drained { body, places: places.clone(), is_coming: !asks_first, is_over: false })
 }
@@ -96,7 +96,7 @@ async fn drain(mut body: Body, place: OwnedSemaphorePermit) {
             }
         }
     };
-    // Whether it came to its end or not, the answer is on its way and the body is dropped.
+    // Timeout or not, the answer is on its way and the body is dropped.
     let _enough = timeout(DRAIN_TIME_MAX, discard).await;
     drop(place);
 }

@@ -44,7 +44,7 @@ pub(crate) fn check(parts: &Parts, allowlist: &HostAllowlist) -> Result<(), Host
     Ok(())
 }
 
-/// The hosts that a request names, for whoever asks later.
+/// The hosts that a request names, kept for later checks.
 pub(crate) fn named(parts: &Parts) -> Vec<String> {
     let authority = parts.uri.authority().map(|authority| authority.as_str().to_owned());
     let headers = parts.headers.get_all(HOST).iter();

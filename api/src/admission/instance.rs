@@ -9,17 +9,17 @@ use consigner_rules::State;
 use consigner_rules::primitives::InstanceId;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Of every answer: `cluster.id`.
+/// Sent with every answer: `cluster.id`.
 pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-cluster");
 
-/// Of answers below `/admin/` from a node that is out of contact with a quorum: the log index that it has applied, 0 if it
-/// holds no cluster. A client with several endpoints asks the next one.
+/// Sent with answers below `/admin/` by a node that is out of contact with a quorum: its applied log index, or 0 if it
+/// holds no cluster. A client with several endpoints then asks the next one.
 pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
 
 /// In the query of a health check.
 const ASKED_FOR: &str = "cluster=";
 
-/// Says in an answer whose it is.
+/// Adds the cluster and instance headers to an answer.
 pub(super) fn name(app: &App, answer: &mut HeaderMap) {
     let instance = app.cluster.read(State::instance).map(|instance| instance.to_string());
     let cluster = Some(app.identity.cluster_id.to_string());
@@ -39,7 +39,7 @@ pub(super) fn mark_stale(app: &App, answer: &mut HeaderMap) {
     }
 }
 
-/// Refuses a request that is for another instance. One without an id cannot be the one that is asked for.
+/// Refuses a request for another instance. A cluster without an instance id matches no requested one.
 pub(super) fn check(app: &App, request: &HeaderMap) -> Result<(), ApiError> {
     let own = app.cluster.read(State::instance);
     let is_own = |named: &HeaderValue| {

@@ -1,4 +1,4 @@
-//! The keys that a caller may use an operation on: `keys` of a role binds every call about keys.
+//! The keys that a caller may use an operation on: a role's `keys` restricts every call about keys.
 
 use super::permission::Authorizer;
 use crate::audit::{self, AuditRateLimit};
@@ -8,11 +8,11 @@ use consigner_rules::{PublicKey, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a caller reaches with one operation, by the policy at the time when this was made.
+/// The keys that a caller may use one operation on, by the policy at the time of construction.
 pub(crate) struct KeyAccess<'a> {
     authorizer: Authorizer<'a>,
     operation: Operation,
-    /// Without a policy, whoever is admitted reaches every key.
+    /// Without a policy, every admitted caller may use every key.
     policy: Option<Arc<Policy>>,
 }
 
@@ -22,7 +22,7 @@ impl<'a> KeyAccess<'a> {
         Self { authorizer, operation, policy }
     }
 
-    /// Those of `keys` that it reaches, in their order.
+    /// Those of `keys` that the caller may use, in order.
     pub(crate) fn among(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
         match &self.policy {
             Some(policy) => self.authorizer.reached(policy, self.operation, keys),
@@ -30,13 +30,13 @@ impl<'a> KeyAccess<'a> {
         }
     }
 
-    /// Why it does not reach a key.
+    /// Why the caller may not use a key.
     pub(crate) fn denial(&self, state: &State, key: &PublicKey) -> String {
         let decision = self.authorizer.may(state, self.operation, Some(key));
         decision.err().unwrap_or_else(|| format!("the policy has changed: ask again for {key}"))
     }
 
-    /// Answers 403, naming the first, unless it reaches each of `keys`.
+    /// Answers 403, naming the first denied key, unless the caller may use each of `keys`.
     pub(crate) fn all_of(&self, keys: &[PublicKey]) -> Result<(), ApiError> {
         let reached: BTreeSet<PublicKey> = self.among(keys.to_vec()).into_iter().collect();
         let Some(missed) = keys.iter().find(|key| !reached.contains(key)) else { return Ok(()) };
@@ -44,7 +44,7 @@ impl<'a> KeyAccess<'a> {
         Err(self.refuse(why))
     }
 
-    /// Answers 403, naming none, unless it reaches every key of the cluster.
+    /// Answers 403, naming no key, unless the caller may use every key of the cluster.
     pub(crate) fn every_key(&self) -> Result<(), ApiError> {
         self.every_key_or("give the role `keys: all`, or leave `keys` out")
     }

@@ -55,7 +55,7 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
     }
 }
 
-/// The caller if it is permitted; else who it seems to be, and why not.
+/// The caller if it is permitted; else its apparent identity and the error.
 async fn admit(
     parts: &Parts,
     shared: &ListenerState,
@@ -78,7 +78,7 @@ async fn check(
     let no_token = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
     if let KeyManagerProof::Token(_) = proof {
         if caller.has_node_token {
-            // This node may not have applied the policy that ends what the file grants.
+            // This node may not yet have applied a policy, which would end the token file's access.
             shared.app.barrier().await?;
             if let Some(decision) = by_token_file(shared, caller) {
                 return decision;

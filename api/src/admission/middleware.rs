@@ -31,7 +31,7 @@ use tokio::sync::Semaphore;
 /// Part of the path of every sign request. Hosts are checked before a route is chosen.
 const SIGN: &str = "/eth2/sign/";
 
-/// What the steps before routing need.
+/// The state of the checks that run before routing.
 pub(crate) struct Admission {
     listener: ListenerKind,
     /// This node's own list; the policy's narrows it.
@@ -166,7 +166,7 @@ impl Deadline {
     }
 }
 
-/// Runs an endpoint within its deadline, and tells its extractors what the caller needs.
+/// Runs an endpoint within its deadline, and passes its requirement on to the extractors.
 pub(crate) async fn enter(
     State((needs, deadline)): State<(Requirement, Deadline)>,
     mut request: Request,

@@ -15,7 +15,7 @@ impl OriginalTarget {
     }
 }
 
-/// The URI with repeated slashes collapsed and a trailing slash removed; `None` if it is as it should be.
+/// The URI with repeated slashes collapsed and a trailing slash removed; `None` if it is normal already.
 pub(super) fn normalised(uri: &Uri) -> Option<Uri> {
     let path = collapsed(uri.path())?;
     let target = match uri.query() {

@@ -1,8 +1,8 @@
-//! Whether a caller may perform an operation, by the policy of a given state.
+//! Decides whether a caller may perform an operation, by the policy of a given state.
 //!
-//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` sign and list. With one,
-//! only the policy grants; `api.clients` and the administrators' CA of this node only take away. The policy's addresses
-//! and hosts are part of every decision, so they come from the same state as its roles.
+//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` may sign and list. With
+//! one, only the policy grants; this node's `api.clients` and administrators' CA can only restrict. The policy's
+//! addresses and hosts are part of every decision, so they come from the same state as its roles.
 
 use super::caller::Caller;
 use super::listener::ListenerKind;

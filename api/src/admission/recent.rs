@@ -1,4 +1,4 @@
-//! Who called this node lately, so that `policy apply` can say whom a policy would shut out.
+//! Recent callers of this node, so that `policy apply` can warn about those that a policy would shut out.
 
 use super::caller::Caller;
 use std::cmp::Reverse;
@@ -13,7 +13,7 @@ pub(crate) const WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Beyond this many, the caller that was seen longest ago is forgotten.
 const CALLERS_MAX: usize = 256;
 
-/// What a caller came for.
+/// The kind of endpoint that a caller used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
     /// Signatures, or the list of keys.
@@ -22,7 +22,7 @@ pub(crate) enum Purpose {
     Health,
 }
 
-/// A caller, as it showed itself in its last request.
+/// A caller, with the credentials of its last request.
 #[derive(Debug, Clone)]
 pub(crate) struct RecentCaller {
     pub(crate) purpose: Purpose,

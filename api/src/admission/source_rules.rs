@@ -42,11 +42,11 @@ pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
 }
 
 fn nobody() -> IpAllowlist {
-    // An empty list is always understood.
+    // An empty list always parses.
     IpAllowlist::parse::<&str>(&[]).unwrap_or_default()
 }
 
-/// What a policy allows.
+/// The hosts and source addresses that a policy allows.
 #[derive(Debug, Default)]
 pub(crate) struct SourceRules {
     hosts: Option<HostAllowlist>,
@@ -80,7 +80,7 @@ impl SourceRules {
         self.hosts.as_ref()
     }
 
-    /// From where this may be asked.
+    /// The addresses that may request this operation.
     pub(crate) const fn addresses(&self, operation: Operation) -> &IpAllowlist {
         match operation {
             Operation::Sign(_) | Operation::ListKeys => &self.sign,
@@ -96,7 +96,7 @@ impl SourceRules {
         Err(format!("the policy does not let this be asked from the address {address}"))
     }
 
-    /// What is left when a list is not understood.
+    /// Allows nobody; used when a list does not parse.
     fn closed() -> Self {
         let hosts = HostAllowlist::parse::<&str>(&[]).ok();
         Self { hosts, sign: nobody(), keymanager: nobody(), admin: nobody() }
@@ -114,7 +114,7 @@ fn entries_of(policy: &Policy, group: AddressGroup) -> Option<&[String]> {
     list.as_deref()
 }
 
-/// The bounds of the policy of a cluster, as they are now.
+/// The parsed rules of the most recently used policy.
 pub(crate) struct SourceRulesCache {
     cluster: Cluster,
     known: Mutex<Known>,
@@ -131,12 +131,12 @@ impl SourceRulesCache {
         Self { cluster, known: Mutex::default() }
     }
 
-    /// Those of the newest policy that this node knows.
+    /// The rules of the newest policy that this node knows.
     pub(crate) fn now(&self) -> Arc<SourceRules> {
         self.bounds_of(self.cluster.read(|state| state.policy().cloned()))
     }
 
-    /// Those of a policy, which may be asked for under the lock of the state that has it.
+    /// The rules of `policy`. Safe to call under the state's lock.
     pub(crate) fn of(&self, policy: &Arc<Policy>) -> Arc<SourceRules> {
         self.bounds_of(Some(Arc::clone(policy)))
     }

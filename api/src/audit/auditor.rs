@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 /// How long a change waits for its record to be durable; a slower disk counts as broken.
 const DURABLE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Records of one call that are on their way to the disk at one time. Even with a full queue the sink keeps room for
-/// those of two calls, which is as many as change keys at one time.
+/// The most records of one call that are in flight to the disk. Even with a full queue the sink reserves room for two
+/// such calls, the most that change keys at one time.
 const TOGETHER_MAX: usize = 500;
 
-/// How long after the first record that was left out their number is recorded.
+/// The delay between the first dropped record and the record that counts the dropped ones.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// Records events. Cheap to clone.
@@ -69,7 +69,7 @@ impl Auditor {
         self.0.sink.note(count_and_log(event));
     }
 
-    /// Records what a caller can cause at will: always counted, written within a rate limit.
+    /// Records an event that a caller can cause at will: always counted, but written only within a rate limit.
     pub fn record_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
         if self.may_write(limit) { self.record(event) } else { count(event) }
     }
@@ -118,7 +118,7 @@ impl Auditor {
 
     fn may_write(&self, limit: AuditRateLimit) -> bool {
         self.0.budgets.take(limit, Instant::now(), || {
-            // Outside a runtime the number waits for a later report.
+            // Outside a runtime, the count is kept for a later report.
             let runtime = tokio::runtime::Handle::try_current();
             runtime.map(|runtime| runtime.spawn(self.clone().report_left_out(limit))).is_ok()
         })

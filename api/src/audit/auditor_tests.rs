@@ -3,7 +3,7 @@ use consigner_rules::PublicKey;
 use std::future::pending;
 use std::sync::Mutex;
 
-/// Remembers what it is told; `disk` is what becomes of lines that are to stay.
+/// Collects records; `disk` is the result of durable writes.
 #[derive(Default)]
 struct Sink {
     lines: Mutex<Vec<AuditLine>>,

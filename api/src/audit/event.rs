@@ -4,13 +4,13 @@ use consigner_net::Peer;
 use consigner_rules::{PublicKey, SigningType, policy};
 use std::net::SocketAddr;
 
-/// Who did something.
+/// The originator of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
     /// Common name of the certificate (else its fingerprint), name of the client or token that the policy matched,
     /// `token` for a caller with only the key manager API's token, `node` for the node itself.
     pub identity: String,
-    /// What that identity rests on: a certificate may be named `node` or `token`, too.
+    /// How the identity was proved: a certificate may be named `node` or `token`, too.
     pub proof: Proof,
     /// Where the call came from; `None` for the node itself.
     pub address: Option<SocketAddr>,
@@ -18,7 +18,7 @@ pub struct Actor {
     pub door: Option<&'static str>,
 }
 
-/// What an identity rests on.
+/// How an identity was proved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Proof {
     /// A client certificate of the configured CA.
@@ -29,7 +29,7 @@ pub enum Proof {
     Jwt,
     /// This process acts by itself.
     Node,
-    /// Nothing: refused before anything was shown, on a listener that asks for nothing, or by its address.
+    /// No proof: refused by its address, or without credentials on a listener that requires none.
     Nothing,
 }
 
@@ -50,7 +50,7 @@ impl Actor {
         Self { identity, proof, address: Some(peer.addr), door: None }
     }
 
-    /// Somebody of whom only the address is known.
+    /// A caller of which only the address is known.
     #[must_use]
     pub fn stranger(address: Option<SocketAddr>) -> Self {
         Self { identity: "anonymous".to_owned(), proof: Proof::Nothing, address, door: None }
@@ -64,62 +64,62 @@ impl Actor {
     }
 }
 
-/// What was done, or tried.
+/// The action that was done or attempted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// A validator key was to be added.
+    /// Importing a validator key.
     KeyImport,
-    /// A validator key was to be disabled on all nodes.
+    /// Disabling a validator key on all nodes.
     KeyDelete,
-    /// Signing history left the cluster.
+    /// Exporting signing history.
     HistoryExport,
-    /// Signing history was merged.
+    /// Merging signing history.
     HistoryImport,
-    /// Low watermarks were to be raised.
+    /// Raising low watermarks.
     WatermarkRaise,
-    /// The high watermark was to be set or removed.
+    /// Setting or clearing the high watermark.
     HighWatermark,
-    /// A data key was to be added.
+    /// Adding a data key.
     DataKeyAdd,
-    /// A data key was to be removed.
+    /// Removing a data key.
     DataKeyRemove,
-    /// Keys were to be sealed under another data key.
+    /// Sealing keys under another data key.
     Rewrap,
-    /// Key sources were to be read again.
+    /// Reading the key sources again.
     Reload,
-    /// A cluster was made.
+    /// Creating the cluster.
     ClusterInit,
-    /// A node was to become a member.
+    /// Adding a member.
     MemberAdd,
-    /// A learner was to be given a vote.
+    /// Promoting a learner to voter.
     MemberPromote,
-    /// A member was to leave.
+    /// Removing a member.
     MemberRemove,
-    /// A member was to leave and another to take its place.
+    /// Replacing a member.
     MemberReplace,
-    /// A member was said to be reached elsewhere, or by another name.
+    /// Changing a member's address or name.
     MemberMove,
-    /// Another node was to lead.
+    /// Transferring leadership.
     LeaderTransfer,
-    /// A join token was to be made.
+    /// Creating a join token.
     JoinTokenCreate,
-    /// A join token was to be revoked.
+    /// Revoking a join token.
     JoinTokenRevoke,
-    /// A node that waited for others to know it again was to go on.
+    /// Letting a restarted node take part without waiting for its peers.
     RestartAccept,
-    /// Everything that the cluster holds left it, sealed.
+    /// Taking a backup, with the keys sealed.
     ClusterBackup,
-    /// A restored cluster was to sign again.
+    /// Letting a restored cluster sign again.
     ClusterResume,
-    /// An archive that lost something was to be filled again.
+    /// Refilling an archive that lost rows.
     ArchiveBackfill,
-    /// The policy was to be replaced.
+    /// Replacing the policy.
     PolicyApply,
-    /// A token was to be made.
+    /// Creating a token.
     TokenCreate,
-    /// A token was to be revoked.
+    /// Revoking a token.
     TokenRevoke,
-    /// A message was to be signed; `None`: the body was not understood yet.
+    /// Signing a message; `None` if the body was not parsed yet.
     Sign(Option<SigningType>),
     /// A call of the endpoints of validator clients was not admitted.
     Access,
@@ -129,19 +129,19 @@ pub enum Operation {
     AdminAccess,
     /// A request named a host that is not allowed.
     Host,
-    /// A connection was to be made.
+    /// Opening a connection.
     Connection,
     /// The node's configuration, or its part that can change while it runs, was read.
     ConfigReload,
     /// Certificates, keys, CAs or revocation lists were read again.
     TlsReload,
-    /// A key file, or a file that says where keys lie, was opened.
+    /// Opening a key file, or a file that says where keys are stored.
     KeyFile,
-    /// The audit itself: so many lines were left out of it.
+    /// The count of records that a rate limit dropped from the audit.
     LeftOut,
 }
 
-/// What became of it.
+/// The outcome of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// It is about to be tried; the line with its outcome follows, unless the process ended.
@@ -159,17 +159,17 @@ pub enum Outcome {
 /// One line of the audit.
 #[derive(Debug, Clone, Copy)]
 pub struct Event<'a> {
-    /// Who.
+    /// The originator.
     pub actor: &'a Actor,
-    /// What.
+    /// The action.
     pub operation: Operation,
-    /// On which validator's key, if it is about one.
+    /// The validator, if the event is about one.
     pub key: Option<&'a PublicKey>,
-    /// Where the cluster's log has it, if that is known.
+    /// Its index in the cluster's log, if known.
     pub log_index: Option<u64>,
-    /// What became of it.
+    /// The outcome.
     pub outcome: Outcome,
-    /// Why, how many, which data key: for people. Never a secret.
+    /// Details for people, such as a reason or a count. Never a secret.
     pub reason: &'a str,
 }
 
@@ -189,7 +189,7 @@ impl<'a> Event<'a> {
 }
 
 impl Proof {
-    /// As it stands in the line.
+    /// Its name in a record.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -212,7 +212,7 @@ impl Operation {
         }
     }
 
-    /// As it stands in the line and in metrics: a signing type's own name (`ATTESTATION`), else words in small letters.
+    /// Its name in records and metrics: a signing type's own name (`ATTESTATION`), else lower-case words.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -257,7 +257,7 @@ impl Operation {
 }
 
 impl Outcome {
-    /// As it stands in the line.
+    /// Its name in a record.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -15,21 +15,21 @@ pub struct AuditLine {
     pub time_ms: u64,
     /// The listener that the caller came through, if any.
     pub door: Option<String>,
-    /// Who; see [`super::Actor::identity`].
+    /// The originator; see [`super::Actor::identity`].
     pub identity: String,
-    /// What that rests on; see [`super::Proof`].
+    /// How the identity was proved; see [`super::Proof`].
     pub proof: &'static str,
-    /// From where.
+    /// The caller's address.
     pub address: Option<SocketAddr>,
-    /// What; see [`super::Operation::name`].
+    /// The action; see [`super::Operation::name`].
     pub operation: String,
-    /// On which validator's key.
+    /// The validator, if the record is about one.
     pub key: Option<PublicKey>,
-    /// Where the cluster's log has it.
+    /// Its index in the cluster's log.
     pub log_index: Option<u64>,
-    /// What became of it; see [`super::Outcome`].
+    /// The outcome; see [`super::Outcome`].
     pub outcome: &'static str,
-    /// Why, for people. Never a secret.
+    /// Details for people. Never a secret.
     pub reason: String,
 }
 
@@ -39,7 +39,7 @@ pub enum AuditError {
     /// The intent was not recorded, so nothing was tried.
     #[error("nothing was changed, because the audit of this node cannot be written: {0}")]
     IntentNotRecorded(String),
-    /// What was begun was done (or not), and the audit has its beginning only.
+    /// The change was attempted, but only its intent is recorded.
     #[error(
         "what was asked for was tried, but the audit of this node could not be completed; repeat the call to learn \
          what became of it: {0}"
@@ -52,7 +52,7 @@ pub trait AuditSink: Send + Sync {
     /// Queues a record without blocking. A sink that is full drops it, and reports the count in its next record.
     fn note(&self, line: AuditLine);
 
-    /// Takes a line, and resolves when it is on disk; the error says why it is not (known to be).
+    /// Writes a record and resolves once it is on disk. After an error it may or may not be.
     fn keep(&self, line: AuditLine) -> BoxFuture<'_, Result<(), String>>;
 }
 

@@ -29,12 +29,12 @@ pub enum AuditRateLimit {
     Denied,
     /// Calls beyond a rate, or during a back-off.
     TooMany,
-    /// Administrators' and key managers' calls that were denied: a client that asks for signatures it may not have must
-    /// not hide them.
+    /// Denied calls of administrators and key managers. Kept apart so that a flood of denied sign requests cannot hide
+    /// them.
     Administration,
     /// Signatures that could not be made.
     Failed,
-    /// What slashing protection refused, or was asked for another chain.
+    /// Requests refused by slashing protection, or meant for another chain.
     Slashable,
     /// Blocks and exits that were signed.
     Signed,
@@ -63,7 +63,7 @@ impl AuditRateLimit {
     }
 }
 
-/// What each kind may still write.
+/// The remaining budget of each kind.
 #[derive(Default)]
 pub(super) struct Budgets(Mutex<BTreeMap<AuditRateLimit, Budget>>);
 
@@ -74,8 +74,8 @@ struct Budget {
 }
 
 impl Budgets {
-    /// Whether a record may be written; one that may not is counted. Calls `schedule_report` unless a report is due
-    /// already; it answers whether it could.
+    /// Returns whether a record may be written, and counts it if not. Unless a report is due already, it then calls
+    /// `schedule_report`, which returns whether it succeeded.
     pub(super) fn take(&self, kind: AuditRateLimit, now: Instant, schedule_report: impl FnOnce() -> bool) -> bool {
         let mut budgets = self.lock();
         let full = || Budget { bucket: Bucket::full(kind.rate(), now), left_out: 0, is_report_due: false };

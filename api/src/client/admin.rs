@@ -12,7 +12,7 @@ use std::time::Duration;
 /// An endpoint that takes longer to name its cluster is left out.
 const IDENTIFY: Duration = Duration::from_secs(2);
 
-/// Which cluster answers at an endpoint.
+/// The cluster that answers at an endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Endpoint {
     /// As it was given.
@@ -57,10 +57,7 @@ pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
     futures::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Forms a cluster of these members. The endpoint must be one of them.
-///
-/// # Errors
-/// [`CallError::Status`] 409 when there is a cluster already.
+/// Forms a cluster of these members. The endpoint must be one of them. 409 if there is a cluster already.
 pub async fn initialise(client: &ClusterClient, members: &[InitMember]) -> Result<ClusterInitialised, CallError> {
     client.post(path::CLUSTER_INIT, &InitCluster { members: members.to_vec() }).await
 }
@@ -70,10 +67,9 @@ pub async fn export(client: &ClusterClient) -> Result<Bytes, CallError> {
     Ok(client.get_json(path::HISTORY_EXPORT, LONG_TIMEOUT).await?.response.body)
 }
 
-/// Merges a history file. One that ends far ahead of the clock is refused, unless that is allowed.
+/// Merges a history file. One that ends far ahead of the clock is refused without `allow_future`.
 ///
-/// # Errors
-/// [`CallError::Status`] when the file as a whole is refused; single validators are in the report.
+/// An error means that the whole file was refused; failures of single validators are in the report.
 pub async fn import(
     client: &ClusterClient,
     file: Bytes,

@@ -1,4 +1,4 @@
-//! How the archive stands, by every node; and the call that fills a database again.
+//! Calls about the archive: its state on every node, and backfill.
 
 use super::{CallError, ClusterClient, retry};
 use crate::wire::path;
@@ -6,10 +6,10 @@ use crate::{ArchiveView, BackfillReport, CursorView};
 use serde_json::json;
 use std::time::Duration;
 
-/// How long a backfill is tried again while an election goes on.
+/// How long a backfill is retried during an election.
 const ELECTION: Duration = Duration::from_secs(30);
 
-/// What one endpoint says.
+/// The answer of one endpoint.
 #[derive(Debug)]
 pub struct Look {
     /// The endpoint.
@@ -18,18 +18,18 @@ pub struct Look {
     pub view: Result<ArchiveView, CallError>,
 }
 
-/// Asks every endpoint; the order is theirs.
+/// Asks every endpoint; the answers are in the order of the endpoints.
 pub async fn looks(client: &ClusterClient) -> Vec<Look> {
     let views = client.ask_each(look).await;
     views.into_iter().map(|(endpoint, view)| Look { endpoint: endpoint.clone(), view }).collect()
 }
 
-/// What one node says.
+/// The archive as one node sees it.
 pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
     client.get(path::ARCHIVE).await
 }
 
-/// The furthest mark that any node knows; `None`: nothing was archived yet.
+/// The furthest cursor that any node knows; `None` if nothing was archived yet.
 pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
     let (mut furthest, mut answered, mut failure): (Option<CursorView>, bool, _) = (None, false, CallError::NoEndpoint);
     for look in looks(client).await {
@@ -47,10 +47,8 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallErro
     if answered { Ok(furthest) } else { Err(failure) }
 }
 
-/// Has the leader fill the database again; nodes that do not lead pass on.
-///
-/// # Errors
-/// [`CallError::Status`] 409 when a gap would have to be accepted, or there is no database.
+/// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be accepted, or if there is
+/// no database.
 pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<BackfillReport, CallError> {
     let request = json!({ "accept_gap": accept_gap });
     retry(ELECTION, CallError::may_pass, || client.post(path::ARCHIVE_BACKFILL, &request)).await

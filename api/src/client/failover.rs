@@ -1,11 +1,11 @@
-//! Which endpoint's answer counts, when some are down, wiped, removed or out of contact.
+//! Chooses among the answers of endpoints when some are down, wiped, removed or out of contact.
 
 use super::{CallError, ClusterClient};
 use crate::admission::instance::STALE_HEADER;
 use http::{HeaderMap, StatusCode};
 use std::sync::PoisonError;
 
-/// Ends the refusal of a node that holds no cluster; its own reason ("no leader is known") would mislead.
+/// Appended to the refusal of a node that holds no cluster; its own reason ("no leader is known") would mislead.
 pub(super) const NO_CLUSTER: &str = " (this node is not in a cluster: it is new, wiped or not initialised)";
 
 /// How current a node is, by its last answer. Greater is better.
@@ -29,7 +29,8 @@ impl Contact {
         }
     }
 
-    /// Whether this answer ends the search. A request that may have changed something is never sent to a second node.
+    /// Whether this answer ends the search. A stale node's answer is final for a write, which may have changed
+    /// something.
     pub(super) fn is_final(self, status: StatusCode, is_read: bool) -> bool {
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::MISDIRECTED_REQUEST => false,

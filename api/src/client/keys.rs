@@ -11,7 +11,7 @@ use consigner_rules::PublicKey;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-/// All keys, with whether the first node that answers has each open.
+/// All keys, and whether the node that answers has unsealed each.
 pub async fn list(client: &ClusterClient) -> Result<Vec<KeyEntry>, CallError> {
     Ok(client.get_json(path::KEYS, LONG_TIMEOUT).await?.json::<Data<KeyEntry>>()?.data)
 }
@@ -19,9 +19,9 @@ pub async fn list(client: &ClusterClient) -> Result<Vec<KeyEntry>, CallError> {
 /// How long a validator must have been without an attestation to count as idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdleFor {
-    /// So many whole epochs.
+    /// Whole epochs.
     Epochs(u64),
-    /// So many seconds, rounded up to epochs.
+    /// Seconds, rounded up to epochs.
     Seconds(u64),
 }
 
@@ -34,14 +34,13 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
     client.get_json(&path, QUICK_TIMEOUT).await?.json()
 }
 
-/// Imports secrets, each with what `history` (EIP-3076, as text) says of it; an answer per secret, in order. A key that was
-/// deleted in the cluster, or that two signers had, comes in only with its history since, or if `accept` names it.
+/// Imports secrets with their `history` (EIP-3076, as text); one answer per secret, in order. A key that was deleted in
+/// the cluster needs its history since then, and one that ran on two signers is refused, unless `accept` names it.
 ///
-/// The secrets travel in the clear inside of mutual TLS: a password of this one call beside them would hide nothing. The
-/// administrators' API takes them whether or not, and wherever, the key manager API is served.
+/// The secrets travel unencrypted inside mutual TLS: a password sent along with them would hide nothing. This works
+/// whether or not the key manager API is served.
 ///
-/// # Errors
-/// See [`CallError`]; then nobody knows which were imported, and the same call may be repeated.
+/// After an error it is unknown which keys were imported; the call may be repeated.
 pub async fn import(
     client: &ClusterClient,
     secrets: &[&SecretKey],
@@ -55,7 +54,7 @@ pub async fn import(
     Ok(report.data)
 }
 
-/// What would speak against importing these keys with this history, by key; nothing is changed.
+/// The keys that an import with this history would refuse, with the reasons. Changes nothing.
 pub async fn objections(
     client: &ClusterClient,
     keys: &[PublicKey],
@@ -75,7 +74,7 @@ fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), Cal
     Err(CallError::Answer { url: answer.url.clone(), reason })
 }
 
-/// Bytes of a secret in JSON, with what is around it.
+/// Room for one secret in JSON, with its field name and punctuation.
 const SECRET_BYTES: usize = 96;
 
 fn import_request<'a>(history: Option<&str>, accept: &[PublicKey]) -> ImportKeys<&'a str> {
@@ -98,10 +97,7 @@ fn import_body(secrets: &[&SecretKey], history: Option<&str>, accept: &[PublicKe
     Bytes::from_owner(body)
 }
 
-/// Deletes keys on all nodes; an answer per key, in order.
-///
-/// # Errors
-/// See [`CallError`]; the same call may be repeated and returns the history again.
+/// Deletes keys on all nodes; one answer per key, in order. A repeated call returns the history again.
 pub async fn delete(client: &ClusterClient, public_keys: &[PublicKey]) -> Result<Deletion, CallError> {
     let request = DeleteKeys { pubkeys: public_keys.iter().map(ToString::to_string).collect() };
     let answer = client.post_json(path::KEYS_DELETE, json!(request).to_string(), LONG_TIMEOUT).await?.ok()?;
@@ -115,7 +111,7 @@ pub async fn data_keys(client: &ClusterClient) -> Result<DataKeys, CallError> {
     client.get_json(path::DATA_KEYS, QUICK_TIMEOUT).await?.json()
 }
 
-/// Makes a data key by the sealer of a kind; its id.
+/// Creates a data key with the sealer of this kind, and returns its id.
 pub async fn new_data_key(client: &ClusterClient, kind: &str) -> Result<String, CallError> {
     Ok(client.post::<NewDataKey>(path::DATA_KEYS, &CreateDataKey { sealer: Some(kind.to_owned()) }).await?.id)
 }
@@ -125,7 +121,7 @@ pub async fn rewrap(client: &ClusterClient, data_key: &str, max: usize) -> Resul
     client.post(path::KEYS_REWRAP, &Rewrap { data_key: data_key.to_owned(), max: Some(max) }).await
 }
 
-/// Removes data keys that no key lies under.
+/// Removes data keys that no key is sealed under.
 pub async fn remove_data_keys(client: &ClusterClient, ids: &[String]) -> Result<Vec<RemovedDataKey>, CallError> {
     Ok(client.post::<Data<RemovedDataKey>>(path::DATA_KEYS_REMOVE, &RemoveDataKeys { ids: ids.to_vec() }).await?.data)
 }

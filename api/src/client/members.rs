@@ -1,4 +1,4 @@
-//! The API of every member of a cluster: what it advertises, or the endpoint that answers with its id.
+//! Finds the API URL of each member: the endpoint that answers with its id, or the URL that it advertises.
 
 use super::{CallError, ClusterClient, admin};
 use crate::wire::{ClusterStatus, MemberStatus};
@@ -21,7 +21,7 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
             Err(error) => failure = failure.or(error),
         }
     }
-    // A node that was wiped or removed knows other members than the cluster has.
+    // A node that was wiped or removed has an outdated member list, so the most advanced one counts.
     let applied = |status: &ClusterStatus| {
         status.nodes.iter().find(|node| node.id == status.node)?.status.as_ref()?.applied_index
     };

@@ -60,25 +60,25 @@ pub enum CallError {
     /// No endpoint is known.
     #[error("no endpoint given")]
     NoEndpoint,
-    /// No endpoint answered; holds what each said.
+    /// No endpoint answered; holds the error of each.
     #[error("no endpoint answered: {}", .0.join("; "))]
     Unreachable(Vec<String>),
-    /// The cluster answered that it will not or cannot.
+    /// The cluster answered with an error status.
     #[error("{url} answered {status}: {message}")]
     Status {
-        /// Who answered.
+        /// The URL that answered.
         url: String,
         /// Its status.
         status: StatusCode,
         /// The error text of the answer.
         message: String,
     },
-    /// The answer is not what this version understands.
+    /// The answer does not parse.
     #[error("{url} gave an answer that is not understood: {reason}")]
     Answer {
-        /// Who answered.
+        /// The URL that answered.
         url: String,
-        /// What is wrong.
+        /// The reason.
         reason: String,
     },
 }
@@ -129,9 +129,9 @@ impl ClusterClient {
         self.instance.get()?.to_str().ok()
     }
 
-    /// Sends one request to one URL path of the first endpoint that answers. It skips a node that answers 503, one of
-    /// another cluster than the first that answered, and one that is not in the cluster or out of contact. If all are, the
-    /// most telling answer is returned.
+    /// Sends a request to the first endpoint that answers. Skips a node that answers 503, belongs to another cluster
+    /// than the first that answered, is not in the cluster, or is out of contact. If all are skipped, returns the most
+    /// informative answer.
     pub async fn call(
         &self,
         method: Method,
@@ -216,7 +216,7 @@ impl ClusterClient {
     }
 }
 
-/// An answer and who gave it.
+/// A response and the URL that it came from.
 #[derive(Debug, Clone)]
 pub struct Answer {
     /// The URL that was asked first (redirects may have led elsewhere).

@@ -11,16 +11,16 @@ use std::time::Duration;
 /// The most keys named in a URL, which has room for about 600. For more, the client fetches all and filters them.
 const NAMED_MAX: usize = 200;
 
-/// How long a page is asked for again while the node is busy with another history, or an election goes on.
+/// How long a request is retried while the node is busy with another history, or during an election.
 const BUSY: Duration = Duration::from_secs(30);
 
-/// Which validators.
+/// A selection of validators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum KeySelection {
     /// All that the cluster knows.
     #[default]
     All,
-    /// These.
+    /// Only these.
     These(Vec<PublicKey>),
 }
 
@@ -35,7 +35,7 @@ impl KeySelection {
         }
     }
 
-    /// A test for public keys in hexadecimal.
+    /// Returns a filter for public keys in hexadecimal.
     pub fn wanted(&self) -> impl Fn(&str) -> bool + use<> {
         let chosen: Option<std::collections::HashSet<String>> = match self {
             Self::All => None,
@@ -53,7 +53,7 @@ pub async fn minimal(client: &ClusterClient, which: &KeySelection) -> Result<Fil
     Ok(file)
 }
 
-/// One page of what was recorded; `upto` of the first one goes into all others.
+/// One page of records. Pass the first page's `upto` with all later ones.
 pub async fn recorded(
     client: &ClusterClient,
     after: &str,
@@ -84,10 +84,9 @@ pub async fn watermarks(client: &ClusterClient, which: &KeySelection) -> Result<
     Ok(found)
 }
 
-/// Raises low watermarks, or says what that would do. Marks far ahead of the clock are refused, unless that is allowed.
+/// Raises low watermarks, or reports what that would change. Values far ahead of the clock need `allow_future`.
 ///
-/// # Errors
-/// [`CallError::Status`] when the raise as a whole is refused; single validators are in the answer.
+/// An error means that the whole raise was refused; failures of single validators are in the answer.
 pub async fn raise(
     client: &ClusterClient,
     to: &Marks,
@@ -111,10 +110,7 @@ pub async fn raise(
     client.post(path::WATERMARKS_RAISE, &request).await
 }
 
-/// Sets the high watermark, or removes it, or says what that would do.
-///
-/// # Errors
-/// [`CallError::Status`] 409 when it would not lie above everything that was signed.
+/// Sets or clears the high watermark, or reports what that would change. 409 unless it is above everything signed.
 pub async fn set_high(
     client: &ClusterClient,
     to: Option<&HighMark>,

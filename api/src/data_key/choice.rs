@@ -1,12 +1,12 @@
-//! Chooses the data key for new keys from what the members say about theirs.
+//! Chooses the data key for new keys from the members' reports.
 //!
-//! Every member must have it open. A member that cannot be asked gets no new obstacle: it needs a data key that already
+//! Every member must have it open. A member that cannot be asked must be no worse off: it needs a data key that already
 //! holds keys in any case, and in a cluster without keys it has nothing to lose.
 
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
 
-/// How a member says that a first attempt is under way, in [`consigner_raft::SealerHealth::error`].
+/// The [`consigner_raft::SealerHealth::error`] of a member whose first attempt is still running.
 pub(super) const BEING_OPENED: &str = "being opened";
 
 /// A data key of the cluster.
@@ -18,14 +18,14 @@ pub(super) struct DataKeyUsage {
     pub(super) keys: usize,
 }
 
-/// The data keys, and what each member says or why it does not.
+/// The data keys, and each member's report or the reason why there is none.
 #[derive(Debug, Clone)]
 pub(super) struct MemberViews {
     pub(super) held: Vec<DataKeyUsage>,
     pub(super) members: BTreeMap<u64, Result<Description, String>>,
 }
 
-/// What stands between a member and a data key.
+/// Why a member cannot use a data key.
 enum Obstacle {
     Opening,
     Closed(String),
@@ -35,8 +35,8 @@ enum Obstacle {
 }
 
 impl MemberViews {
-    /// The best data key that every member can open: one that nobody has trouble with, under the master key in use,
-    /// with the most keys.
+    /// The best data key that every member can open. Preferred is one without errors, then one under the master key in
+    /// use, then the one with the most keys.
     pub(super) fn best(&self) -> Option<&DataKeyUsage> {
         let has_lapsed = |held| self.obstacles(held).any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)));
         let usable = self.held.iter().filter(|held| self.is_usable(held));
@@ -47,7 +47,7 @@ impl MemberViews {
         self.blockers(held).next().is_none()
     }
 
-    /// Whether it is wrapped under the master key in use, by the word of all members that tell.
+    /// Whether it is wrapped under the master key in use, according to all members that report this.
     pub(super) fn is_current(&self, held: &DataKeyUsage) -> bool {
         self.healths(held).all(|health| health.current)
     }
@@ -143,7 +143,7 @@ fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option
     };
     let not_arrived = || Some(Obstacle::Unknown("it has not arrived there".to_owned()));
     let Some(sealing) = &description.sealing else {
-        // An earlier version tells only whether all data keys of a sealer are open, and how many keys are not.
+        // An earlier version reports only whether all data keys of a sealer are open, and how many keys are not.
         let Some(sealer) = description.sealers.iter().find(|sealer| sealer.kind == held.sealer) else {
             return not_arrived();
         };

@@ -1,4 +1,4 @@
-//! The data key under which new keys are sealed: one that every member can open, made if need be.
+//! The data key under which new keys are sealed: one that every member can open, created if necessary.
 
 mod choice;
 
@@ -13,16 +13,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long members may take to open a data key; a sealer that is well answers in milliseconds.
+/// How long members may take to open a data key; a healthy sealer answers in milliseconds.
 const OPENING_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long members may take to receive one.
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Between two looks at members that are opening one.
+/// The polling interval while members are opening one.
 const POLL: Duration = Duration::from_millis(100);
 
-/// What a node tells the others about its sealers and keys.
+/// A node's report to its peers about its sealers and keys.
 #[must_use]
 pub fn describe_custody(key_loader: &KeyLoader) -> Description {
     let status = key_loader.status();
@@ -100,7 +100,7 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
     let until = Instant::now() + OPENING_DEADLINE;
     loop {
         let held = cluster.read(held);
-        // An unused data key may be new: members must have received it before their word about it counts.
+        // An unused data key may be new: a member's report on it counts only once the member has received it.
         let mut settled = None;
         if held.iter().any(|held| held.keys == 0) {
             settled = Some(cluster.settle(ARRIVAL_DEADLINE).await.map(|done| done.settled).unwrap_or_default());
@@ -145,6 +145,6 @@ pub(crate) async fn add_data_key(
         Ok(()) => cluster.commit(proposal::add_data_key(data_key), COMMIT_DEADLINE).await.map_err(|why| one_line(&why)),
         Err(why) => Err(one_line(&why)),
     };
-    // If the state gets it after all, it is opened again from there.
+    // If it was committed after all, it is opened again from the state.
     added.map(|_| id).inspect_err(|_| key_loader.discard_data_key(&id))
 }

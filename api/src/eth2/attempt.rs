@@ -11,15 +11,15 @@ use crate::metrics;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
 
-/// One sign request on its way.
+/// One sign request in flight.
 pub(super) struct SignAttempt<'a> {
     client: &'a Client,
     key: PublicKey,
     started: Instant,
     signing_type: Option<SigningType>,
-    /// Since when it waits for the cluster's verdict.
+    /// When it began to wait for the cluster's verdict.
     asked: Option<Instant>,
-    /// Where the cluster's log has what was agreed, or refused.
+    /// The log index of the verdict.
     log_index: Option<u64>,
     is_answered: bool,
 }
@@ -58,7 +58,7 @@ impl<'a> SignAttempt<'a> {
         if let Some(ApiError::Refused { log_index, .. }) = error {
             self.log_index = Some(*log_index);
         }
-        // Other errors are this node's own answer: nothing was put to the cluster.
+        // Other errors arise on this node, before the cluster is asked.
         if matches!(error, Some(ApiError::Refused { .. } | ApiError::Unavailable(_))) {
             self.time_agreement();
         }
@@ -130,7 +130,7 @@ impl<'a> SignAttempt<'a> {
     }
 }
 
-/// Counts a sign request whose caller was not admitted. The audit has heard of a refusal already.
+/// Counts a sign request whose caller was not admitted. Admission has already audited a refusal.
 pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
     metrics::sign_not_admitted(error);
     if error.is_our_failure() && shared.unanswered_log.may_write() {

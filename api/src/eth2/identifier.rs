@@ -1,14 +1,13 @@
 //! The `{identifier}` of a path: a public key in hexadecimal, in either case, with or without `0x`.
 //!
-//! In: path text. Out: a key, or 400 naming the text. Deliberately absent: whether the key exists (404) or lies on the
-//! curve (a key that does not is simply unknown).
+//! Only the syntax is checked (400). A key that is not on the curve is simply unknown (404).
 
 use crate::error::ApiError;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use consigner_rules::PublicKey;
 
-/// Characters of a wrong identifier that the answer repeats: a little more than a right one has.
+/// The most characters of an invalid identifier that an error quotes: a little more than a valid one has.
 const QUOTED_MAX: usize = 100;
 
 pub(super) fn public_key(identifier: Result<Path<String>, PathRejection>) -> Result<PublicKey, ApiError> {

@@ -64,7 +64,7 @@ async fn read(shared: &ListenerState, key: PublicKey, request: Request) -> Resul
     parse(shared, key, body).await
 }
 
-/// Authorizes and signs, in a slot of the request's priority. Nothing else may stand between.
+/// Authorizes and signs, in a slot of the request's priority. No other step may come between the two.
 async fn sign(
     request: &SignRequest,
     client: &Client,

@@ -7,7 +7,7 @@ use consigner_net::HostAllowlist;
 /// The key manager API on the API port, where every caller shows a certificate.
 #[derive(Debug, Clone, Default)]
 pub struct KeyManagerPolicy {
-    /// Asked for on top of an administrator's certificate, if set.
+    /// Required in addition to an administrator's certificate, if set.
     pub token: Option<TokenHash>,
     /// How often one caller may call.
     pub rate: RateLimit,
@@ -18,13 +18,13 @@ pub struct KeyManagerPolicy {
 pub struct KeyManagerListener {
     /// Which hosts a request may name there.
     pub hosts: HostAllowlist,
-    /// What a caller must show.
+    /// The credentials that are required.
     pub proof: KeyManagerProof,
     /// How often one caller may call.
     pub rate: RateLimit,
 }
 
-/// What a caller of the key manager API must show.
+/// The credentials that the key manager API requires.
 #[derive(Debug, Clone)]
 pub enum KeyManagerProof {
     /// An administrator's certificate, and the token on top if there is one.
@@ -32,11 +32,11 @@ pub enum KeyManagerProof {
         /// The token.
         token: Option<TokenHash>,
     },
-    /// Without a policy the token, and a certificate that is shown only names the caller; with one, what it asks for. For
-    /// a listener whose client certificate is optional.
+    /// For a listener whose client certificate is optional. Without a policy this token is required, and a certificate
+    /// only names the caller; with a policy, the policy decides.
     Token(TokenHash),
-    /// What the policy asks for: a token of the cluster, an access token, a certificate. For a listener whose client
-    /// certificate is optional; without a policy, an administrator's certificate.
+    /// For a listener whose client certificate is optional. The policy decides by cluster token, access token or
+    /// certificate; without a policy, an administrator's certificate is required.
     Policy,
 }
 
@@ -55,12 +55,12 @@ impl KeyManagerProof {
     }
 }
 
-/// What one listener asks of callers, and what they have left of their rate.
+/// The required credentials and the rate limits of one listener.
 pub(crate) struct KeyManagerAuth {
     pub(crate) proof: KeyManagerProof,
     /// By caller.
     pub(crate) admitted: Buckets,
-    /// By address. Counted apart, so that guesses from the operator's address take no call from the operator.
+    /// By address. Counted separately, so that guesses from the operator's address do not use up the operator's calls.
     pub(crate) refused: Buckets,
 }
 

@@ -80,7 +80,7 @@ pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Res
         let request = Arc::clone(&request);
         let imported = run_to_completion(async move {
             let items = join_all(chunk.into_iter().map(|locked| decrypt(&request.admin.app, locked))).await;
-            // That took seconds, or minutes.
+            // Decryption took seconds, or minutes.
             request.admin.recheck_authorization().await?;
             request.import(items).await
         });
@@ -111,7 +111,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Locked>, Pro
     Ok((keystores.into_iter().zip(passwords).collect(), protection))
 }
 
-/// Unknown fields are ignored, but one that looks like the history must not pass for no history.
+/// Unknown fields are ignored, but a misspelt history field must not lead to an import without a history.
 fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
     let fields: BTreeMap<String, IgnoredAny> = secrets::parse(body, SHAPE)?;
     let is_history = |name: &&String| {

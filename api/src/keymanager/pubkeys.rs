@@ -5,7 +5,7 @@ use crate::secrets;
 use crate::wire::DeleteKeys;
 use consigner_rules::PublicKey;
 
-/// Characters of a wrong key that the answer repeats: a little more than a right one has.
+/// The most characters of an invalid key that an error quotes: a little more than a valid one has.
 const QUOTED_MAX: usize = 110;
 
 /// Parses `{"pubkeys": ["0x..", ..]}`. The error names the first item that does not match the specification's pattern.

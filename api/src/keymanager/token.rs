@@ -5,18 +5,18 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 use subtle::ConstantTimeEq as _;
 
-/// Shortest token that is taken, in characters. The specification of the API asks for 256 random bits; 32 characters of
-/// an alphabet of 64 have 192, far beyond guessing, and what is shorter is rather a word.
+/// The shortest accepted token, in characters. The API specification asks for 256 random bits; 32 characters from an
+/// alphabet of 64 have 192, far beyond guessing. Anything shorter is probably a password.
 pub const TOKEN_CHARS_MIN: usize = 32;
 
-/// Longest token that is taken, in bytes: a header of that size is still cheap to hash.
+/// The longest accepted token, in bytes: a header of that size is still cheap to hash.
 pub const TOKEN_BYTES_MAX: usize = 4096;
 
-/// SHA-256 over the token. Clones share it: [`TokenHash::replace`] counts for all of them.
+/// The SHA-256 of the token. Clones share it, so [`TokenHash::replace`] affects all of them.
 #[derive(Clone)]
 pub struct TokenHash(Arc<RwLock<[u8; 32]>>);
 
-/// Why a text is no token. Never holds it.
+/// Why a text is not a valid token. Never contains the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// Too easy to guess.
@@ -28,7 +28,7 @@ pub enum TokenError {
         /// Its length.
         chars: usize,
     },
-    /// No header carries it.
+    /// Too long for a header.
     #[error("the token has {bytes} bytes, more than {TOKEN_BYTES_MAX}")]
     TooLong {
         /// Its length.
@@ -55,7 +55,7 @@ impl TokenHash {
         Ok(Self(Arc::new(RwLock::new(Sha256::digest(token.as_bytes()).into()))))
     }
 
-    /// From now on the other token counts, and this one no more.
+    /// Replaces this token with the other one.
     pub fn replace(&self, other: &Self) {
         let hash = other.hash();
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = hash;
@@ -65,7 +65,7 @@ impl TokenHash {
         *self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this is the token. Hashes of equal length are compared, without an early end.
+    /// Whether this is the token. The hashes are compared in constant time.
     pub(crate) fn matches(&self, guess: &[u8]) -> bool {
         let guess: [u8; 32] = Sha256::digest(guess).into();
         self.hash().ct_eq(&guess).into()

@@ -12,17 +12,17 @@ use std::time::{Duration, Instant};
 /// Addresses remembered at one time: under 100 bytes each. Beyond, those whose wait ends first are forgotten.
 const ADDRESSES_MAX: usize = 16_384;
 
-/// The prefix of an IPv6 address that counts: whoever has one address has its /64.
+/// The length of the IPv6 prefix that counts as one address: the owner of an address usually has its whole /64.
 const SITE_BITS: u32 = 64;
 
-/// How failed credentials are answered.
+/// The back-off after failed credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CredentialBackoff {
     /// Failures of one address that cost nothing: a token mistyped, one rotated.
     pub free: u32,
     /// The wait after the first failure beyond those.
     pub first: Duration,
-    /// The longest wait; an address that was quiet for as long again after its wait starts anew.
+    /// The longest wait. An address that stays quiet for this long after its wait starts from zero.
     pub longest: Duration,
 }
 
@@ -33,7 +33,7 @@ impl Default for CredentialBackoff {
     }
 }
 
-/// What is remembered of all addresses.
+/// The recent failures of all addresses.
 #[derive(Debug)]
 pub(super) struct FailedCredentialTracker {
     rules: CredentialBackoff,
@@ -60,7 +60,7 @@ impl FailedCredentialTracker {
         }
     }
 
-    /// The address has shown credentials that are wrong.
+    /// Counts wrong credentials from this address.
     pub(super) fn failed(&self, address: IpAddr, now: Instant) {
         let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
         let address = site(address);
@@ -72,11 +72,11 @@ impl FailedCredentialTracker {
             failed.count = 0;
         }
         failed.count = failed.count.saturating_add(1);
-        // Several that were on their way at once do not shorten a wait.
+        // Concurrent attempts must not shorten a wait.
         failed.until = failed.until.max(now + self.wait(failed.count));
     }
 
-    /// After so many failures.
+    /// The wait after `count` failures.
     fn wait(&self, count: u32) -> Duration {
         match count.saturating_sub(self.rules.free) {
             0 => Duration::ZERO,
@@ -107,7 +107,7 @@ impl FailedCredentialTracker {
     }
 }
 
-/// What counts as one address.
+/// The address, or for IPv6 its prefix.
 fn site(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),

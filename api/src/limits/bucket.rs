@@ -8,7 +8,7 @@ use std::time::Instant;
 /// share one bucket, so that nobody can fill the memory.
 const CALLERS_MAX: usize = 1024;
 
-/// The name of the bucket that newcomers share then; no certificate and no address has it.
+/// The name of that shared bucket; no certificate or address has it.
 const SHARED: &str = "";
 
 /// How often one caller may call.
@@ -34,7 +34,7 @@ pub(crate) struct Buckets {
     callers: Mutex<HashMap<String, Bucket>>,
 }
 
-/// What one caller has left.
+/// One caller's remaining calls.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bucket {
     limit: RateLimit,
@@ -48,7 +48,7 @@ impl Buckets {
         Self { limit, callers: Mutex::default() }
     }
 
-    /// Takes one call from the caller's bucket, or says after how many seconds there is one again.
+    /// Takes one call from the caller's bucket, or fails with the seconds until the next is available.
     pub(crate) fn take(&self, caller: &str, now: Instant) -> Result<(), u64> {
         self.take_within(caller, self.limit, now)
     }
@@ -74,7 +74,7 @@ impl Bucket {
         Self { limit, calls: f64::from(limit.burst), filled: now }
     }
 
-    /// Takes one call, with `limit` holding from now on; or says after how many seconds there is one again.
+    /// Takes one call, applying `limit` from now on, or fails with the seconds until the next is available.
     pub(crate) fn take(&mut self, limit: RateLimit, now: Instant) -> Result<(), u64> {
         *self = Self { limit, calls: self.calls_at(now).min(f64::from(limit.burst)), filled: now.max(self.filled) };
         if self.calls < 1.0 {

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Requests that may be reading their body, for each that may be served: slow bodies must not crowd out the rest.
 const READERS_PER_SLOT: usize = 2;
 
-/// What is served first under overload.
+/// The order of service under overload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Priority {
     /// A block: one per slot in the whole network, worth more than a day of attestations.
     Blocks,
-    /// What a block cannot be proposed without: the RANDAO reveal before it, the payload's envelope behind it.
+    /// Messages that a proposal depends on: the RANDAO reveal before the block, the payload envelope after it.
     Proposals,
     /// Attestations.
     Attestations,
@@ -46,7 +46,7 @@ impl Priority {
         }
     }
 
-    /// Of all slots, in percent, how many may be taken when one of this priority asks.
+    /// The percentage of slots in use from which this priority is refused.
     const fn percent(self) -> usize {
         match self {
             Self::Blocks => 100,
@@ -56,7 +56,7 @@ impl Priority {
         }
     }
 
-    /// When its signature is made, beside others that wait for a processor.
+    /// Its priority in the queue of the signing threads.
     pub(crate) const fn urgency(self) -> SignPriority {
         match self {
             Self::Blocks | Self::Proposals => SignPriority::High,
@@ -65,7 +65,7 @@ impl Priority {
         }
     }
 
-    /// A word for metrics.
+    /// Its label in metrics.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Blocks => "sign_blocks",
@@ -129,7 +129,7 @@ mod tests {
 
     const PRIORITIES: [Priority; 4] = [Priority::Others, Priority::Attestations, Priority::Proposals, Priority::Blocks];
 
-    /// As many slots as the priority gets.
+    /// Takes as many slots as the priority gets.
     fn all(slots: &ConcurrencyLimit, priority: Priority) -> Vec<Slot<'_>> {
         std::iter::from_fn(|| slots.of(priority)).collect()
     }

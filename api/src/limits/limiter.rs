@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 /// How much of the node the HTTP surface may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Sign requests between their type known and their answer; beyond, 503. Of these, other duties take at most
-    /// 60 %, attestations 85 %, RANDAO reveals and payload envelopes 95 %, blocks all.
+    /// The most sign requests between parsing and answer; beyond, 503. Other duties may fill 60 % of them, attestations
+    /// 85 %, RANDAO reveals and payload envelopes 95 %, blocks all.
     pub sign_requests_max: usize,
     /// Bytes of request bodies held in memory, all sign requests together; beyond, 503.
     pub body_bytes_in_flight_max: usize,
-    /// Calls of one identity through one listener: a client of the policy that has no `rate` of its own, without a policy a
-    /// certificate's name. `None`: no limit.
+    /// Calls of one identity through one listener. The identity is a client of the policy without a `rate` of its own
+    /// or, without a policy, a certificate's name. `None`: no limit.
     pub per_identity: Option<RateLimit>,
     /// Calls of everybody together, by listener.
     pub per_listener: ListenerRates,
@@ -39,10 +39,10 @@ pub struct ListenerRates {
 }
 
 impl Default for Limits {
-    /// As a development cluster has them: no rates, no back-off.
+    /// The limits of a development cluster: no rates, no back-off.
     fn default() -> Self {
         Self {
-            // About 1.7 s of BLS signing on one core: what waits longer than that, its client has given up.
+            // About 1.7 s of BLS signing on one core: after a longer wait, the client has given up.
             sign_requests_max: 4096,
             // Sixteen bodies of the greatest size, or every one of the sign requests with 64 KiB.
             body_bytes_in_flight_max: 256 << 20,
@@ -56,7 +56,7 @@ impl Default for Limits {
 /// The one bucket of a listener.
 const EVERYBODY: &str = "everybody";
 
-/// What one listener counts.
+/// The rate limiters of one listener.
 pub(crate) struct Limiter {
     per_identity: Option<RateLimit>,
     identities: Buckets,

@@ -17,7 +17,7 @@ pub struct File {
 /// The records of one validator.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Validator {
-    /// Public key, hexadecimal with prefix, in small letters.
+    /// Public key, in lower-case hexadecimal with prefix.
     pub pubkey: String,
     /// Signed blocks.
     pub signed_blocks: Vec<Block>,
@@ -52,17 +52,17 @@ pub struct Attestation {
 pub struct Page {
     /// The node whose outbox it comes from.
     pub node: u64,
-    /// The log index from which on that node has every record, decimal.
+    /// The log index from which that node has every record, decimal.
     pub complete_from_log_index: String,
     /// The log index at which the export ends, decimal.
     pub upto: String,
-    /// After which log index the next page begins, decimal; `None`: this was the last.
+    /// The log index after which the next page starts, decimal; `None` on the last page.
     pub next: Option<String>,
     /// The records.
     pub interchange: File,
 }
 
-/// What an import did with one validator.
+/// The result of a history import for one validator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedHistory {
     /// The validator.
@@ -126,7 +126,7 @@ pub struct Watermarks {
     pub data: Vec<ValidatorWatermarks>,
 }
 
-/// What became of one validator's watermarks.
+/// The result of a raise for one validator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaisedValidator {
     /// The validator.

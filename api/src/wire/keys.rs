@@ -170,7 +170,7 @@ pub struct Rewrapped {
     pub why: BTreeSet<String>,
 }
 
-/// What a validator's slashing record says, if it shows no recent attestation by this cluster.
+/// Why a validator has no recent attestation by this cluster, according to its slashing record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IdleReason {

@@ -1,4 +1,4 @@
-//! What the audit's sink is told, when, and that nothing is changed that it could not be told.
+//! Which records reach the audit sink and when, and that nothing is changed unless it can be recorded.
 
 use crate::support::keystores::{KEYSTORES, delete_keys, enabled, history, import_of, post_keys, statuses, with_body};
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// A sink whose disk can be taken away.
+/// A sink whose disk can be made to fail.
 #[derive(Default)]
 struct Sink {
     lines: Mutex<Vec<AuditLine>>,
     is_full: AtomicBool,
     is_hanging: AtomicBool,
-    /// Full for everything but beginnings.
+    /// Fails every record except intents.
     loses_outcomes: AtomicBool,
 }
 
@@ -47,7 +47,7 @@ impl Sink {
         std::mem::take(&mut self.lines.lock().unwrap())
     }
 
-    /// Operation and outcome of each line since the last question.
+    /// Operation and outcome of each record since the last call.
     fn told(&self) -> Vec<(String, &'static str)> {
         self.take().into_iter().map(|line| (line.operation, line.outcome)).collect()
     }
@@ -65,7 +65,7 @@ impl Reloader for Reload {
     }
 }
 
-/// A node with one key whose router tells a sink; one duty in `one_in`.
+/// A node with one key that audits to a sink, sampling one duty in `one_in`.
 async fn node(one_in: u64) -> (Node, Router, Arc<Sink>) {
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &[interop_secret(0)]).await;
@@ -162,7 +162,7 @@ async fn refused_callers_are_lines() {
     }
 }
 
-/// One of each change that the administrators' and the key manager API know, with what becomes of it.
+/// One of each change of the admin and key manager APIs, with its outcome.
 fn changes(node: &Node) -> Vec<(Ask, &'static str, &'static str)> {
     let (_, root) = mainnet();
     let (held, new) = (interop_secret(0).public_key(), interop_secret(1));

@@ -1,4 +1,4 @@
-//! What real clients send, over HTTP, with the signatures that it must give.
+//! Requests of real clients, over HTTP, with their expected signatures.
 
 use crate::support;
 use crate::support::{Node, post, vectors};
@@ -15,7 +15,7 @@ fn read(path: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
 }
 
-/// Slot or target epoch of what slashing protection orders; one validator signs all vectors, in this order.
+/// The slot or target epoch of a slashable message; one validator signs all vectors, in this order.
 fn order(kat: &Value) -> u64 {
     let request = &kat["request"];
     let slots =

@@ -90,14 +90,14 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
         let newest = storm.newest.load(Ordering::SeqCst);
         assert!(covered.parse::<u64>().unwrap() >= newest, "{newest} was signed, {covered} is covered");
         assert!(newest > EPOCH, "some were signed");
-        // An operator brings it back, with what it signed.
+        // An operator imports it again, with its history.
         let again = import_of(std::slice::from_ref(&secret), Some(&exported));
         let answer = post_keys(KEYSTORES, &again).through(&nodes[(round + 1) % 3].manager()).await;
         assert_eq!(statuses(&answer.json()), ["imported"], "{}", answer.body);
     }
 }
 
-// In one thread: the recorder of metrics is that thread's.
+// Single-threaded, because the metrics recorder is thread-local.
 #[tokio::test]
 async fn a_deletion_ends_and_is_audited_although_its_client_hung_up() {
     let (network, root) = mainnet();

@@ -1,4 +1,4 @@
-//! The router behind a real door: mutual TLS, real framing, the caller's certificate.
+//! The router behind a real listener: mutual TLS, real framing, the caller's certificate.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "tests")]
 
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 const ROOT: Root = Root([0x11; 32]);
 
-/// Opens a door for the node; its base URL.
+/// Starts a listener for the node, and returns its base URL.
 async fn open(node: &Node) -> String {
     let config = ListenerOptions {
         name: "api".to_owned(),

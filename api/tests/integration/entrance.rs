@@ -60,7 +60,7 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
             assert_eq!(answer.headers[WWW_AUTHENTICATE], "Bearer");
             assert!(message(&answer).contains("token"), "{}", answer.body);
         }
-        // Admitted: what is wrong now is the body, if the call takes one.
+        // Admitted: any error is now about the body, if the call takes one.
         let expected = if method == Method::GET { 200 } else { 400 };
         assert_eq!(call().by("admin").through(&open).await.status, expected, "{method} {path}");
         assert_eq!(call().by("admin").bearer(TOKEN).through(&guarded).await.status, expected, "{method} {path}");
@@ -119,7 +119,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     let own = keymanager_router(node.app.clone(), own);
     let guess = || get(KEYSTORES).header(HOST, "keys.example").without_certificate().bearer(WRONG);
     let mut refused = None;
-    // A slow machine may refill a call or two meanwhile; the thousandth guess at the latest comes too soon.
+    // A slow machine may refill a call or two meanwhile, but the limit is hit within a thousand guesses.
     for _ in 0..1000 {
         let answer = guess().through(&own).await;
         match answer.status {
@@ -139,7 +139,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     assert_eq!(other.status, 200, "another caller has calls of its own: {}", other.body);
     let neighbour = list().without_certificate().through(&own).await;
     assert_eq!(neighbour.status, 200, "so has who has the token, at the same address: {}", neighbour.body);
-    // Who has the token waits, too, and for its own calls only.
+    // A caller with the token is limited too, but only by its own calls.
     let mut is_refused = false;
     for _ in 0..1000 {
         let status = list().without_certificate().through(&own).await.status;
@@ -152,7 +152,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     assert!(is_refused);
 }
 
-// In one thread: the recorder of metrics is that thread's.
+// Single-threaded, because the metrics recorder is thread-local.
 #[tokio::test]
 async fn refused_attempts_and_actions_are_counted() {
     let node = node().await;

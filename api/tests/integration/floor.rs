@@ -21,7 +21,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const IMPORT: &str = "/admin/v1/keys/import";
 
-/// Mainnet, begun so that the clock shows this many seconds after the begin of [`EPOCH`].
+/// Mainnet, with a genesis time that puts the clock this many seconds after the start of [`EPOCH`].
 fn clock(seconds: i64) -> Network {
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap();
     let begun = now - seconds - i64::try_from(EPOCH).unwrap() * 384;
@@ -52,7 +52,7 @@ async fn signs(node: &Node, key: &SecretKey, message: Value) -> bool {
     answer.status == 200
 }
 
-/// Imports plain secrets as `consigner keys import` does; the lines of the answer.
+/// Imports plain secrets as `consigner keys import` does, and returns the results.
 async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Value>) -> Vec<Value> {
     let keys: Vec<Value> = secrets.iter().map(|secret| json!({"secret": secret.expose_hex().as_str()})).collect();
     let mut body = json!({ "keys": keys });
@@ -64,7 +64,7 @@ async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Valu
     answer.json()["data"].as_array().unwrap().clone()
 }
 
-/// What a key signs that begins with [`EPOCH`] under way: nothing of it, and everything of the next one.
+/// Checks that a key imported during [`EPOCH`] signs nothing of that epoch, and everything of the next.
 async fn signs_from_the_next_epoch_on(node: &Node, key: &SecretKey) {
     assert!(!signs(node, key, attestation(EPOCH - 1, EPOCH, 9)).await);
     assert!(!signs(node, key, block(EPOCH * 32 + 31, 9)).await);
@@ -101,7 +101,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     cluster.settle(support::LONG).await.unwrap();
     signs_from_the_next_epoch_on(&node, &keys[2]).await;
 
-    // A validator that is named and nothing more.
+    // A validator that is listed without records.
     let mut past = history(mainnet().1, &[keys[3].public_key(), keys[4].public_key()], 7, EPOCH - 9, EPOCH - 8);
     past["data"][0]["signed_blocks"] = json!([]);
     past["data"][0]["signed_attestations"] = json!([]);
@@ -111,7 +111,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     assert_eq!((&lines[1]["status"], &lines[1]["message"]), (&json!("imported"), &Value::Null), "it has a history");
     assert!(signs(&node, &keys[4], attestation(EPOCH - 8, EPOCH - 7, 9)).await);
 
-    // A repeated import does not silence what is held.
+    // A repeated import does not silence a key that is held.
     assert_eq!(import(&router, &keys[4..], None).await[0]["status"], "duplicate");
     assert!(signs(&node, &keys[4], attestation(EPOCH - 7, EPOCH - 6, 9)).await);
 }
@@ -130,7 +130,7 @@ async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_
     }
 }
 
-/// An archive that knows of a vote, is away, or never answers.
+/// An archive that knows of a vote, is unreachable, or never answers.
 enum Archive {
     Knows(u64),
     Away,

@@ -61,7 +61,7 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
         let double = sign(&path, &attestation(epoch, epoch + 1, 8), DOES_NOT).of(follower).await;
         assert_eq!(double.status, 412, "{}", double.body);
         assert!(double.error().starts_with("slashing protection: "), "{}", double.body);
-        // What cannot be slashed needs no leader.
+        // A message that cannot be slashed needs no leader.
         let local = sign(&sign_path(&key), &randao(epoch), FOLLOWS).of(follower).await;
         assert_eq!(local.status, 200, "{}", local.body);
     }

@@ -1,4 +1,4 @@
-//! What was recorded, page by page, and watermarks, over a real cluster of one node.
+//! Paged records and watermarks, over a real cluster of one node.
 
 use crate::support;
 use crate::support::{Node, get, post};

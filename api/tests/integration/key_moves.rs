@@ -1,4 +1,4 @@
-//! Keys that come, go and come back: whose keys a role reaches, and what their histories are worth.
+//! Importing, deleting and re-importing keys: which keys a role may use, and how their histories are treated.
 
 use crate::support;
 use crate::support::keystores::{KEYSTORES, delete_keys, history, import_of, post_keys, statuses};

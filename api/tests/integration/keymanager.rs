@@ -1,4 +1,4 @@
-//! The key manager API over real clusters: what goes in, what comes out, what stays.
+//! The key manager API over real clusters: imports, deletions, and the history that remains.
 
 use crate::support;
 use crate::support::keystores::{
@@ -30,7 +30,7 @@ fn keys(secrets: &[SecretKey]) -> Vec<PublicKey> {
     secrets.iter().map(SecretKey::public_key).collect()
 }
 
-/// Compares an answer with the specification, where it is at hand.
+/// Compares an answer with the specification, if that is available.
 fn conforms(method: &str, answer: &Answer) {
     if let Some(document) = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml") {
         document.check(method, answer);

@@ -1,4 +1,4 @@
-//! How often callers may ask, what failed credentials cost, and who finds a place on a node that has too much to do.
+//! Rate limits, the back-off after failed credentials, and priorities under overload.
 
 use crate::support::keystores::{KEYSTORES, TOKEN, UNHURRIED};
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 const PUBLIC_KEYS: &str = "/api/v1/eth2/publicKeys";
 const WRONG: &str = "00000000000000000000000000000000";
 
-/// A rate that nobody earns back within a test.
+/// A rate that does not refill within a test.
 const fn slow(burst: u32) -> RateLimit {
     RateLimit { burst, per_second: 1 }
 }
@@ -45,7 +45,7 @@ fn recorder() -> (metrics_exporter_prometheus::PrometheusRecorder, PrometheusHan
     (recorder, handle)
 }
 
-/// Asks until it is told 429; how often it was let through before.
+/// Calls until it gets 429, and returns how many calls passed.
 async fn until_limited(ask: impl Fn() -> Ask, router: &Router) -> usize {
     for passed in 0..10_000 {
         let answer = ask().through(router).await;
@@ -72,7 +72,7 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
     assert!(counted.contains("consigner_requests_limited_total{used_up=\"identity\"}"), "{counted}");
     assert_eq!(get(PUBLIC_KEYS).by("admin").through(&router).await.status, 200, "another identity");
     let sign = || post(&sign_path(&interop_secret(0).public_key()), randao(EPOCH).to_string());
-    // On a slow machine a call or two were earned back meanwhile; on its own this endpoint would have five at least.
+    // A slow machine refills a call or two meanwhile; with a bucket of its own this endpoint would have at least five.
     assert!(until_limited(sign, &router).await < 5, "all endpoints count together");
     for _ in 0..50 {
         assert_eq!(get("/upcheck").through(&router).await.status, 200, "a balancer is never limited");
@@ -89,7 +89,7 @@ async fn a_door_limits_all_who_come_through_it() {
         assert_eq!(get(PUBLIC_KEYS).by("admin").through(&router).await.status, 200);
     }
     assert!(until_limited(|| get(PUBLIC_KEYS), &router).await < 200);
-    // What a slow machine has earned back meanwhile; by itself this caller would have 40 left.
+    // Allows for refills on a slow machine; with a bucket of its own this caller would have 40 left.
     assert!(until_limited(|| get(PUBLIC_KEYS).by("admin"), &router).await < 30);
 }
 
@@ -117,7 +117,7 @@ clients:
     assert!(hurried >= 4 && other >= 50 && hurried < other, "{hurried} {other}");
 }
 
-/// The key manager's own door, where a token does without a certificate.
+/// The key manager's own listener, where a token needs no certificate.
 fn token_door(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
     let app = node.app_with(|app| app.limits.failed_credentials = back_off);
     let door = KeyManagerListener {
@@ -175,7 +175,7 @@ async fn an_address_is_heard_again_after_its_wait() {
     assert_eq!(by_token(&without, TOKEN).await.status, 200, "off, as in development");
 }
 
-/// Something that many ask for, over and over.
+/// A request that many clients repeat.
 struct Crowd {
     stop: Arc<AtomicBool>,
     shed: Arc<AtomicUsize>,
@@ -210,7 +210,7 @@ impl Crowd {
         Self { stop, shed, tasks }
     }
 
-    /// Waits until some more of it were turned away: there is no place for it now.
+    /// Waits until more of these requests are shed: there is no slot for them now.
     async fn until_shed(&self) {
         let (before, deadline) = (self.shed.load(Ordering::SeqCst), Instant::now() + LONG);
         while self.shed.load(Ordering::SeqCst) < before + 20 {
@@ -248,11 +248,11 @@ async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
     let mut slow = [read_slowly(), read_slowly()];
     let deadline = Instant::now() + LONG;
     loop {
-        // One that came while the third had the other's place was sent away at once: it comes again.
+        // A request that arrived while the third held its slot was shed at once, so it is sent again.
         for one in slow.iter_mut().filter(|one| one.is_finished()) {
             *one = read_slowly();
         }
-        // Once both are being read, a third finds no place.
+        // Once both are being read, a third finds no slot.
         let answer = post(&path, randao(EPOCH).to_string()).through(&router).await;
         if answer.status == 503 {
             assert_eq!(answer.headers[RETRY_AFTER], "1");
@@ -282,7 +282,7 @@ async fn what_matters_most_finds_a_place_on_a_saturated_node() {
     let (ours, theirs) = (sign_path(&secrets[0].public_key()), sign_path(&secrets[1].public_key()));
     let node = Node::with_keys(network, root, &secrets).await;
     let router = limited(&node, Limits { sign_requests_max: 8, ..Limits::default() });
-    // Fewer than the places for readers, twice as many as those for all: what is shed is shed for its tier.
+    // Fewer than the reader slots, twice the signing slots: requests are shed only for their priority.
     let (size, mut slot) = (12, EPOCH * 32);
     let signed = async |message: Value| {
         let answer = post(&ours, message.to_string()).through(&router).await;

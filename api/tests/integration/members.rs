@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, over HTTP: rights, bodies, refusals.
+//! Membership changes over HTTP: permissions, bodies, refusals.
 
 use crate::support::messages::mainnet;
 use crate::support::policy::policy;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const MEMBERS: &str = "/admin/v1/cluster/members";
 const JOIN_TOKENS: &str = "/admin/v1/cluster/join-tokens";
 
-/// Every endpoint of this kind, with a body that it understands.
+/// Every membership endpoint, with a valid body.
 fn endpoints() -> Vec<(&'static str, Value)> {
     vec![
         (MEMBERS, json!({"id": 1, "peer_addr": "127.0.0.1:1"})),

@@ -1,4 +1,4 @@
-//! What is counted, under the names that dashboards know.
+//! The metrics, under the names that dashboards know.
 
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
 use crate::support::{Node, post, sign_path};

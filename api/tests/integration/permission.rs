@@ -1,4 +1,4 @@
-//! Who may ask what, at each door: with and without a policy.
+//! Permissions on each listener, with and without a policy.
 
 use crate::support::keystores::{KEYSTORES, TOKEN, UNHURRIED, enabled};
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
@@ -64,7 +64,7 @@ fn basic(user: &str, token: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{token}")))
 }
 
-/// All doors of one node.
+/// All listeners of one node.
 struct Doors {
     api: Router,
     keymanager_by_token: Router,
@@ -100,7 +100,7 @@ struct Row<'a> {
     who: &'static str,
     ask: Ask,
     status: u16,
-    /// A part of the sentence.
+    /// A part of the error text.
     says: &'static str,
 }
 
@@ -198,7 +198,7 @@ async fn the_table_of_doors_and_callers_under_a_policy() {
         row(admin_optional, "a token", bare(status()).bearer(&operates), 200, "nodes"),
         row(admin_optional, "nothing", bare(status()), 401, "is required"),
         row(admin_optional, "a certificate", status().by("admin"), 200, "nodes"),
-        // The token door.
+        // The token listener.
         row(tokens, "a token", bare(sign(0, &vote)).bearer(&signs), 200, "0x"),
         row(tokens, "Basic", bare(sign(0, &vote)).header(AUTHORIZATION, &basic("vc", &signs)), 200, "0x"),
         row(tokens, "Basic, no token", bare(sign(0, &vote)).header(AUTHORIZATION, &basic("vc", "secret")), 401, "cst_"),
@@ -307,7 +307,7 @@ async fn this_nodes_own_lists_only_take_away() {
     check(vec![
         row(&named, "not named here", sign(0, &vote).by("client"), 403, "api.clients of this node"),
         row(&named, "named, not in the policy", sign(0, &vote).by("other"), 403, "the policy knows no client"),
-        // Whoever shows a certificate that counts for nothing is no worse off than who shows none.
+        // A certificate that grants nothing is no worse than no certificate.
         row(&named_tokens, "not named here, with a token", sign(0, &vote).by("client").bearer(&signs), 200, "0x"),
         row(&named_tokens, "a token alone", sign(0, &vote).without_certificate().bearer(&signs), 200, "0x"),
         row(&named, "operators are not clients", status().by("admin"), 200, "nodes"),

@@ -61,7 +61,7 @@ async fn a_policy_is_shown_compared_and_replaced() {
     assert_eq!(applied, version + 1);
     let after = shown(&node).await;
     assert_eq!((after["version"].as_u64(), after["since"].as_u64()), (Some(applied), Some(applied)));
-    // What is shown can be applied: nothing changes, and no new version is made.
+    // The shown policy can be applied: nothing changes, and there is no new version.
     let again = node.apply(after["policy"].as_str().unwrap()).await;
     assert_eq!((again.status, again.json()["version"].as_u64()), (200, Some(applied)), "{}", again.body);
     assert_eq!(again.json()["changes"], json!([]));
@@ -125,7 +125,7 @@ async fn nobody_locks_itself_out() {
         }
     }
     assert_eq!(shown(&node).await["policy"], Value::Null);
-    // A token is a proof of the call, too: its role must stay.
+    // The caller's token counts as a credential too, so its role must stay.
     node.applied(&duties()).await;
     let (_, token) = node.token("ops", &["operator"]).await;
     let by_token = |yaml: String| post(APPLY, json!({"policy": yaml}).to_string()).by("stranger").bearer(&token);
@@ -411,7 +411,7 @@ async fn the_last_way_to_change_the_policy_stays() {
     let refused = revoke(&id).bearer(&token).of(&node).await;
     assert_eq!(refused.status, 409, "{}", refused.body);
     assert!(refused.error().contains("the policy can be changed"), "{}", refused.body);
-    // With a client it may go; and then only a token that expires is no way for a policy without one.
+    // With such a client the token may be revoked; then a policy whose only writer is an expiring token is refused.
     let with = json!({"policy": duties()}).to_string();
     assert_eq!(post(APPLY, with).by("stranger").bearer(&token).of(&node).await.status, 200);
     assert_eq!(revoke(&id).bearer(&token).of(&node).await.status, 200);
@@ -420,7 +420,7 @@ async fn the_last_way_to_change_the_policy_stays() {
     assert!(refused.error().contains("a token that expires"), "{}", refused.body);
 }
 
-/// A body whose end waits: what was admitted before is judged again when the request is understood.
+/// A body whose end is delayed: the caller is checked again once the request is parsed.
 async fn revoked_on_its_way(node: &Node, body: Value, token: &str, revoke: impl Future<Output = ()>) -> Answer {
     on_its_way(node, &sign_path(&interop_secret(0).public_key()), "client", body, token, revoke).await
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Does what the test says.
+/// A reloader that the test controls.
 #[derive(Default)]
 struct Scripted(Mutex<ReloadStatus>);
 

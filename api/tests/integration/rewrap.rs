@@ -193,7 +193,7 @@ async fn what_cannot_be_moved_to_is_refused() {
     assert_eq!(statuses(&done(&node, REMOVE, &json!({"ids": each_twice})).await), ["not_found"; 16]);
 }
 
-/// A sealer elsewhere: its master key changes between any two questions, and from the third on nobody answers.
+/// A remote sealer: its master key changes between any two calls, and from the third call on it does not answer.
 struct Elsewhere {
     inner: LocalSealer,
     asked: AtomicU64,
@@ -251,6 +251,6 @@ async fn a_sealer_is_asked_for_its_master_key_before_anybody_decides() {
     let told = sealer().await;
     assert_eq!((&told["kind"], &told["master"]), (&json!("vault-transit"), &json!("key 2")), "{told}");
     assert!(told["error"].as_str().unwrap().contains("1 wrapped bytes"), "{told}");
-    // That one does not say which of its keys is current is no reason not to seal by another.
+    // One sealer that cannot name its current master key does not stop sealing with another.
     done(&node, DATA_KEYS, &json!({"sealer": "local"})).await;
 }

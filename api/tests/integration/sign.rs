@@ -126,7 +126,7 @@ async fn misuse_is_answered_in_a_fixed_order() {
         (sign(&unknown, &json!({"type": "NONSENSE"})), 400, "NONSENSE"),
         (sign(&unknown, &good), 404, "0xabab"),
         (sign(&unknown, &randao(EPOCH)), 404, "0xabab"),
-        // Who asks comes before what is asked.
+        // The caller is checked before the request.
         (sign(&unknown, &json!({})).by("stranger"), 403, "client certificate"),
         (sign(&unknown, &json!({})).without_certificate(), 403, "client certificate"),
         (
@@ -153,7 +153,7 @@ async fn a_body_over_the_limit_is_413_however_it_is_framed() {
     assert!(whole.error().contains(&LIMIT.to_string()), "{}", whole.body);
     let endless = futures::stream::repeat_with(|| Ok::<_, std::io::Error>(Bytes::from_static(&[b' '; 65_536])));
     assert_eq!(post(&sign_path(&key), Body::from_stream(endless)).of(&node).await.status, 413);
-    // Up to the limit it is read and understood, off the async threads.
+    // Up to the limit it is read and parsed, off the async threads.
     let mut padded = randao(EPOCH).to_string().into_bytes();
     padded.resize(LIMIT, b' ');
     let answer = post(&sign_path(&key), padded).of(&node).await;
@@ -184,7 +184,7 @@ async fn of_conflicting_requests_at_once_exactly_one_is_signed() {
     assert_eq!((signed, refused), (1, 31));
 }
 
-// In one thread: the recorder of metrics is that thread's.
+// Single-threaded, because the metrics recorder is thread-local.
 #[tokio::test]
 async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
     let (node, key) = node().await;

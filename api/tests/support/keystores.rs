@@ -1,4 +1,4 @@
-//! Keystores, bodies of the key manager API, and the policies under which it is asked.
+//! Keystores, request bodies and settings for the key manager API.
 
 use super::{Ask, Node, ask};
 use consigner_api::{App, KeyManagerPolicy, RateLimit, TokenHash};
@@ -61,7 +61,7 @@ pub fn statuses(answer: &Value) -> Vec<&str> {
     answer["data"].as_array().unwrap().iter().map(|line| line["status"].as_str().unwrap()).collect()
 }
 
-/// What tests call as often as they like.
+/// A rate that tests never exceed.
 pub const UNHURRIED: RateLimit = RateLimit { burst: 10_000, per_second: 10_000 };
 
 pub fn enabled(app: &mut App) {

@@ -1,6 +1,6 @@
-//! What the tests over a real cluster share: nodes, their certificates, and how to ask them.
+//! Support for tests over a real cluster: nodes, their certificates, and requests to them.
 //!
-//! Vectors stand outside the project: in `$CONSIGNER_VECTORS`, else in `../shared/vectors` beside its root.
+//! Test vectors are outside the project: in `$CONSIGNER_VECTORS`, else in `../shared/vectors` beside its root.
 #![allow(dead_code, clippy::print_stderr, reason = "each test file uses its part; a skipped test says so")]
 
 pub mod keystores;
@@ -35,13 +35,13 @@ use tower::ServiceExt as _;
 /// Long enough never to matter.
 pub const LONG: Duration = Duration::from_secs(60);
 
-/// A loaded machine may keep disk and processor from a node for seconds: then its leader leads on, and requests wait, for
-/// less than the ten seconds after which a request to sign is given up altogether.
+/// A loaded machine may stall a node for seconds. The leader then stays in office and requests wait, for less than the
+/// ten seconds after which a sign request times out.
 fn timing() -> Timing {
     Timing { lease: Duration::from_secs(3), leader_wait: Duration::from_secs(8), ..Timing::default() }
 }
 
-/// How full the disk below a test is must not decide it.
+/// A test must not depend on how full the disk is.
 fn any_disk() -> DiskOptions {
     DiskOptions { warn_percent: 101, stop_percent: 101, ..DiskOptions::default() }
 }
@@ -56,7 +56,7 @@ pub struct Site {
     root: Root,
     /// Wraps the data keys of [`Node::import`].
     sealer: Arc<LocalSealer>,
-    /// What the nodes use: the same, unless the site is rotating its key file.
+    /// The nodes' sealers: the same, unless the site is rotating its key file.
     sealers: Sealers,
     dir: TempDir,
 }
@@ -70,7 +70,7 @@ pub struct Node {
     _peer_door: DropGuard,
 }
 
-/// An answer, whole.
+/// A complete response.
 pub struct Answer {
     pub status: u16,
     pub headers: HeaderMap,
@@ -174,7 +174,7 @@ impl Ask {
         self
     }
 
-    /// As a balancer asks for itself, from an address that the lists do not hold.
+    /// Like a balancer's own request, from an address that is not on the allowlists.
     pub fn health_only(mut self) -> Self {
         self.request = self.request.extension(consigner_net::HealthOnly);
         self

@@ -11,7 +11,7 @@ pub struct Document {
 }
 
 impl Document {
-    /// `None` when there are no vectors, which is said.
+    /// `None`, with a notice, if there are no vectors.
     pub fn of_vectors(relative: &str) -> Option<Self> {
         Some(Self::read(&super::vectors()?.join(relative)))
     }

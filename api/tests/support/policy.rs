@@ -22,19 +22,19 @@ pub fn policy(roles: &str, clients: &str) -> String {
 }
 
 impl Node {
-    /// Applies a policy; the whole answer.
+    /// Applies a policy, and returns the whole answer.
     pub async fn apply(&self, yaml: &str) -> super::Answer {
         post("/admin/v1/policy/apply", json!({"policy": yaml}).to_string()).by("admin").of(self).await
     }
 
-    /// Applies a policy that must be accepted; the version.
+    /// Applies a policy that must be accepted, and returns its version.
     pub async fn applied(&self, yaml: &str) -> u64 {
         let answer = self.apply(yaml).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
         answer.json()["version"].as_u64().unwrap()
     }
 
-    /// Makes a token; its id and its text.
+    /// Creates a token, and returns its id and its text.
     pub async fn token(&self, name: &str, roles: &[&str]) -> (String, String) {
         let body = json!({"name": name, "roles": roles});
         let answer = post("/admin/v1/policy/tokens", body.to_string()).by("admin").of(self).await;
@@ -54,7 +54,7 @@ impl Node {
 pub const ISSUER: &str = "https://idp.example";
 pub const AUDIENCE: &str = "consigner";
 
-/// An issuer of access tokens whose key set lies in a file.
+/// An issuer of access tokens whose key set is in a file.
 pub struct Issuer {
     key: KeyPair,
     _dir: TempDir,
@@ -78,7 +78,7 @@ impl Issuer {
         Self { key, _dir: dir, verifier: verifier.unwrap() }
     }
 
-    /// An access token of the group `ops`, changed as wished.
+    /// An access token of the group `ops`, with the test's changes.
     pub fn token(&self, change: impl FnOnce(&mut Value)) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let mut claims = json!({

@@ -1,6 +1,8 @@
-//! `POST /admin/v1/cluster/accept-restart`: lets a restarted node take part without waiting for its peers to vouch for it.
+//! `POST /admin/v1/cluster/accept-restart`: lets a restarted node take part without waiting for its peers to vouch for
+//! it.
 //!
-//! That node itself is asked, and may know of no leader. A disk that is known to be outdated stays out all the same.
+//! The request goes to that node itself, which may know of no leader. A disk that is known to be outdated is still
+//! refused.
 
 use crate::admin::request::read_json;
 use crate::admission::{Admin, Audited};

@@ -1,4 +1,4 @@
-//! `POST /admin/v1/cluster/init`: makes a cluster out of configured nodes, with this node's configured identity.
+//! `POST /admin/v1/cluster/init`: forms a cluster from configured nodes, with this node's configured identity.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;

@@ -11,7 +11,7 @@ use axum::extract::Request;
 use consigner_raft::{AddMember, Change, MembershipChange};
 use std::time::Duration;
 
-/// The longest that a node may take to catch up: the whole call must end within the deadline of operators' calls, 300 s.
+/// The longest allowed catch-up: the whole call must end within the endpoint's deadline of 300 s.
 const CATCH_UP_S_MAX: u64 = 200;
 
 /// A change, and how the audit records it.

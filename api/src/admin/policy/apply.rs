@@ -24,7 +24,7 @@ use std::time::Duration;
 
 const SHAPE: &str = "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version or absent}";
 
-/// A document of the greatest size in which every character is escaped, and what stands around it.
+/// Fits the largest document with every character escaped, plus the surrounding JSON.
 pub(super) const BODY: BodyLimits =
     BodyLimits { bytes_max: 6 * POLICY_TEXT_BYTES_MAX + 4096, time_max: Duration::from_secs(30) };
 
@@ -84,7 +84,7 @@ fn plan(admin: &Admin, parts: &Parts, policy: &Policy, replaces: Option<u64>) ->
     })
 }
 
-/// Whether the caller, calling again just so, could replace this policy.
+/// Checks that the caller, with the same credentials, address and host, could replace this policy.
 fn lets_in_again(admin: &Admin, state: &Agreed, parts: &Parts, policy: &Policy) -> Result<(), String> {
     let operation = Operation::Admin(AdminVerb::PolicyWrite);
     admin.authorizer().may_under(policy, state, operation, None)?;
@@ -110,7 +110,7 @@ async fn commit(app: &App, policy: Policy, plan: &PolicyApplied) -> Result<(u64,
     Ok((logged.answer, Some(logged.index)))
 }
 
-/// Lines of a change that an audit line repeats: whoever wants all of them compares the documents.
+/// The most changes that one audit record lists; for the rest, compare the documents.
 const CHANGES_RECORDED_MAX: usize = 20;
 
 fn summary(changes: &[String]) -> String {

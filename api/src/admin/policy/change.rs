@@ -1,4 +1,5 @@
-//! What changes of the policy and of tokens share: none may lock everybody out, and each is enforced before it is answered.
+//! Rules for changes of the policy and of tokens: none may lock everybody out, and each is enforced before it is
+//! answered.
 
 use crate::admission::Admin;
 use crate::audit::{self, AuditRateLimit};
@@ -6,18 +7,18 @@ use crate::cluster::wait_until_enforced;
 use crate::error::ApiError;
 use consigner_rules::policy::{AdminVerb, Operation, Policy, TokenRecord};
 
-/// A way to `admin.policy-write`, the worse ones first.
+/// How `admin.policy-write` is held, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WriteAccess {
-    /// There is none.
+    /// By nobody.
     None,
-    /// Tokens that end by themselves.
+    /// Only by tokens that expire.
     Expiring,
-    /// A client of the policy, or a token that does not end.
+    /// By a client of the policy, or a token that never expires.
     Lasting,
 }
 
-/// The best way to change `policy` again. A client counts whether or not anybody has its credentials.
+/// The best write access that `policy` leaves. A client counts whether or not anybody has its credentials.
 pub(super) fn write_access<'a>(
     policy: &Policy,
     tokens: impl Iterator<Item = &'a TokenRecord>,

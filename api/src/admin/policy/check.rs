@@ -1,6 +1,7 @@
-//! `POST /admin/v1/policy/check`: what somebody else may do under this node's policy, and as which client and role.
+//! `POST /admin/v1/policy/check`: whether this node's policy allows a given caller an operation, and as which client
+//! and role.
 //!
-//! Of what the nodes' own configurations take away, only this node's `api.clients` is considered.
+//! Of the restrictions in the nodes' own configurations, only this node's `api.clients` is considered.
 
 use super::apply::BODY;
 use crate::admin::request::parse;
@@ -16,17 +17,17 @@ use std::collections::BTreeMap;
 
 const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"operation\": \"..\"}";
 
-/// The kinds of proof, as they are said in a refusal.
+/// The kinds of credential, as an error lists them.
 const KINDS: &str = "cn:, dns:, uri:, fingerprint:, token: and jwt:";
 
-/// A question that was understood.
+/// A parsed request.
 pub(crate) struct Question {
     shown: Credentials,
     key: Option<PublicKey>,
     operation: Operation,
 }
 
-/// What the caller in question would show.
+/// The credentials of the caller in question.
 #[derive(Default)]
 struct Credentials {
     common_name: Option<String>,
@@ -56,7 +57,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyCh
     }))
 }
 
-/// What is granted, and with what reservation; or why not.
+/// The permission with its caveat, if any; or the reason for the denial.
 type Decision = Result<(Permission, Option<&'static str>), String>;
 
 fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Decision, ApiError> {
@@ -92,7 +93,7 @@ fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Decision, Ap
     }))
 }
 
-/// Reads a question.
+/// Parses the request body.
 pub(crate) fn read(body: &[u8]) -> Result<Question, ApiError> {
     let asked: CheckPolicy = parse(body, SHAPE)?;
     let bad = |why: String| ApiError::BadRequest(why);

@@ -1,6 +1,6 @@
-//! `GET /admin/v1/policy`: the policy that this node acts by, as YAML.
+//! `GET /admin/v1/policy`: the policy that this node enforces, as YAML.
 //!
-//! Without a barrier: whoever wonders why a node denies wants to see that node's.
+//! There is no barrier: an operator who wonders why a node denies a call needs to see that node's policy.
 
 use crate::admission::Admin;
 use crate::json::Json;

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// The longest lifetime of a token, ten years: a longer one never ends in practice, and would not be shown as such.
+/// The longest lifetime of a token, ten years. A longer one would never expire in practice, yet be listed as expiring.
 pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiError> {
@@ -78,10 +78,10 @@ pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
     Ok(asked)
 }
 
-/// Whether the caller may pass these roles on, and under which version of the policy. Who may write the policy may give
-/// everything: it could name itself.
+/// Checks that the caller may grant these roles, and returns the policy version that says so. A caller with
+/// `admin.policy-write` may grant any role, since it could give itself that role.
 fn may_give(authorizer: &Authorizer<'_>, state: &Agreed, roles: &BTreeSet<String>) -> Result<u64, ApiError> {
-    // The right to make any may have ended while the body came (S9).
+    // The permission may have been revoked while the body arrived (S9).
     authorizer.may(state, Operation::Admin(AdminVerb::Tokens), None).map_err(ApiError::Forbidden)?;
     let Some(policy) = state.policy() else {
         return Err(ApiError::Conflict(
@@ -113,8 +113,8 @@ fn has_all_of(authorizer: &Authorizer<'_>, state: &Agreed, policy: &Policy, role
     Ok(())
 }
 
-/// The keys by which a role is compared with another. For all keys stands one that no validator has: whoever may use it
-/// may use any.
+/// The keys to check for a role. "All keys" is represented by a key that no validator has: a caller that may use it may
+/// use any.
 fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     match &role.keys {
         None | Some(KeyScope::All) => vec![PublicKey([0; 48])],
@@ -129,7 +129,7 @@ fn generate(asked: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiE
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
     random.map_err(|_| ApiError::Unavailable("the system has no randomness".to_owned()))?;
     let mut digits = Zeroizing::new([0; 2 * TOKEN_SECRET_BYTES]);
-    // Twice as long, so it fits; and hexadecimal is text.
+    // Neither step can fail: the buffer is twice as long, and hexadecimal is UTF-8.
     let fitted = hex::encode_to_slice(*secret, &mut *digits).is_ok();
     let digits = std::str::from_utf8(&*digits).ok().filter(|_| fitted).ok_or(ApiError::Internal)?;
     let text = Zeroizing::new(format!("{TOKEN_PREFIX}{}_{digits}", hex::encode(id)));
@@ -169,7 +169,8 @@ pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError>
         .map_err(|why| ApiError::BadRequest(format!("id: not the id of a token, 16 hexadecimal digits: {why}")))
 }
 
-/// Whether somebody could change the policy without this token, and not only for a while if the token was no such way.
+/// Refuses to revoke the last token that can change the policy, or the last such token that never expires, unless a
+/// client can change it too.
 fn may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError> {
     let (Some(policy), Some(_held)) = (state.policy(), state.token(id)) else { return Ok(()) };
     let tokens = || state.tokens().map(AsRef::as_ref);

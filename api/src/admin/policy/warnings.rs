@@ -1,4 +1,4 @@
-//! What a policy allows or denies that is probably not meant, as far as this node can tell.
+//! Warnings about what a policy probably allows or denies by mistake, as far as this node can tell.
 
 use crate::admission::recent::{Purpose, RecentCaller, WINDOW};
 use crate::admission::source_rules::SourceRules;
@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 /// Callers that get a warning each; the others are counted.
 const CALLERS_NAMED_MAX: usize = 10;
 
-/// One sentence each, for whoever applies the policy.
+/// One sentence per warning, for the operator who applies the policy.
 pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String> {
-    // What costs duties comes first.
+    // Warnings about lost duties come first.
     let mut warnings = shut_out(app, policy);
     warnings.extend(balancers(app, policy));
     warnings.extend(future_slots(&app.network, policy));
@@ -99,7 +99,7 @@ fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &Re
     }
 }
 
-/// `addresses.sign` beside the balancers of this node, whether or not they have called yet.
+/// Checks `addresses.sign` against this node's balancers, whether or not they have called yet.
 fn balancers(app: &App, policy: &Policy) -> Option<String> {
     let bounds = SourceRules::of(policy).ok()?;
     app.balancers.as_ref()?.allowlist_warning(bounds.addresses(Operation::ListKeys), "addresses.sign", "api.balancers")
@@ -179,7 +179,7 @@ fn attesting_keys<'p>(
     Some(reached)
 }
 
-/// Keys by name that no validator of the cluster has: not imported yet, or a typo.
+/// Keys that the policy names but the cluster does not hold: not imported yet, or a typo.
 fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
     let tags = policy.tags.iter().map(|(tag, keys)| (format!("tag {tag}"), keys));
     let roles = policy.roles.iter().filter_map(|(role, rights)| match &rights.keys {

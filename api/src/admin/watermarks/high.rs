@@ -42,7 +42,7 @@ async fn change(
         };
         (state.cluster().high_watermark, limit.as_ref().and_then(below))
     });
-    // The rules refuse it themselves; the dry run must say so, too.
+    // The state machine refuses this too; it is checked here so that a dry run reports it.
     if let Some(key) = refused {
         return Err(Rejection::HighWatermarkBelowHistory(key).into());
     }

@@ -25,13 +25,13 @@ const BODY: BodyLimits = BodyLimits { bytes_max: 16 << 20, time_max: Duration::f
 const RAISE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
                      true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
 
-/// A raise that makes sense.
+/// A validated request.
 struct Raise {
     to: Marks,
     /// `None`: all validators that the cluster knows.
     only: Option<BTreeSet<PublicKey>>,
     dry_run: bool,
-    /// Marks far ahead of the clock are meant.
+    /// Accept watermarks far ahead of the clock.
     allow_future: bool,
 }
 
@@ -60,7 +60,7 @@ impl RaiseWatermarks {
     }
 }
 
-/// What becomes of one validator's watermarks.
+/// One validator's watermarks before and after.
 struct RaisePlan {
     public_key: PublicKey,
     before: Marks,
@@ -68,7 +68,8 @@ struct RaisePlan {
 }
 
 impl RaisePlan {
-    /// What must be merged. Only what rises: a mark that is named again would make its own message unrepeatable.
+    /// The history to merge. It holds only watermarks that rise: importing an equal one would make its message
+    /// unrepeatable.
     fn import(&self) -> Option<HistoryImport> {
         let slot = self.after.slot.filter(|_| self.after.slot > self.before.slot);
         let votes = (self.after.source, self.after.target);
@@ -125,7 +126,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
         if state.identity().is_none() {
             return Err(NOT_INITIALISED.to_owned());
         }
-        // As Web3Signer has it: between the two nothing could ever be signed, so it is a mistake.
+        // Refused, as in Web3Signer: with the low watermark above the high one, nothing could ever be signed.
         if let Some(high) = state.cluster().high_watermark
             && (raise.to.slot > Some(high.slot) || raise.to.target > Some(high.epoch))
         {
