@@ -13,7 +13,7 @@ use std::path::PathBuf;
 /// Flags of every command that talks to a cluster.
 #[derive(Debug, Clone, Args)]
 pub struct AccessArgs {
-    /// URL of a node, e.g. https://node1.example:9000; several with commas, tried in this order [env: CONSIGNER_ENDPOINT]
+    /// URL of a node, e.g. https://node1.example:9000; comma-separated, tried in this order [env: CONSIGNER_ENDPOINT]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub endpoint: Vec<String>,
     /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
@@ -29,7 +29,7 @@ pub struct AccessArgs {
     /// [default: ~/.config/consigner/profile.yaml]
     #[arg(long, value_name = "FILE|NAME")]
     pub profile: Option<PathBuf>,
-    /// Directory of `consigner dev`, in place of the five above
+    /// Directory of `consigner dev`, instead of the five options above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     pub dir: Option<PathBuf>,
     /// Print JSON for scripts
@@ -57,7 +57,8 @@ impl AccessArgs {
         self.dir.is_some() || !self.completed(true).is_ok_and(|profile| profile.endpoints.is_empty())
     }
 
-    /// Whether the command line names a cluster. A check that can do without one must not find another by accident.
+    /// Whether flags name a cluster. An optional check must not reach another cluster through the environment or a
+    /// profile.
     #[must_use]
     pub fn flags_name_cluster(&self) -> bool {
         self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()

@@ -15,16 +15,16 @@ pub struct BenchArgs {
     /// Validators that take part [default: all that the cluster holds]
     #[arg(long, value_name = "N")]
     validators: Option<usize>,
-    /// Slots to play, one after the other without pause
+    /// Slots to simulate, back to back
     #[arg(long, value_name = "N", default_value_t = 8)]
     slots: u64,
-    /// Every attester sees another head: the worst case for the signer
+    /// Give every attester a different head: the worst case for the signer
     #[arg(long)]
     distinct_roots: bool,
-    /// Requests under way per node
+    /// Concurrent requests per node
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
-    /// Then kill the leader so often and measure the gap to the next signature
+    /// Afterwards, kill the leader N times and measure the gap until the next signature
     #[arg(long, value_name = "N", default_value_t = 0)]
     kills: usize,
     /// Print JSON for scripts

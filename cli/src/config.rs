@@ -1,4 +1,4 @@
-//! `consigner config check`: the start of `run`, up to where it would open sockets and lock its data.
+//! `consigner config check`: does what `run` does at startup, short of opening sockets and locking the data directory.
 
 use super::{Exit, from_web3signer, output};
 use clap::{Args, Subcommand};
@@ -29,7 +29,7 @@ enum ConfigCommand {
         /// Configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// The node's user: name, UID or UID:GID [default: you; for root, who runs the node or owns its data]
+        /// The node's user: name, UID or UID:GID [default: you; for root, the user that runs the node or owns its data]
         #[arg(long, value_name = "USER", value_parser = User::parse)]
         user: Option<User>,
         /// Warnings count as problems
@@ -57,7 +57,7 @@ pub fn main(args: &ConfigArgs) -> Exit {
     }
 }
 
-/// Says what a start would say.
+/// Reports the problems and warnings that a start would report.
 pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) -> Exit {
     let (problems, warnings): (Vec<String>, _) = match preflight::check(settings, user) {
         Ok(warnings) => (Vec::new(), warnings),
@@ -65,7 +65,7 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
     };
     let file = settings.origin("").to_string();
     let starts = problems.is_empty();
-    // Not counted: other commands, and Kubernetes, have CONSIGNER_ variables of their own.
+    // Remarks do not count as warnings: other commands, and Kubernetes, set CONSIGNER_ variables of their own.
     settings.remarks.iter().filter(|_| starts).for_each(|remark| output::complain(remark));
     if json {
         let report = serde_json::json!({

@@ -36,7 +36,7 @@ pub struct ConnectArgs {
     /// YAML file with endpoint, ca, cert and key; the default profile is not read [env: CONSIGNER_PROFILE]
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
-    /// Directory of `consigner dev`, in place of the five above
+    /// Directory of `consigner dev`, instead of the five options above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
     /// Time limit of a request, retries included; keep it below the client's timeout (Nimbus: 3 s)
@@ -78,7 +78,7 @@ struct KeyManagerArgs {
     /// Its private key, PEM
     #[arg(long, value_name = "FILE", requires = "keymanager_cert")]
     keymanager_key: Option<PathBuf>,
-    /// A bearer token for these calls, with the certificate or in its place
+    /// A bearer token for these calls, in addition to the certificate or instead of it
     #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
     keymanager_token_file: Option<PathBuf>,
     /// URLs of the nodes' keymanager.listen, if they have one, comma-separated [default: those of --endpoint]

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DevArgs {
-    /// Directory of the cluster; a second start resumes what lies there
+    /// Directory of the cluster; a second start resumes the cluster in it
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
     /// Number of nodes: 1, 3, 5 or 7 [default: 3, or what the directory holds]
@@ -27,19 +27,19 @@ pub struct DevArgs {
     /// File of hexadecimal secrets to import as well, one per line
     #[arg(long, value_name = "FILE")]
     raw_keys: Option<PathBuf>,
-    /// Walk through what the cluster promises, print each step, stop; exit 0 only if all of it held
+    /// Demonstrate the cluster's guarantees step by step, then stop; exit 0 only if all of them held
     #[arg(long)]
     tour: bool,
     /// Network name or configuration file [default: mainnet]
     #[arg(long, value_name = "NAME|FILE")]
     network: Option<String>,
-    /// Genesis validators root, for a chain of one's own
+    /// Genesis validators root, for a custom chain
     #[arg(long, value_name = "0x..")]
     genesis_validators_root: Option<Root>,
     /// What followers do with requests that the leader must order
     #[arg(long, value_name = "WHAT", default_value = "auto", value_parser = PossibleValuesParser::new(FOLLOWER_REQUESTS))]
     follower_requests: String,
-    /// YAML laid over every node's configuration; relative paths in it start at DIR/node{i}
+    /// YAML merged into every node's configuration; relative paths in it start at DIR/node{i}
     #[arg(long, value_name = "FILE")]
     config_overlay: Option<PathBuf>,
 }

@@ -28,7 +28,7 @@ impl Exit {
     }
 }
 
-/// What ends a command early. `?` makes one, with exit code 1, of every other error.
+/// An error that ends a command. `?` converts any other error into one, with exit code 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandError {
     exit: Exit,

@@ -1,4 +1,5 @@
-//! `consigner config from-web3signer`: the configuration of a first node from Web3Signer's, and the files that only we need.
+//! `consigner config from-web3signer`: converts Web3Signer's configuration into a first node's, and creates the
+//! additional files that it needs.
 
 use super::{Exit, output};
 use clap::Args;
@@ -28,10 +29,10 @@ const ADMIN: &str = "admin";
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct FromArgs {
-    /// Web3Signer's YAML file; takes the place of the one that its command line names
+    /// Web3Signer's YAML file; overrides the one that its command line names
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
-    /// What starts Web3Signer: a compose file, a rendered chart or other manifest, a systemd unit, a script
+    /// The file that starts Web3Signer: a compose file, a rendered chart or other manifest, a systemd unit, a script
     #[arg(long, value_name = "FILE", conflicts_with = "words")]
     from: Option<PathBuf>,
     /// Write consigner.yaml there, with a master key, a CA and certificates; nothing is overwritten
@@ -42,7 +43,7 @@ pub(super) struct FromArgs {
     words: Vec<String>,
 }
 
-/// Without the words, which may hold passwords.
+/// Omits the command line, which may hold passwords.
 impl std::fmt::Debug for FromArgs {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.debug_struct("FromArgs").field("from", &self.from).field("to", &self.to).finish_non_exhaustive()
@@ -60,9 +61,9 @@ Passwords are never written. Exit codes: 0 written, 1 failed, 2 usage (every pro
 /// A first node.
 struct Node {
     settings: Settings,
-    /// Where its administrator reaches it.
+    /// The address for the administrator.
     admin: SocketAddr,
-    /// Where validator clients on this machine do.
+    /// The address for validator clients on this machine.
     api: SocketAddr,
     database: Option<String>,
 }
@@ -89,7 +90,7 @@ fn convert(args: &FromArgs) -> Result<(), Failure> {
     let converted = converted.map_err(|problem| (Exit::Usage, vec![problem.to_string()]))?;
     let dir = args.to.as_deref();
     let file = dir.unwrap_or(Path::new("DIR")).join(CONFIG);
-    // What this command printed may have been saved there.
+    // The file may be this command's own output, saved earlier.
     let saved = dir.filter(|_| file.exists()).map(|_| config::gather(&file, [], &[]));
     let cluster_id = match saved.as_ref().and_then(|saved| saved.text("cluster.id")) {
         Some(id) => id,
@@ -142,13 +143,13 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 impl Node {
-    /// Adds what Web3Signer does without. Paths start at the directory of the file, so the directory can be moved.
+    /// Adds the settings that Web3Signer lacks. Paths are relative to the file, so the directory can be moved.
     fn new(Converted { settings, database }: Converted, cluster_id: &str) -> Self {
         let address = |key| settings.text(key).as_deref().and_then(values::listen);
         let listen = address("api.listen").unwrap_or(loopback(0));
         let api = if listen.ip().is_unspecified() { loopback(listen.port()) } else { listen };
         let metrics = address("metrics.listen").map(|metrics| metrics.port());
-        // The two ports after the API's are where Web3Signer's metrics and ours are looked for.
+        // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
         let first = listen.port().checked_add(3).filter(|port| (1024..65_000).contains(port)).unwrap_or(9003);
         let mut free = (first..).filter(|port| Some(*port) != metrics).map(loopback);
         let peer = free.next().unwrap_or(api);
@@ -167,7 +168,7 @@ impl Node {
         node.fill("keys.sealer.local.key-file", MASTER_KEY);
         if node.settings.is_set("api.tls.known-clients") {
             node.fill("api.clients", "*");
-            // Or a known client could be an administrator by its name.
+            // Otherwise a known client could become an administrator through its name.
             node.fill("api.tls.admin-ca", &format!("{CERTS}/ca.pem"));
         } else {
             node.fill("api.clients", CLIENT);
@@ -209,7 +210,7 @@ impl Node {
         ["keys.source.key-config-path", "keys.source.keystores-path"].iter().any(|key| self.settings.is_set(key))
     }
 
-    /// What has no counterpart, what is different, and the next steps.
+    /// Lists options without a counterpart, differences in behaviour, and the next steps.
     fn notes(&self, made: Option<&Path>) -> Vec<String> {
         let mut notes = [self.settings.remarks.as_slice(), &self.settings.warnings].concat();
         if self.settings.origin("network") == Origin::COMMAND_LINE {
@@ -286,8 +287,8 @@ impl Node {
         ]
     }
 
-    /// Makes what is missing, each file whole or not at all. The configuration comes last, so that it is never there
-    /// without what it names.
+    /// Creates the missing files, each atomically. The configuration comes last, so that it never exists without the
+    /// files that it names.
     fn make_files(&self, dir: &Path, text: &str) -> Result<(), Failure> {
         let master_key = dir.join(MASTER_KEY);
         if !master_key.exists() && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some()) {

@@ -1,4 +1,4 @@
-//! The command line: what can be asked, and what the process answers to its caller.
+//! The `consigner` command line: parses the arguments and runs the command.
 
 pub mod access;
 pub mod archive;
@@ -32,11 +32,11 @@ use futures::FutureExt as _;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// A remote signer for Ethereum validators that is a cluster.
+/// A replicated remote signer for Ethereum validators.
 #[derive(Debug, Parser)]
 #[command(name = "consigner", version, arg_required_else_help = true, after_help = EXAMPLES)]
 pub struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
@@ -65,31 +65,31 @@ pub enum Command {
     Run(run::RunArgs),
     /// Run a whole development cluster on loopback.
     Dev(dev::DevArgs),
-    /// Make a cluster, look at it.
+    /// Form, inspect, change, back up and restore a cluster.
     Cluster(cluster::ClusterArgs),
-    /// Make, import, list, delete and rewrap keys.
+    /// Generate, import, list, delete and rewrap keys.
     Keys(Box<keys::KeysArgs>),
     /// Move signing histories (EIP-3076) out of and into a live cluster.
     History(history::HistoryArgs),
-    /// What was ever signed, in Postgres or in a node's own files: prove, read and export it.
+    /// Verify, read and export the archive of signatures, in Postgres or in a node's own files.
     Archive(Box<archive::ArchiveArgs>),
-    /// Prove and read the record of what was asked and answered.
+    /// Verify and read the audit log.
     Audit(audit::AuditArgs),
-    /// Who may ask what, on every node: policy and tokens.
+    /// Manage the access policy and tokens.
     Policy(Box<policy::PolicyArgs>),
     /// Sidecar beside a validator client: plain HTTP on loopback in, mutual TLS to the nodes out.
     Connect(connect::ConnectArgs),
-    /// Play mainnet-shaped slots against a development cluster and measure.
+    /// Benchmark a development cluster with mainnet-shaped slots.
     Bench(bench::BenchArgs),
-    /// Look at a configuration or a running cluster point by point against the security guidelines.
+    /// Check a configuration or a running cluster against the security guidelines.
     Doctor(doctor::command::DoctorArgs),
     /// Check a configuration file, or write one from Web3Signer's.
     Config(config::ConfigArgs),
 }
 
 impl Cli {
-    /// Reads the arguments of the program. Web3Signer's options never reach `clap`, which knows neither their habits nor
-    /// that it must not quote them; a command line of Web3Signer is one of `run`.
+    /// Parses the program's arguments. A Web3Signer command line is treated as `run`. Its options never reach `clap`,
+    /// which does not know their syntax and would quote their values in errors.
     fn read(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
         if web3signer::begins_command_line(words.get(1..).unwrap_or_default()) {
             words.insert(1, "run".into());
@@ -115,7 +115,7 @@ impl Cli {
     }
 }
 
-/// Does what the command line says.
+/// Runs the command line, and returns the exit code.
 #[must_use]
 pub fn main() -> ExitCode {
     let _last_lines = FinishLog;
@@ -137,7 +137,7 @@ pub fn main() -> ExitCode {
     ExitCode::from(result.unwrap_or_else(|error| error.report()) as u8)
 }
 
-/// Finishes the log when it is dropped, so after a panic too.
+/// Flushes the log on drop, so also after a panic.
 struct FinishLog;
 
 impl Drop for FinishLog {
@@ -153,7 +153,7 @@ fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
     runtime.block_on(command.boxed_local())
 }
 
-/// Says why and how the command ends.
+/// Prints the error and returns [`Exit::Failed`].
 pub(crate) fn fail(error: &(dyn std::error::Error + 'static)) -> Exit {
     output::complain(&consigner_base::error::one_line(error));
     Exit::Failed

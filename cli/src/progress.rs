@@ -9,7 +9,7 @@ const TERMINAL_EVERY: Duration = Duration::from_millis(200);
 /// A log is read later; a line every few seconds is enough.
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// Written to stderr, so that stdout stays the command's product.
+/// A progress line. It goes to stderr, so that stdout holds only the command's result.
 pub struct Progress {
     verb: &'static str,
     noun: &'static str,
@@ -21,7 +21,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Begins to count: `verb` as in `imported`, `noun` as in `keys`.
+    /// Starts counting: `verb` as in `imported`, `noun` as in `keys`.
     #[must_use]
     pub fn new(verb: &'static str, noun: &'static str, total: u64) -> Self {
         let now = Instant::now();
@@ -46,14 +46,14 @@ impl Progress {
         let mut stderr = std::io::stderr().lock();
         let _closed_by_the_reader = if self.terminal {
             self.open_line = true;
-            // Back to the beginning of the line, and erases what stood behind.
+            // Returns to the start of the line, and erases the rest of the old text.
             write!(stderr, "\r{text}\u{1b}[K").and_then(|()| stderr.flush())
         } else {
             writeln!(stderr, "{text}")
         };
     }
 
-    /// Ends the line, so that what follows stands on its own.
+    /// Clears the line, so that further output starts on an empty one.
     pub fn finish(&mut self) {
         if std::mem::take(&mut self.open_line) {
             let mut stderr = std::io::stderr().lock();

@@ -1,4 +1,4 @@
-//! What `consigner audit` and `consigner archive` share: time flags, progress, and printing text that others wrote.
+//! Helpers of `consigner audit` and `consigner archive`: time flags, progress, and printing untrusted text.
 
 use crate::output;
 use crate::progress::Progress;
@@ -26,7 +26,7 @@ pub(crate) fn print_json(text: serde_json::Result<String>) {
     }
 }
 
-/// Spells out the characters that could steer a terminal or mislead a reader.
+/// Escapes the characters that could control a terminal or mislead a reader.
 pub(crate) fn escaped(text: &str) -> String {
     text.chars().map(|c| if is_invisible(c) { c.escape_unicode().to_string() } else { c.to_string() }).collect()
 }

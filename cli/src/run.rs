@@ -25,7 +25,7 @@ pub struct RunArgs {
     /// Stop when standard input ends; a supervisor holds the other end
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
-    /// Go on after "state differs from the proposer's": this node's state is right up to there
+    /// Continue after "state differs from the proposer's": declares this node's state correct up to that index
     #[arg(long, value_name = "LOG_INDEX")]
     accept_digest: Option<u64>,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub struct RunArgs {
 #[derive(Debug)]
 struct Overrides {
     flags: Vec<FlagValue>,
-    /// Whether `--config` names the file, and not its variable.
+    /// Whether the file comes from `--config` rather than from its variable.
     is_config_flag: bool,
 }
 
@@ -87,10 +87,8 @@ const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or withou
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
 not listed here are taken with a note or refused with the reason (docs/MIGRATION.md):";
 
-/// Loads a configuration with the environment and flags laid over it, for commands that start no node.
-///
-/// # Errors
-/// [`Exit::Usage`], after every problem has been said.
+/// Loads a configuration, overridden by environment and flags, for commands that start no node. On failure it prints
+/// every problem and returns [`Exit::Usage`].
 pub fn load(file: &Path, flags: &[FlagValue]) -> Result<Loaded, Exit> {
     let checked = |mut loaded: Loaded| {
         loaded.remarks.extend(loaded.config.check_files(file)?);
@@ -102,12 +100,12 @@ pub fn load(file: &Path, flags: &[FlagValue]) -> Result<Loaded, Exit> {
     })
 }
 
-/// Says why the node does not start, in the form of its log. Supervisors give up on exit code 2, so that is for what
-/// cannot become right by itself.
+/// Logs why the node does not start, in its log format. Supervisors give up on exit code 2, so that code is only for
+/// problems that cannot go away by themselves.
 fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
     let problems = error.0.iter().map(ToString::to_string);
     let is_json = settings.text("log.format").is_some_and(|format| format.eq_ignore_ascii_case("json"));
-    // Either way through the log's queue: a process that hangs in a write is never started again.
+    // Both formats go through the log's queue: a process that hangs in a write is never restarted.
     let format = if is_json { LogFormat::Json } else { LogFormat::Text };
     serve::logging::start(&LogConfig { level: "error".to_owned(), format });
     if is_json {
@@ -138,10 +136,10 @@ pub fn main(args: &RunArgs) -> Exit {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error),
     };
-    // Loaders set their gauges.
+    // Installed first, because loaders set gauges.
     consigner_net::prometheus::recorder();
     let loading = async {
-        // A reload that is asked for meanwhile must not end the process.
+        // A SIGHUP during startup must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
         preflight::load(&settings, &user).await
     };
@@ -154,7 +152,7 @@ pub fn main(args: &RunArgs) -> Exit {
     for warning in settings.remarks.iter().chain(&prepared.warnings) {
         tracing::warn!("{warning}");
     }
-    // These are about the slashing protection: a quiet log must not hide them.
+    // These warnings concern slashing protection, so a quiet log level must not hide them.
     match prepared.config.log.level.as_str() {
         "error" => settings.warnings.iter().for_each(|warning| tracing::error!("{warning}")),
         "off" => settings.warnings.iter().for_each(|warning| output::complain(warning)),
@@ -162,7 +160,7 @@ pub fn main(args: &RunArgs) -> Exit {
     }
     // Boxed for the same reason as other commands.
     let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());
-    // What still blocks (a read of stdin, a pool) must not hold up the exit.
+    // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
     match ended {
         Ok(()) => Exit::Done,

@@ -1,4 +1,4 @@
-//! Tests of the command line: what DESIGN 11 promises can be written.
+//! Tests that the command line accepts the documented commands.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::{Cli, Command, output};

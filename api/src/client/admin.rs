@@ -15,9 +15,9 @@ const IDENTIFY: Duration = Duration::from_secs(2);
 /// The cluster that answers at an endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Endpoint {
-    /// As it was given.
+    /// The URL as it was given.
     pub url: String,
-    /// `cluster.id`; nodes of the first release do not say it.
+    /// `cluster.id`; nodes of the first release do not send it.
     pub cluster: Option<String>,
     /// The cluster's instance id; new clusters, and those under older rules, have none.
     pub instance: Option<String>,

@@ -11,11 +11,11 @@ pub(super) const NO_CLUSTER: &str = " (this node is not in a cluster: it is new,
 /// How current a node is, by its last answer. Greater is better.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Contact {
-    /// It holds no cluster.
+    /// It is in no cluster.
     Empty,
     /// It is cut off or was removed, and has applied this log index.
     Stale(u64),
-    /// It is in contact with a quorum, or too old a version to say.
+    /// It is in contact with a quorum, or its version is too old to report this.
     #[default]
     Current,
 }

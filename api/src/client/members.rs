@@ -39,7 +39,7 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
     Ok(status.nodes.iter().map(|node| (node.id, url_of(node))).collect())
 }
 
-/// The one of several endpoints that answers as this node.
+/// Of several endpoints, the one that answers as this node.
 pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterClient> {
     if client.endpoints().len() == 1 {
         return None;

@@ -107,7 +107,7 @@ impl ClusterClient {
         Ok(Self { http, endpoints, instance: Arc::default(), contact: Arc::default() })
     }
 
-    /// The same identity towards one endpoint only.
+    /// A client with the same identity for one endpoint only.
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
         Self { http: self.http.clone(), endpoints, instance: Arc::default(), contact: Arc::default() }

@@ -1,6 +1,6 @@
-//! `consigner cluster backup`, `consigner cluster backup verify`.
+//! `consigner cluster backup` and `consigner cluster backup verify`.
 //!
-//! The file is encrypted here, so the nodes never learn the passphrase, and read back before it counts.
+//! The file is encrypted locally, so the nodes never learn the passphrase. It is read back before success is reported.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
@@ -78,7 +78,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
 
 async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary> {
     let passphrase = read_passphrase(passphrase_file)?;
-    // No refusal: a nightly backup must not stop over this.
+    // Only a warning: a nightly backup must not fail over this.
     if !passphrase.is_as_typed() {
         output::complain(&format!(
             "warning: {} is not one line of 16 or more characters, so all its bytes are the passphrase: keep this very file",
@@ -112,7 +112,7 @@ fn verify(args: &VerifyArgs) -> Result<BackupSummary> {
     Ok(summary)
 }
 
-/// The content of the file of a backup.
+/// Reads and decrypts a backup file.
 pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>> {
     let (content, reading) = decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
     if reading != SecretVariant::Plain {
@@ -125,7 +125,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("{} cannot be read", path.display()))
 }
 
-/// Reads a passphrase file that is its owner's alone.
+/// Reads a passphrase file that only its owner can access.
 pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
     let file = files::open_owners_alone(path)?;
     let content = consigner_base::file::read_open(&file, PASSPHRASE_FILE_BYTES_MAX);
@@ -153,7 +153,7 @@ fn print(file: &Path, summary: &BackupSummary, json: bool) {
     output::line(&format!("  signed    {}", describe(&summary.maxima)));
 }
 
-/// The greatest marks in words.
+/// Describes the highest slot and epochs.
 pub(super) fn describe(maxima: &Maxima) -> String {
     let mark = |mark: Option<u64>| mark.map_or_else(|| "none".to_owned(), |mark| mark.to_string());
     let Maxima { validators, slot, source, target } = maxima;

@@ -29,7 +29,7 @@ pub(super) struct JoinTokenArgs {
     /// Write the token to this new file (mode 0600) instead of printing it
     #[arg(long, value_name = "FILE", requires = "id")]
     to: Option<PathBuf>,
-    /// Show the tokens that the cluster holds, without their texts
+    /// List the cluster's join tokens, without their secrets
     #[arg(long, conflicts_with = "revoke")]
     list: bool,
     /// Revoke a token, by the id that --list shows
@@ -77,7 +77,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
     };
     if let Err(error) = files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET) {
         output::complain(&format!("{}: {error}", file.display()));
-        // Nobody has the token's text.
+        // The token's secret is lost, so nobody can use it.
         revoke(client, id).await?;
         return Ok(Exit::Failed);
     }

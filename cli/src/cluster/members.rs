@@ -36,7 +36,7 @@ pub(super) struct AddArgs {
     peer_addr: String,
     #[command(flatten)]
     new: NewNode,
-    /// Leave it a learner, which receives everything and does not vote
+    /// Keep it a learner, which replicates the log but does not vote
     #[arg(long)]
     no_promote: bool,
 }
@@ -83,7 +83,7 @@ Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 pub(super) struct PromoteArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Id of the learner; several get their vote in one step
+    /// Id of the learner; several are promoted in one step
     #[arg(long, value_name = "ID", required = true, value_delimiter = ',')]
     id: Vec<u64>,
     /// How long it may take to catch up

@@ -1,4 +1,4 @@
-//! `consigner cluster`: one subcommand, one file; those that change the membership share one.
+//! `consigner cluster` and its subcommands.
 
 mod accept_restart;
 mod backup;

@@ -12,10 +12,10 @@ use consigner_raft::restore::ResumeAt;
 pub(super) struct ResumeArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// First epoch that is signed for, or `now`: the current epoch and two more
+    /// First epoch to sign for; `now` is the current epoch plus two
     #[arg(long, value_name = "EPOCH")]
     at_epoch: ResumeAt,
-    /// The clock is right, although most validators have records a little ahead of it
+    /// Trust the clock, although most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
 }

@@ -1,4 +1,4 @@
-//! `consigner cluster status`: once, or again and again until ctrl-c.
+//! `consigner cluster status`, once or with `--watch`.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
@@ -39,7 +39,7 @@ the endpoints belong to different clusters.";
 /// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
-/// Home, and everything from there to the end of the screen erased.
+/// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
 /// What the command shows.
@@ -99,7 +99,7 @@ fn frame(looked: &Result<Overview, CallError>, json: bool, terminal: bool) -> St
     if terminal && !json { format!("{CLEAR}{text}") } else { text }
 }
 
-/// Three tables: what Raft says of each member, what its process says, and its timing.
+/// Three tables: each member's Raft state, process and timing.
 fn rendered(status: &Overview, now: i64) -> String {
     let raft =
         ["NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS", "DIGEST", "READY"];
@@ -123,7 +123,7 @@ fn rendered(status: &Overview, now: i64) -> String {
     parts.join("\n")
 }
 
-/// The ids, for which health checks may ask; or every endpoint with its own where they are not one cluster.
+/// The cluster's ids, for use in health checks; or each endpoint with its ids if they belong to different clusters.
 fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
     if admin::are_one_cluster(endpoints) {
         return endpoints

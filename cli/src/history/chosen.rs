@@ -1,4 +1,4 @@
-//! Which validators a command is about.
+//! The flags that select validators.
 
 use clap::Args;
 use consigner_api::client::records::KeySelection;
@@ -13,7 +13,7 @@ const LIST_BYTES_MAX: u64 = 256 << 20;
 /// `--keys` and `--keys-file`.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct KeysArgs {
-    /// Public keys, with commas
+    /// Public keys, comma-separated
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',', conflicts_with = "keys_file")]
     keys: Vec<PublicKey>,
     /// File with public keys, one per line; # begins a comment
@@ -27,10 +27,7 @@ impl KeysArgs {
         !self.keys.is_empty() || self.keys_file.is_some()
     }
 
-    /// The validators that were named; all, if none were.
-    ///
-    /// # Errors
-    /// What is wrong with the file, in words. An empty list is an error: it must not mean all.
+    /// The named validators, or all if none were named. An empty file is an error: it must not mean all.
     pub(crate) fn which(&self) -> Result<KeySelection, String> {
         let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
         if let Some(file) = &self.keys_file {
@@ -47,7 +44,7 @@ impl KeysArgs {
 pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
     let text =
         text::read(file, LIST_BYTES_MAX).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-    // A column of a spreadsheet, or the JSON array of `publicKeys`.
+    // Also accepts a spreadsheet column, or the JSON array of `publicKeys`.
     let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
     let mut keys = Vec::new();
     for (line, number) in text.lines().flat_map(|line| line.split('\r')).zip(1..) {

@@ -1,8 +1,8 @@
-//! `--complete`: the pages of one node's outbox, joined, and over them the minimal export, so that the file covers
-//! everything that was ever signed whatever the node still has.
+//! `history export --complete`: all pages of one node's outbox, plus the minimal export, so that the file covers
+//! everything ever signed even if the node has dropped records.
 //!
-//! The file is written as the pages arrive. A validator is listed again when the records that are
-//! gathered at one time do not hold all of its own; importers add such lists up (EIP-3076 has tests of it).
+//! The file is written as the pages arrive, so a validator may be listed more than once. Importers merge such entries
+//! (EIP-3076 has tests for it).
 
 use super::sink::Sink;
 use consigner_api::client::ClusterClient;
@@ -13,7 +13,7 @@ use consigner_base::error::{Context as _, Result};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The context of an error of the output file.
+/// The context for errors of the output file.
 pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
 
 /// Records gathered before they are written: some 60 MB in memory.
@@ -22,11 +22,11 @@ const GATHERED_MAX: usize = 250_000;
 /// What was exported.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Exported {
-    /// Different validators.
+    /// Distinct validators.
     pub(super) validators: usize,
     /// Blocks and attestations.
     pub(super) records: u64,
-    /// From which log index on nothing is missing, decimal; `None`: not a complete export.
+    /// The log index from which no record is missing, decimal; `None` for a minimal export.
     pub(super) complete_from: Option<String>,
     /// The node that was asked.
     pub(super) node: u64,
@@ -44,7 +44,7 @@ impl Exported {
     }
 }
 
-/// Greatest numbers written so far.
+/// The highest slot and epochs written so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Maxima {
     slot: Option<u64>,
@@ -52,7 +52,7 @@ struct Maxima {
     target: Option<u64>,
 }
 
-/// Records on their way into the file.
+/// Records buffered for the file.
 #[derive(Default)]
 struct Gathered {
     waiting: BTreeMap<String, Validator>,
@@ -61,7 +61,7 @@ struct Gathered {
     maxima: BTreeMap<String, Maxima>,
 }
 
-/// Writes everything that one node has, and what covers the rest.
+/// Writes all records that one node has, and the maxima that cover the rest.
 pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Option<&Path>) -> Result<Exported> {
     // One node gives all pages, because each has its own outbox.
     let (client, first) = client.first_to_answer(async |node| records::recorded(node, "0", None, which).await).await?;
@@ -75,7 +75,7 @@ pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Opt
         if page.node != node {
             bail!("node {} answered after node {node}: name one node, not a load balancer", page.node);
         }
-        // A hole may be filled between two pages; what it held is missing in the first.
+        // A gap may be filled between two pages; its records are still missing from the earlier page.
         complete_from = number(&page.complete_from_log_index)?.max(complete_from);
         gathered.take(page.interchange)?;
         gathered.write(&mut sink, GATHERED_MAX)?;
@@ -126,7 +126,7 @@ impl Gathered {
         let mut missing = Vec::new();
         for mut validator in minimal.data {
             let known = self.maxima.get(&validator.pubkey).copied().unwrap_or_default();
-            // What is no number stays, and `take` refuses it.
+            // Keeps an unparsable number, so that `take` refuses it.
             let is_above = |text: &str, known| text.parse::<u64>().ok().is_none_or(|number| Some(number) > known);
             validator.signed_blocks.retain(|block| is_above(&block.slot, known.slot));
             validator.signed_attestations.retain(|vote| {
@@ -139,7 +139,7 @@ impl Gathered {
         self.take(File { metadata: minimal.metadata, data: missing })
     }
 
-    /// Writes what is waiting if it is more than `limit`.
+    /// Writes the buffered records if there are more than `limit`.
     fn write(&mut self, sink: &mut Sink, limit: usize) -> Result<()> {
         if self.count <= limit {
             return Ok(());

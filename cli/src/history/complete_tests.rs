@@ -51,7 +51,7 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
             file(vec![validator(1, &[5, 6], &[(1, 2)]), validator(2, &[7], &[])]),
             file(vec![validator(1, &[8], &[(2, 3)])]),
         ];
-        // The first is covered; of the second an attestation is missing, the third is in a gap altogether.
+        // The first validator is covered, the second lacks an attestation, and the third is entirely in a gap.
         let minimal =
             file(vec![validator(1, &[8], &[(2, 3)]), validator(2, &[7], &[(4, 5)]), validator(3, &[9], &[(1, 9)])]);
         let mut gathered = Gathered::default();

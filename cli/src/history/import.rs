@@ -25,7 +25,7 @@ validators out of a Web3Signer that goes on running.
 Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (each item reported), no record found,
 or two signers ran with a key.";
 
-/// The file as it is sent: below what a node takes (256 MiB).
+/// The largest file that is sent unreduced; a node accepts 256 MiB.
 const SENT_BYTES_MAX: usize = 200 << 20;
 
 /// `consigner history import`.
@@ -76,7 +76,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     Ok(exit_code(&report))
 }
 
-/// The text to send. What is too large for a node is reduced here to what the node would keep of it.
+/// The text to send. A file that is too large for a node is reduced to the records that the node would keep.
 fn to_send(file: &Interchange) -> String {
     let text = file.to_json();
     if text.len() <= SENT_BYTES_MAX {
@@ -84,7 +84,7 @@ fn to_send(file: &Interchange) -> String {
     }
     output::complain("the file is large: only the newest records of each validator are sent, which is what is kept");
     let mut reduced = Interchange::minimal(*file.genesis_validators_root(), file.reduce());
-    // The node must still see who has no record, and the proof of two signers.
+    // The node must still see validators without records, and any proof of two signers.
     let is_doubtful = |report: &ValidatorReport| report.two_signers || report.blocks + report.attestations == 0;
     for (report, (key, records)) in file.report().iter().zip(file.validators()) {
         if is_doubtful(report) {

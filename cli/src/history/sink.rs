@@ -1,5 +1,4 @@
-//! An interchange file that is written piece by piece, so that its size does not matter; whole under its name, or not
-//! there.
+//! Streams an interchange file of any size. The file appears under its name only once it is complete.
 
 use consigner_api::wire::Validator;
 use serde_json::Value;
@@ -31,7 +30,7 @@ impl Drop for PartialFile {
 }
 
 impl Sink {
-    /// Begins a file, or writes to stdout.
+    /// Starts a file, or writes to stdout.
     pub(crate) fn new(path: Option<&Path>, metadata: &Value) -> io::Result<Self> {
         let (mut out, file): (Box<dyn Write>, _) = match path {
             None => (Box::new(BufWriter::new(io::stdout())), None),
@@ -55,10 +54,7 @@ impl Sink {
         serde_json::to_writer(&mut self.out, validator).map_err(io::Error::other)
     }
 
-    /// Ends the file, makes it durable and gives it its name.
-    ///
-    /// # Errors
-    /// What the system said; there is no file under the name then, or the former one.
+    /// Completes the file, syncs it and renames it into place. An error never leaves a partial file under that name.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n  ]\n}\n")?;
         self.out.flush()?;

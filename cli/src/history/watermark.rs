@@ -38,7 +38,7 @@ enum WatermarkCommand {
     /// Raise low watermarks; those that are higher already stay
     #[command(after_help = EXAMPLES)]
     Raise(RaiseArgs),
-    /// Set the high watermark; it must lie above everything that was signed
+    /// Set the high watermark; it must be above everything that was signed
     #[command(after_help = EXAMPLES)]
     SetHigh(SetHighArgs),
     /// Remove the high watermark
@@ -83,7 +83,7 @@ struct RaiseArgs {
     /// Every validator that the cluster knows
     #[arg(long, conflicts_with_all = ["keys", "keys_file"])]
     all: bool,
-    /// Raise to marks far ahead of the clock: the validators sign nothing until then
+    /// Accept values far ahead of the clock: the validators sign nothing until then
     #[arg(long)]
     allow_future: bool,
     #[command(flatten)]
@@ -94,10 +94,10 @@ struct RaiseArgs {
 struct SetHighArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Source and target epochs stay below
+    /// Sign only source and target epochs below this
     #[arg(long, value_name = "N")]
     epoch: u64,
-    /// Block slots stay below
+    /// Sign only block slots below this
     #[arg(long, value_name = "N")]
     slot: u64,
     #[command(flatten)]

@@ -1,8 +1,8 @@
-//! `consigner history import --web3signer-db`: what Web3Signer has signed, straight out of its database.
+//! `consigner history import --web3signer-db`: imports signing records straight from Web3Signer's database.
 //!
-//! Its Postgres is read once, over verified TLS, and imported like an interchange file. The lower of two high watermarks
-//! holds: a limit that stood there is not lost by moving. Where the cluster holds keys already it is taken over only if
-//! asked for, since it was often set to stop Web3Signer and nobody else.
+//! The database is read once, over verified TLS, and imported like an interchange file. Of the two high watermarks the
+//! lower one applies, so that a limit is not lost in the move. If the cluster already holds keys, Web3Signer's is
+//! adopted only on request: it was often set just to stop Web3Signer.
 
 use super::import_report::{exit_code, print};
 use crate::access::AccessArgs;
@@ -26,10 +26,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Epochs between the newest record and the clock after which a database may be a copy: five hours of mainnet.
+/// A database whose newest record is more epochs old than this may be a copy. Five hours on mainnet.
 const AGE_MAX: u64 = 50;
 
-/// The longest password that is read, in bytes; stops a path that points at a device.
+/// The longest password file, in bytes. Guards against a path that points at a device.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Where the database is.
@@ -161,8 +161,7 @@ pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
     doubts
 }
 
-/// How far the newest attestation of all validators lies behind the clock; `None` where no attestation is known, or no
-/// clock.
+/// The age in epochs of the newest attestation of any validator; `None` without an attestation or a clock.
 fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
     let root = found.genesis_validators_root?;
     let mut networks = Network::NAMES.iter().filter_map(|name| Network::by_name(name));
@@ -180,7 +179,7 @@ pub(crate) fn validators(keys: &[PublicKey]) -> String {
     format!("{} validators ({})", keys.len(), first_few(keys))
 }
 
-/// The same call as for a file, so that rights, audit and the check of the chain are the same.
+/// Uses the same call as a file import, so that authorization, audit and the chain check are the same.
 async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportedHistory>> {
     let mut report = match &found.genesis_validators_root {
         Some(root) => {

@@ -21,7 +21,7 @@ pub(super) struct DeleteArgs {
     access: AccessArgs,
     #[command(flatten)]
     keys: NamedKeys,
-    /// New file for what the keys have signed (EIP-3076): the next signer must import it
+    /// New file for the keys' signing history (EIP-3076); the next signer must import it
     #[arg(long, value_name = "FILE", required_unless_present = "without_slashing_protection")]
     slashing_protection_out: Option<PathBuf>,
     /// Do not write that file; a second delete returns the same history again
@@ -43,7 +43,7 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
     }
     let client = args.access.admin()?;
     let deletion = keys::delete(&client, &public_keys).await?;
-    // Durable before anything is said: what is printed as deleted has its history on disk.
+    // Written before any output, so that every key reported as deleted has its history on disk.
     if let Some(file) = &args.slashing_protection_out {
         files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC).with_context(|| {
             format!("the keys are deleted, but {} cannot be written; repeat the command", file.display())

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub(super) struct ListArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Only validators without an attestation for so long (2h, 7d, 10epochs) or since a date [default: 3epochs]
+    /// Only validators without an attestation for this long (2h, 7d, 10epochs) or since a date [default: 3epochs]
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::idle_for)]
     idle: Option<IdleFor>,
 }

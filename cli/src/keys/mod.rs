@@ -1,4 +1,4 @@
-//! `consigner keys`: keys into the cluster, out of it, between it and Web3Signer, and from one sealer to another.
+//! `consigner keys` and its subcommands.
 
 mod delete;
 mod generate;
@@ -38,11 +38,11 @@ enum KeysCommand {
     Import(Box<import::ImportArgs>),
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not attested lately
     List(list::ListArgs),
-    /// Delete keys on all nodes and write what they have signed
+    /// Delete keys on all nodes and write their signing history
     Delete(delete::DeleteArgs),
     /// Move all keys to another data key, master key or sealer, on the running cluster
     Rewrap(rewrap::RewrapArgs),
-    /// Move validators from a running Web3Signer into the cluster, each with what it has signed
+    /// Move validators, with their signing history, from a running Web3Signer into the cluster
     #[cfg(feature = "postgres")]
     TakeOver(Box<moves::TakeOverArgs>),
     /// Move validators from the cluster back to Web3Signer

@@ -1,7 +1,7 @@
-//! `consigner keys rewrap`: all keys under one data key of the wanted sealer, while the cluster signs.
+//! `consigner keys rewrap`: moves all keys under one data key of the chosen sealer, while the cluster keeps signing.
 //!
-//! Every step is one command of the cluster, so it may be stopped and repeated at any point. The nodes do the sealing;
-//! no secret comes here.
+//! Every step is one replicated command, so the rewrap may be stopped and repeated at any point. The nodes do the
+//! sealing; no secret reaches this process.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
@@ -26,7 +26,7 @@ pub(super) struct RewrapArgs {
     /// Kind of the sealer to move to [default: keys.sealer.use of the nodes]
     #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(SEALERS))]
     to: Option<String>,
-    /// Make a new data key although one under the sealer's current master key exists
+    /// Create a new data key even if one exists under the sealer's current master key
     #[arg(long)]
     force_new_data_key: bool,
     /// How many seconds to wait for a member that does not answer or cannot open the new data key
@@ -46,24 +46,24 @@ The command may be stopped and repeated. Exit codes: 0 all keys lie under the ne
 /// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may hold.
 const STEP: usize = 500;
 
-/// Data keys that one call of the API removes at most.
+/// The most data keys that one API call removes.
 const REMOVED_MAX: usize = 16;
 
-/// How often keys that were imported under an old data key meanwhile are moved after the others.
+/// The most rounds. Each moves the keys that were imported under an old data key during the round before.
 const ROUNDS_MAX: u32 = 10;
 
 /// How often members that are not ready are asked again.
 const POLL: Duration = Duration::from_millis(250);
 
-/// How often the wait is explained.
+/// How often the reason for the wait is printed.
 const EXPLAIN: Duration = Duration::from_secs(5);
 
-/// What was done, for scripts.
+/// The result of the command.
 #[derive(Debug, Default, Serialize)]
 struct RewrapReport {
     data_key: String,
     sealer: String,
-    /// The master key that wraps the data key, for people.
+    /// Describes the master key that wraps the data key.
     master: String,
     moved: u64,
     /// Keys under other data keys; `None` if no member answered.
@@ -108,7 +108,7 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapRe
     let opened =
         wait_for_members(client, timeout, |views| agree(&report.sealer, views).map(|()| not_open(&id, views))).await;
     if opened.is_err() && !before.contains(&id) {
-        // It would stay closed on some member for ever. If this fails, the next rewrap removes it.
+        // Some member could never open the new data key. If removing it fails, the next rewrap removes it.
         let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
     }
     let mut view = opened?.swap_remove(0).1;
@@ -227,7 +227,7 @@ async fn wait_for_members(
     }
 }
 
-/// The kind asked for, or the one that all nodes use; set up on every node.
+/// The requested kind, or else the one that all nodes use. It must be configured on every node.
 fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String> {
     let (first_node, first) = &views[0];
     let wanted = asked.unwrap_or(&first.in_use);
@@ -250,7 +250,7 @@ fn sealer_of<'a>(view: &'a DataKeys, kind: &str) -> Option<&'a SealerEntry> {
     view.sealers.iter().find(|sealer| sealer.kind == kind)
 }
 
-/// A line for each member whose sealer fails: what it calls current may be wrapped under a key that was replaced.
+/// A line for each member whose sealer fails: a data key that it reports as current may be under a replaced master key.
 fn failing(kind: &str, views: &[View]) -> Vec<String> {
     let line = |(node, view): &View| {
         Some(format!("node {node} cannot use sealer {kind}: {}", sealer_of(view, kind)?.error.as_ref()?))
@@ -258,8 +258,8 @@ fn failing(kind: &str, views: &[View]) -> Vec<String> {
     views.iter().filter_map(line).collect()
 }
 
-/// Refuses if a data key is under the current master key for one member and not for another. The names of master keys
-/// would not tell: one key has several, and earlier versions give no other.
+/// Fails if the members disagree on whether a data key is under the current master key. Comparing the names of master
+/// keys would not work: one key has several names, and earlier versions report nothing else.
 fn agree(kind: &str, views: &[View]) -> Result<()> {
     let entries = || views.iter().flat_map(|(_, view)| &view.data).filter(|entry| entry.sealer == kind);
     if !entries().any(|one| entries().any(|other| one.id == other.id && one.current != other.current)) {
@@ -283,7 +283,7 @@ fn reusable(sealer: &str, views: &[View]) -> Option<String> {
     everywhere.max_by_key(|entry| entry.keys).map(|entry| entry.id.clone())
 }
 
-/// Moves what can be moved: each member in turn takes the keys whose data key it has open.
+/// Moves the keys through each member in turn; a member moves those whose data key it has open.
 async fn move_all(client: &ClusterClient, report: &mut RewrapReport, timeout: Duration) -> Result<()> {
     let mut progress: Option<Progress> = None;
     let mut reasons = Vec::new();
@@ -291,7 +291,7 @@ async fn move_all(client: &ClusterClient, report: &mut RewrapReport, timeout: Du
     for (node, url) in members {
         let why = match url {
             Ok(url) => match move_through(&client.only(&url), report, &mut progress, timeout).await {
-                // What may remain then was imported meanwhile, and is left to the next round.
+                // Any remaining keys were imported meanwhile, and are left to the next round.
                 Ok(skipped) if skipped.is_empty() => return Ok(()),
                 Ok(skipped) => skipped.join("; "),
                 Err(error) => error.to_string(),

@@ -45,7 +45,8 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     let (policy, _) = read(&args.file).map_err(usage)?;
     let client = args.access.admin()?;
     let dry_run = ApplyPolicy { policy, dry_run: true, replaces: None };
-    // Both requests go to one node: after a lost answer, another would take the change for somebody else's.
+    // Both requests go to one node: after a lost answer, a retry on another would mistake this change for somebody
+    // else's.
     let (node, planned) = client
         .first_to_answer(async |node| node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT).await)
         .await?;

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct CheckArgs {
-    /// URL of a node; several with commas, tried in this order
+    /// URL of a node; comma-separated, tried in this order
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
     /// CA certificates that issued the nodes' certificates, PEM
@@ -26,7 +26,7 @@ pub(super) struct CheckArgs {
     /// YAML file with endpoint, ca, cert and key, as for every other command; their CONSIGNER_* variables count, too
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
-    /// Directory of `consigner dev`, in place of --endpoint, --ca, --cert and the operator's --key
+    /// Directory of `consigner dev`, instead of --endpoint, --ca, --cert and the operator's --key
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert"])]
     dir: Option<PathBuf>,
     /// Print JSON for scripts
@@ -36,7 +36,7 @@ pub(super) struct CheckArgs {
     /// jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
     #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = proof)]
     proofs: Vec<String>,
-    /// A validator's public key (0x..). And, with --endpoint, the operator's private key (PEM file): both may be given
+    /// A validator's public key (0x..) or, with --endpoint, the operator's private key (PEM file); both may be given
     #[arg(long, value_name = "PUBKEY|FILE")]
     key: Vec<String>,
     /// A signing type (ATTESTATION), list-keys, or a verb (keymanager.delete, admin.policy-write)

@@ -1,4 +1,4 @@
-//! `consigner policy`: who may ask what, on every node.
+//! `consigner policy`: the cluster's access policy and tokens.
 
 mod apply;
 mod check;

@@ -1,4 +1,4 @@
-//! `consigner policy token`: bearer tokens for callers that can show no certificate, or on top of one.
+//! `consigner policy token`: bearer tokens, used instead of a client certificate or in addition to one.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
@@ -46,13 +46,13 @@ struct CreateArgs {
     /// The token's name: letters, digits and . _ - @ /
     #[arg(long, value_name = "NAME")]
     name: String,
-    /// A role of the policy; several with commas or by repeating the flag
+    /// A role of the policy; comma-separated, or repeat the flag
     #[arg(long = "role", value_name = "ROLE", required = true, value_delimiter = ',')]
     roles: Vec<String>,
     /// When it expires: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
     #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = expiry)]
     expires: Option<Duration>,
-    /// New file for the token, readable by its owner alone, in place of standard output
+    /// Write the token to this new file, readable only by its owner, instead of standard output
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
@@ -152,7 +152,7 @@ fn row(token: &TokenEntry) -> Vec<String> {
     vec![token.id.clone(), token.name.clone(), token.roles.join(","), ends]
 }
 
-/// By this machine's clock; whether it has ended is said by the node's.
+/// The time left by this machine's clock. Whether the token has expired is decided by the node's.
 fn left(ends_ms: u64) -> String {
     let left = Duration::from_millis(ends_ms.saturating_sub(now_ms()));
     let days = left.as_secs() / (24 * 60 * 60);

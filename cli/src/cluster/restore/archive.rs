@@ -1,4 +1,4 @@
-//! What the old cluster signed, from its archive in Postgres.
+//! Reads the old cluster's signing records from its archive in Postgres.
 //!
 //! Its rows only raise watermarks, so an altered archive cannot cause a double signature. The floor covers what it
 //! lacks.
@@ -10,8 +10,8 @@ use consigner_raft::restore::Records;
 use consigner_rules::command::ClusterIdentity;
 use std::path::Path;
 
-/// Reads the archive that the configuration names. `old` is the cluster of the other sources, whose records it must hold;
-/// without any, it says itself which cluster came last.
+/// Reads the archive that the configuration names. It must hold records of `old`, the cluster of the other sources.
+/// Without other sources, the archive's latest cluster is used.
 pub(super) async fn read(file: &Path, old: Option<&ClusterIdentity>, new: &ClusterIdentity) -> Result<Records> {
     let shown = file.display();
     let Ok(loaded) = load(file, &[]) else {
@@ -32,7 +32,7 @@ async fn records(
     bail!("this program was built without Postgres (feature `postgres`)")
 }
 
-/// For each question: every signed row is read, which takes longer than what a node asks.
+/// The deadline of each query. A restore reads every signed row, which takes longer than a node's queries.
 #[cfg(feature = "postgres")]
 const DEADLINE: std::time::Duration = std::time::Duration::from_secs(600);
 
@@ -57,7 +57,7 @@ async fn records(
     let lineages = archive.lineages().await.map_err(failed)?;
     let own = new.genesis_validators_root;
     check_network(&lineages, own).map_err(failed)?;
-    // The new cluster may have been let in already, but has written nothing.
+    // The new cluster may already be registered, but must not have written anything.
     if let Some(same) = lineages.iter().find(|lineage| lineage.cluster_id == new.cluster_id)
         && archive.head(same).await.map_err(failed)?.is_some()
     {

@@ -1,4 +1,4 @@
-//! Which keys a restore brings back: one that was deleted after its source was made signs elsewhere by now.
+//! Decides which keys are restored. A key that was deleted after its source was written may now sign elsewhere.
 
 use crate::output;
 use crate::progress::human;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// A disk written this recently has every agreed deletion, provided that a majority of the members' disks is present.
 const FRESH_MS: u64 = 3_600_000;
 
-/// Keys that the question names.
+/// The most keys that the confirmation lists.
 const NAMED_MAX: usize = 5;
 
 /// Deletes the keys that the operator names.

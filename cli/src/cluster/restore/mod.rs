@@ -55,7 +55,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Reads, checks, merges, asks, seals anew; writes last.
+/// Reads, checks and merges the sources, asks for confirmation and reseals the keys. Writes last.
 async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreReport> {
     check_vacant(&config.node.data_dir)?;
     let (chain, genesis_validators_root) = network::load(&config.network)?;
@@ -97,7 +97,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         resume(&mut state, resumption.floor)?;
     }
     write(&new_node(config), &state, &restored)?;
-    // The node notes it at its first start otherwise.
+    // If this fails, the node records the network at its first start.
     let _best_effort = consigner_storage::network::write(&config.node.data_dir, &spec);
     Ok(RestoreReport {
         old_cluster: old.map(|old| old.cluster_id),
@@ -121,8 +121,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     })
 }
 
-/// Opens the keys as the old cluster's and seals them for the new one. A passphrase is stretched with the cluster's id, so
-/// the configured sealers are built for either.
+/// Unseals the old cluster's keys and seals them for the new one. A passphrase is stretched with the cluster id, so the
+/// configured sealers are built once for each cluster.
 async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed> {
     let to = config.cluster_id;
     let from = combined.identity.as_ref().map_or(to, |old| old.cluster_id);

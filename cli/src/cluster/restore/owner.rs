@@ -1,4 +1,4 @@
-//! A restore that runs as root leaves files that the node's own user can open, or says that it does not.
+//! After a restore as root, gives the files to the node's user, or warns that it could not.
 
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
@@ -23,7 +23,7 @@ pub(super) fn hand_over(dir: &Path) -> Option<String> {
     ))
 }
 
-/// The content first, so that no directory is the user's while root still works in it. Links are not followed.
+/// Changes the contents first, so that the user owns no directory while root still works in it. Does not follow links.
 fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         for entry in std::fs::read_dir(path)? {

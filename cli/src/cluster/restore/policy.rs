@@ -1,4 +1,4 @@
-//! Who will administrate the new cluster. Tokens are left behind, and a policy may have let in only them.
+//! Checks that somebody can administer the new cluster: tokens are not restored, and the policy may admit only tokens.
 
 use crate::policy::read;
 use consigner_base::bail;
@@ -10,14 +10,14 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Who may resume the cluster and change its policy, and from where.
+/// The clients that may resume the cluster and change its policy, and from where.
 #[derive(Debug, Serialize)]
 pub(super) struct Administrators {
     /// Names of the policy's clients.
     clients: Vec<String>,
-    /// The only names by which nodes may be called.
+    /// The host names that nodes accept, if restricted.
     hosts: Option<Vec<String>>,
-    /// The only addresses from which administrators may call.
+    /// The addresses that administrators may call from, if restricted.
     addresses: Option<Vec<String>>,
 }
 
@@ -32,8 +32,8 @@ impl Administrators {
     }
 }
 
-/// Puts the policy of the file in place of the one that came with the sources. `None`: there is none, and the configuration
-/// of each node says who administrates.
+/// Replaces the restored policy with the file's, if given, and returns the administrators. `None` if there is no
+/// policy: each node's configuration then names them.
 pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Administrators>> {
     if let Some(file) = file {
         let (_, policy) = read(file).map_err(Error::new).context("--policy")?;

@@ -1,4 +1,4 @@
-//! What a restore says: what each source brought, and what the operator must do next.
+//! The report of a restore: each source's contribution, and the operator's next steps.
 
 use super::super::backup::describe;
 use super::policy::Administrators;
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 /// What was restored.
 #[derive(Debug, Serialize)]
 pub(super) struct RestoreReport {
-    /// `None`: no source names it.
+    /// `None` if no source names it.
     pub(super) old_cluster: Option<ClusterId>,
     pub(super) new_cluster: ClusterId,
     pub(super) node: u64,
@@ -22,17 +22,17 @@ pub(super) struct RestoreReport {
     pub(super) keys: u64,
     /// Keys that a source held and that were deleted since.
     pub(super) deleted_keys: Vec<PublicKey>,
-    /// Keys that the old cluster held at its end, and that no source brought.
+    /// Keys that the old cluster held last, but that no source contains.
     pub(super) missing_keys: Vec<PublicKey>,
     pub(super) sealer: &'static str,
     pub(super) maxima: Maxima,
-    /// The base first.
+    /// The base source comes first.
     pub(super) sources: Vec<SourceReport>,
     /// `None`: nothing is signed before `cluster resume`.
     pub(super) signs_from_epoch: Option<Epoch>,
     /// How far away that epoch is.
     pub(super) wait: Option<Wait>,
-    /// Validators whose records lie in the future.
+    /// Validators with records in the future.
     pub(super) ahead: Vec<Ahead>,
     /// The earliest epoch that a resume would accept now; `None` without a trustworthy clock.
     pub(super) earliest_epoch: Option<Epoch>,

@@ -1,4 +1,4 @@
-//! Everything that is left of the old cluster, read and compared with the configuration of the new one.
+//! Reads the remains of the old cluster and checks them against the new cluster's configuration.
 
 use super::super::backup;
 use super::archive;
@@ -14,7 +14,7 @@ use consigner_rules::network::NetworkSpec;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Reads all sources and puts them together; the first that cannot be used ends it.
+/// Reads and merges all sources. Fails at the first unusable one.
 pub(super) async fn read(
     args: &RestoreArgs,
     chain: &Network,
@@ -76,7 +76,7 @@ fn other_chain(name: impl std::fmt::Display) -> String {
     format!("{name} signs for the chain of another network than the configuration names")
 }
 
-/// Refuses a file that brings a record far ahead of the clock. One that a backup or a survivor has, too, changes nothing.
+/// Refuses a file with a record far ahead of the clock, unless a backup or a survivor already has that record.
 fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<()> {
     let mut known = BTreeMap::new();
     for history in sources.iter().flat_map(|source| source.state.histories()) {

@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Keys of one run: as many files as a directory takes well, and hours of scrypt.
+/// The most keys in one run: more would overfill a directory, and this many already take hours of scrypt.
 const COUNT_MAX: i64 = 10_000;
 
 /// Passwords, passphrases and mnemonics are far shorter; anything longer is another kind of file.
@@ -47,23 +47,23 @@ pub(in crate::keys) struct GenerateArgs {
     /// File with the passphrase of the mnemonic, for those that have one
     #[arg(long, value_name = "FILE")]
     mnemonic_passphrase_file: Option<PathBuf>,
-    /// How that file is read if it has a byte-order mark or more lines [default: as the keys in --out or in the cluster
-    /// were made, or else typed]
+    /// How to read that file if it has a byte-order mark or several lines [default: the way the keys in --out or in the
+    /// cluster were made, or else typed]
     #[arg(long, value_enum, value_name = "HOW", requires = "mnemonic_passphrase_file")]
     mnemonic_passphrase_as: Option<ReadAs>,
-    /// New file for a new mnemonic, mode 600, in place of the terminal
+    /// Write a new mnemonic to this new file (mode 600) instead of the terminal
     #[arg(long, value_name = "FILE", conflicts_with = "mnemonic_file")]
     pub(super) mnemonic_out: Option<PathBuf>,
-    /// Print a new mnemonic before anything is made: on stdout, with --json on stderr and in the report
+    /// Print a new mnemonic before anything is generated: on stdout, or with --json on stderr and in the report
     #[arg(long, conflicts_with_all = ["mnemonic_file", "mnemonic_out"])]
     pub(super) show_mnemonic: bool,
-    /// Directory for keystores and deposit data; made if needed, nothing in it is overwritten
+    /// Directory for keystores and deposit data; created if needed, nothing in it is overwritten
     #[arg(long, value_name = "DIR")]
     pub(super) out: PathBuf,
     /// Network name or configuration file, for the deposit data
     #[arg(long, value_name = "NAME|FILE")]
     network: String,
-    /// Execution address that receives what the validators earn and their stake; it cannot be changed later
+    /// Execution address that receives the validators' rewards and stake; it cannot be changed later
     #[arg(long, value_name = "0x..")]
     withdrawal_address: Option<String>,
     /// Credentials of type 2: up to 2048 ETH per validator
@@ -78,7 +78,7 @@ pub(in crate::keys) struct GenerateArgs {
     /// Key derivation of the new keystores: scrypt takes most of a second and 256 MiB each
     #[arg(long, value_enum, default_value_t = KdfName::Scrypt)]
     kdf: KdfName,
-    /// Keystores encrypted at one time [default: one per core]; less if --memory-max says so
+    /// Keystores to encrypt in parallel [default: one per core]; also limited by --memory-max
     #[arg(long, value_name = "N")]
     threads: Option<NonZeroUsize>,
     /// Memory for encryption in MiB; one scrypt keystore takes 256
@@ -119,7 +119,7 @@ pub(super) struct Plan {
 }
 
 impl GenerateArgs {
-    /// Checks everything before anything is made.
+    /// Checks all flags before anything is generated.
     pub(super) fn plan(&self) -> Result<Plan> {
         let end = self.start_index.checked_add(self.count);
         let indexes = self.start_index..end.context("--start-index and --count: there are 2^31 validators at most")?;
@@ -139,7 +139,7 @@ impl GenerateArgs {
         Ok(Plan { indexes, passphrase, terms, password: self.password()?, kdf, threads: self.threads() })
     }
 
-    /// As many keystores at one time as there are processors and, for scrypt, memory.
+    /// The number of parallel encryptions: limited by the processors and, for scrypt, by memory.
     fn threads(&self) -> NonZeroUsize {
         let asked = self.threads.or_else(|| std::thread::available_parallelism().ok()).unwrap_or(NonZeroUsize::MIN);
         let bound = match self.kdf {
@@ -181,7 +181,7 @@ impl GenerateArgs {
     }
 }
 
-/// The content of a file; says so when others can read it.
+/// Reads a file, and warns if other users can read it.
 pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
     let failed = || format!("{} cannot be read", path.display());
     let file = File::open(path).with_context(failed)?;

@@ -43,7 +43,7 @@ struct GeneratedKey {
     status: Option<String>,
 }
 
-/// Everything that was made.
+/// The result of the command.
 #[derive(Debug, Serialize)]
 struct GenerateReport {
     data: Vec<GeneratedKey>,
@@ -55,7 +55,7 @@ struct GenerateReport {
 pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     harden();
     let plan = args.plan().map_err(usage)?;
-    // Before anything is made: keys that were to be imported must not end up as files only because of a typing error.
+    // Checked first, so that a typo in the access flags does not leave keys generated but not imported.
     let client = args.import.then(|| args.access.admin()).transpose()?;
     let (keys, mut report, shown) = make(&args, &plan).await?;
     let mut exit = Exit::Done;
@@ -70,7 +70,7 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     Ok(exit)
 }
 
-/// Imports what was written; the files stay, so that whatever fails can be repeated.
+/// Imports the new keys. The files stay, so that a failed import can be repeated.
 async fn import(client: &ClusterClient, keys: &[Arc<ValidatorKeys>], lines: &mut [GeneratedKey], out: &Path) -> Exit {
     let mut exit = Exit::Done;
     for (keys, lines) in keys.chunks(BATCH).zip(lines.chunks_mut(BATCH)) {
@@ -102,13 +102,13 @@ fn print_json(report: &GenerateReport, shown: Option<&Zeroizing<String>>) {
     output::json(&value);
 }
 
-/// What was made: the keys, what to say of them, and a new mnemonic that is to be printed.
+/// The keys, the report, and a new mnemonic if it is to be printed.
 type Made = (Vec<Arc<ValidatorKeys>>, GenerateReport, Option<Zeroizing<String>>);
 
-/// Makes and writes everything.
+/// Generates the keys and writes all files.
 async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
     let mnemonic = words::obtain(args)?;
-    // A new mnemonic has no keys that could tell how its passphrase was read.
+    // A new mnemonic has no earlier keys that could show how its passphrase was read.
     let earlier = args.mnemonic_file.is_some().then(|| Earlier {
         out: &args.out,
         cluster: (args.import || args.access.flags_name_cluster()).then_some(&args.access),
@@ -133,7 +133,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
     Ok((keys, GenerateReport { data, deposit_data, mnemonic_file: mnemonic.file }, mnemonic.shown))
 }
 
-/// A directory for its owner only, durable with its name.
+/// Creates a directory that only its owner can access, and syncs its name to disk.
 fn make_directory(path: &Path) -> std::io::Result<()> {
     if !path.is_dir() {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
@@ -157,7 +157,7 @@ async fn write_keystores(keys: &[Arc<ValidatorKeys>], plan: &Plan, out: &Path, t
     Ok(lines)
 }
 
-/// Encryption computes for most of a second: off the threads that send and print.
+/// Encryption takes most of a second, so it runs on a blocking thread.
 async fn write_keystore(keys: Arc<ValidatorKeys>, password: Password, kdf: Kdf, file: PathBuf) -> Result<GeneratedKey> {
     let write = move || {
         let keystore = keys.keystore(&password, kdf)?;

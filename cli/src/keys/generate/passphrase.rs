@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Keys of each reading that are looked for: this many from index 0, and on either side of the first index of the run.
+/// How many keys of each reading are searched for: from index 0, and on either side of the run's first index.
 const LOOKED_FOR: u32 = 16;
 
 const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
@@ -22,7 +22,7 @@ const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
 /// A way to read the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum ReadAs {
-    /// The text in its one line, as every wallet takes it
+    /// The text of its single line, as every wallet reads it
     Typed,
     /// With its byte-order mark and all lines, as earlier versions read it
     Saved,
@@ -35,9 +35,9 @@ pub(super) enum ReadAs {
 pub(super) struct Passphrase {
     path: PathBuf,
     text: Zeroizing<String>,
-    /// The file as saved, if that differs and nobody has chosen.
+    /// The file as saved, if that differs and no reading was chosen.
     saved: Option<Zeroizing<String>>,
-    /// The text as an earlier copy of the file may have had it, if nobody has chosen.
+    /// The text with a byte-order mark, as an earlier copy of the file may have had it, if no reading was chosen.
     marked: Option<Zeroizing<String>>,
 }
 
@@ -79,7 +79,7 @@ impl Passphrase {
         })
     }
 
-    /// The seed. Where the file has two readings, says both and which one is used.
+    /// Derives the seed. If the file has two readings, reports both and which one is used.
     pub(super) async fn seed(&self, words: &Mnemonic, start: u32, earlier: Option<Earlier<'_>>) -> Result<Seed> {
         let typed = words.seed(&self.text);
         let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
@@ -116,7 +116,7 @@ impl Passphrase {
         earlier: Option<Earlier<'_>>,
     ) -> Result<()> {
         let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else { return Ok(()) };
-        // A plain file must make keys while the cluster is away, too.
+        // A plain file must work even while the cluster is unreachable.
         let known = earlier.keys().await.unwrap_or_else(|_| earlier.keys_in_out());
         if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
             return Ok(());
@@ -154,7 +154,7 @@ fn has_made(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
     !known.is_empty() && (0..LOOKED_FOR).chain(around).any(is_known)
 }
 
-/// Enough to recognise a key; scripts that pick public keys from the output must find only those that were made.
+/// Shortened, so that scripts that pick public keys from the output find only the generated ones.
 fn short_name(seed: &Seed, index: u32) -> Result<String> {
     let public_key = seed.validator(index)?.public_key().to_string();
     Ok(format!("{public_key:.18}.."))

@@ -10,19 +10,19 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// The terminal, whatever stdout and stderr are.
+/// The terminal, even if stdout and stderr are redirected.
 const TERMINAL: &str = "/dev/tty";
 
-/// A mnemonic, and where its owner finds a new one.
+/// A mnemonic and, for a new one, where it was written or shown.
 pub(super) struct Obtained {
     pub(super) words: Mnemonic,
     /// The file that it was written to.
     pub(super) file: Option<PathBuf>,
-    /// Printed already; belongs into a report as JSON as well.
+    /// Set if it was printed; it then also goes into the JSON report.
     pub(super) shown: Option<Zeroizing<String>>,
 }
 
-/// Reads or makes it.
+/// Reads the mnemonic, or generates one.
 pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
     if let Some(file) = &args.mnemonic_file {
         let content = read_secret(file)?;
@@ -33,7 +33,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
     let words = Mnemonic::generate()?;
     let mut obtained = Obtained { words, file: None, shown: None };
     let text = obtained.words.words();
-    // Before the first keystore: keys without their mnemonic would be keys that cannot be recovered.
+    // Saved before the first keystore: keys cannot be recovered without their mnemonic.
     if let Some(file) = &args.mnemonic_out {
         let line = Zeroizing::new(format!("{}\n", text.as_str()));
         write_private(file, line.as_bytes())?;
@@ -51,7 +51,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
     Ok(obtained)
 }
 
-/// On stdout, or on stderr where stdout is one report as JSON.
+/// Prints to stdout, or to stderr if stdout carries the JSON report.
 fn print(words: &str, is_json: bool) -> std::io::Result<()> {
     let text = Zeroizing::new(format!("mnemonic: {words}\n"));
     let mut stream: Box<dyn std::io::Write> =

@@ -12,7 +12,7 @@ use consigner_rules::PublicKey;
 use std::sync::OnceLock;
 use tokio::sync::mpsc;
 
-/// Keys sent at one time: small enough to be acknowledged within a moment, large enough not to wait for each.
+/// Keys per request: few enough for a quick answer, and enough that round trips do not dominate.
 pub(in crate::keys) const BATCH: usize = 100;
 
 /// A secret with its origin.

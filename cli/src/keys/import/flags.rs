@@ -20,7 +20,7 @@ use std::time::Duration;
 pub(in crate::keys) struct ImportArgs {
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// What the keys have signed elsewhere: files (EIP-3076) or a directory of them; merged before a key is enabled
+    /// The keys' signing history: files (EIP-3076) or a directory of them; merged before a key is enabled
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     pub(super) slashing_protection: Option<Vec<PathBuf>>,
     /// Import these keys (comma-separated) although they were deleted here or ran on two signers; nobody else has them
@@ -30,7 +30,7 @@ pub(in crate::keys) struct ImportArgs {
     pub(super) source: SourceArgs,
 }
 
-/// Where keys are, and how they are opened.
+/// The key sources, and how to decrypt them.
 #[derive(Debug, Args)]
 pub(in crate::keys) struct SourceArgs {
     /// A keystore, or a directory of keystores in the layout of any client (Lighthouse, Teku, Nimbus, Lodestar, Prysm,
@@ -46,13 +46,13 @@ pub(in crate::keys) struct SourceArgs {
     /// Directory of Web3Signer key configuration files (*.yaml)
     #[arg(long, value_name = "DIR")]
     web3signer_config: Option<PathBuf>,
-    /// Keystores decrypted at one time [default: one per core]
+    /// Keystores to decrypt in parallel [default: one per core]
     #[arg(long, value_name = "N")]
     threads: Option<NonZeroUsize>,
     /// Memory for decryption in MiB; one scrypt keystore takes 256
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(256..=1 << 20))]
     memory_max: u64,
-    // Last: their headings stand over all flags that follow.
+    // These come last, because their help headings apply to all flags that follow.
     #[command(flatten)]
     aws: AwsArgs,
     #[command(flatten)]
@@ -73,7 +73,7 @@ struct AwsArgs {
     /// AWS region [default: the standard chain's]
     #[arg(long, value_name = "REGION", requires = "aws_secrets")]
     region: Option<String>,
-    /// Profile of the AWS configuration files. Without it, --profile means this beside --aws-secrets
+    /// Profile of the AWS configuration files. With --aws-secrets and without this flag, --profile has that meaning
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
     aws_profile: Option<String>,
     /// Endpoint to use instead of the region's
@@ -168,7 +168,8 @@ stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was d
 is reported with file and reason).";
 
 impl SourceArgs {
-    /// Beside `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and `--aws-profile` is absent.
+    /// With `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and `--aws-profile` is
+    /// absent.
     pub(in crate::keys) fn take_aws_profile(&mut self, access: &mut AccessArgs) {
         let is_cluster_named = access.dir.is_some() || !access.endpoint.is_empty();
         if self.aws.aws_secrets && self.aws.aws_profile.is_none() && is_cluster_named {
@@ -196,7 +197,7 @@ impl SourceArgs {
         Ok(config)
     }
 
-    /// Where keys were looked for, for people.
+    /// The places that were searched, for messages.
     pub(in crate::keys) fn places(&self) -> Vec<String> {
         let directories = self.from.iter().chain(&self.web3signer_config);
         let mut places: Vec<String> = directories.map(|path| path.display().to_string()).collect();
@@ -219,7 +220,7 @@ impl SourceArgs {
         }
     }
 
-    /// What opens the keys.
+    /// The pool that decrypts the keys.
     pub(in crate::keys) fn pool(&self) -> DecryptPool {
         let threads = self.threads.or_else(|| std::thread::available_parallelism().ok()).unwrap_or(NonZeroUsize::MIN);
         DecryptPool::new(threads, self.memory_max << 20)

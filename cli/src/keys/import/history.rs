@@ -1,4 +1,4 @@
-//! What imported keys have signed elsewhere, cut into the parts that belong to each batch.
+//! The signing history of imported keys, split into a part for each batch.
 
 use crate::exit::CommandResult;
 use crate::history::read_histories;
@@ -10,14 +10,14 @@ use consigner_rules::{HistoryImport, PublicKey, Root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// An interchange file (EIP-3076), reduced to what an import takes over.
+/// An interchange file (EIP-3076), reduced to the records that an import needs.
 #[derive(Debug)]
 pub(crate) struct History {
     genesis_validators_root: Root,
     by_key: BTreeMap<PublicKey, HistoryImport>,
     /// Validators that the file names without a single record.
     unrecorded: usize,
-    /// Validators whose records prove that two signers ran: the parts that are sent have one record of each kind.
+    /// Validators whose records prove that two signers ran. Kept here, because the reduced parts no longer show it.
     two_signers: BTreeSet<PublicKey>,
 }
 
@@ -49,7 +49,7 @@ impl History {
         (count > 0).then(|| format!("warning: the slashing protection holds no record of {count} {what}"))
     }
 
-    /// The part about these keys, as text; without a record where the file does not know them.
+    /// The interchange text for these keys. A key that the file does not know has no record in it.
     pub(super) fn of<'k>(&self, public_keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
         let part = public_keys.into_iter().filter_map(|key| self.by_key.get(key).cloned());
         Interchange::minimal(self.genesis_validators_root, part).to_json()
@@ -60,7 +60,7 @@ impl History {
         self.by_key.contains_key(public_key)
     }
 
-    /// Merges what the file says of keys that are not sent: the cluster holds them already, or they did not open.
+    /// Merges the records of keys that are not sent, because the cluster already holds them or they failed to decrypt.
     pub(super) async fn merge_for(&self, keys: &BTreeSet<PublicKey>, client: &ClusterClient) -> Result<()> {
         let keys: Vec<&PublicKey> = keys.iter().filter(|key| self.knows(key)).collect();
         if keys.is_empty() {

@@ -179,7 +179,7 @@ pub(super) async fn open_next(loading: &mut Loading, progress: &mut Progress) ->
     })
 }
 
-/// How far the decryption is; sending hardly takes longer.
+/// Describes the progress of the decryption; sending adds little time.
 fn describe(reached: &Reached) -> String {
     let head = format!("{} of {} keys", reached.done, reached.total);
     match reached.remaining() {

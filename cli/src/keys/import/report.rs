@@ -10,11 +10,11 @@ use serde::Serialize;
 pub(in crate::keys) struct KeyOutcome {
     /// File or name of the secret.
     pub(in crate::keys) origin: String,
-    /// The validator, where it is known.
+    /// The validator, if known.
     pub(in crate::keys) pubkey: Option<PublicKey>,
     /// `imported`, `duplicate` or `error`.
     pub(in crate::keys) status: &'static str,
-    /// Why.
+    /// The reason for the status.
     pub(in crate::keys) message: Option<String>,
 }
 
@@ -25,7 +25,7 @@ pub(in crate::keys) struct ImportReport {
     imported: usize,
     duplicate: usize,
     error: usize,
-    /// Why the import was broken off, if it was.
+    /// Why the import was aborted, if it was.
     pub(super) stopped: Option<String>,
     /// Errors that are about a whole source, not about a key.
     #[serde(skip)]
@@ -66,7 +66,7 @@ impl ImportReport {
         self.data.push(line);
     }
 
-    /// Whether there was nothing: no key, and no file that should have held one.
+    /// Whether nothing was found: no key, and no file that should have held one.
     pub(super) const fn is_empty(&self) -> bool {
         self.data.is_empty() && self.stopped.is_none()
     }

@@ -114,7 +114,7 @@ async fn move_batch(
 ) -> std::result::Result<Vec<MoveOutcome>, (&'static str, String)> {
     let held: Vec<PublicKey> = keys.iter().filter(|key| signers.is_held(key)).copied().collect();
     let refused = |why| (LEFT, format!("it stays as it is, because it could not be handed over: {why}"));
-    // Those that have left before are noted already.
+    // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
         let signed = signed_here(client, &held, None).await.map_err(|error| refused(error.to_string()))?;
         moves::leave(database, cluster, &held, &signed).await.map_err(|error| refused(one_line(&error)))?;

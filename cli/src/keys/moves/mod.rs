@@ -1,12 +1,12 @@
-//! `consigner keys take-over` and `hand-back`: validators move between Web3Signer and the cluster, a few at a time, and
-//! sign in one place at every moment.
+//! `consigner keys take-over` and `hand-back`: validators move between Web3Signer and the cluster in batches, and never
+//! sign in both places at once.
 //!
 //! ```text
-//! take-over: open the keys -> switch off in Web3Signer's database, read what was signed -> import into the cluster
-//! hand-back: delete in the cluster, get what was signed -> write it to Web3Signer's database, switch on there
+//! take-over: decrypt the keys -> disable in Web3Signer's database, read the history -> import into the cluster
+//! hand-back: delete in the cluster, get the history -> write it to Web3Signer's database, enable there
 //! ```
-//! Each step can be repeated, and the database notes which validators are between two steps: a command that was broken
-//! off goes on when it is given again.
+//! Each step can be repeated, and the database records which validators are between two steps, so an interrupted
+//! command continues when it is run again.
 
 mod hand_back;
 mod report;

@@ -23,11 +23,11 @@ pub(super) const ERROR: &str = "error";
 /// What happened to one key.
 #[derive(Debug, Serialize)]
 pub(super) struct MoveOutcome {
-    /// The validator; a file that does not open may not tell it.
+    /// The validator; may be unknown for a file that fails to decrypt.
     pub(super) pubkey: Option<PublicKey>,
     pub(super) status: &'static str,
     pub(super) message: Option<String>,
-    /// Where it is known.
+    /// `None` if it is not known.
     pub(super) seconds_without_signer: Option<f64>,
 }
 

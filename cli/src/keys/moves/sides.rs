@@ -56,8 +56,8 @@ impl SidesArgs {
     }
 }
 
-/// What the cluster knows of these keys; why they cannot move, if that shows: it belongs to another chain, waits for its
-/// floor, or does not let this operator reach them.
+/// Returns the cluster's history of these keys. Fails if they cannot move: the cluster is on another chain, waits for
+/// its floor, or denies this operator access to them.
 pub(super) async fn signed_here(
     client: &ClusterClient,
     keys: &[PublicKey],

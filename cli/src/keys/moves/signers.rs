@@ -1,4 +1,4 @@
-//! Who signs with a key now, and what therefore becomes of it in a move.
+//! Tracks which side signs with each key, and decides whether the key can move.
 
 use consigner_rules::PublicKey;
 use consigner_storage::web3signer::SignerRecords;
@@ -6,30 +6,30 @@ use consigner_storage::web3signer::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A move that was broken off longer ago proves nothing any more: the key may have gone elsewhere since.
+/// A move that was interrupted longer ago than this is not continued: the key may have gone elsewhere since.
 const MOVE_MAX: Duration = Duration::from_secs(3600);
 
-/// What both sides say of all keys.
+/// The state of all keys on both sides.
 pub(super) struct Signers {
-    /// Whether Web3Signer signs with the keys that it knows.
+    /// Web3Signer's keys, and whether each is enabled.
     there: BTreeMap<PublicKey, bool>,
     moves: BTreeMap<PublicKey, Move>,
-    /// What the cluster holds.
+    /// The cluster's keys.
     here: BTreeSet<PublicKey>,
-    /// The instance of the cluster.
+    /// The cluster's instance id.
     cluster: String,
     /// Describes each validator row that could not be parsed.
     unreadable: Vec<String>,
 }
 
-/// What becomes of a key.
+/// The decision about one key.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It moves, or a move that was broken off goes on.
+    /// The key moves, or its interrupted move continues.
     Moves,
-    /// It signs where it should already.
+    /// The key already signs on the target side.
     Unchanged,
-    /// It is left alone; why, and what to do.
+    /// The key is left alone; holds the reason and what to do.
     Left(String),
 }
 
@@ -115,7 +115,7 @@ impl Signers {
         self.moves.get(key).is_some_and(is_under_way)
     }
 
-    /// Why a key is left alone that moves between Web3Signer and another cluster.
+    /// The reason to leave a key alone that is moving between Web3Signer and another cluster.
     fn moves_elsewhere(&self, key: &PublicKey) -> Option<String> {
         if self.is_held(key) {
             return None;

@@ -26,7 +26,7 @@ use consigner_storage::web3signer::moves::Way;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Epochs after which a database that is in use has a newer attestation: about an hour of mainnet.
+/// A database in use has an attestation within this many epochs: about an hour on mainnet.
 const AGE_MAX: u64 = 10;
 
 const EXAMPLES: &str = "Examples:
@@ -70,10 +70,10 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         let why = "nobody else is connected to this database: a Web3Signer that runs uses another one and signs on";
         report.warn(why.to_owned());
     }
-    // Before anything is switched off: a key that does not open could not be brought over.
+    // Decrypt before anything is disabled: a key that fails to decrypt could not be imported afterwards.
     let (mut ready, lines) = open(&config, args.source.pool(), &signers).await;
     lines.into_iter().for_each(|line| report.add(line));
-    // Those of a move that was broken off come first: they may be without a signer.
+    // Keys of an interrupted move come first: they may be without a signer.
     ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
     let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
     report.warn_of_doubled(&signers, &keys);
@@ -165,7 +165,7 @@ async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) 
     let mut progress = Progress::new("opened", "keys", 0);
     while let Some(opened) = open_next(&mut loading, &mut progress).await {
         match opened {
-            // A wallet or a vault tells only now whose key it is.
+            // The public key of a wallet or vault entry is known only after decryption.
             Ok(key) => match MoveOutcome::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
                 Some(line) => lines.push(line),
                 None => ready.push(key),
@@ -173,7 +173,7 @@ async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) 
             Err(line) if line.status == ERROR => {
                 lines.push(failed(line.pubkey, &line.origin, line.message.as_deref().unwrap_or_default()));
             }
-            // Not opened because it does not move, or a second copy of one that does.
+            // Not decrypted, because it does not move or is a second copy of a key that does.
             Err(line) => {
                 let stays = line.pubkey.and_then(|key| MoveOutcome::of_verdict(key, signers.to_cluster(&key)));
                 lines.extend(stays);

@@ -1,4 +1,4 @@
-//! Some keys on their way from Web3Signer's database into the cluster.
+//! Moves one batch of keys from Web3Signer's database into the cluster.
 
 use super::report::{ERROR, LEFT, MoveOutcome};
 use crate::keys::import::{OpenedKey, send_secrets};
@@ -12,8 +12,8 @@ use consigner_storage::web3signer::moves::{self, SwitchedOff};
 use consigner_storage::web3signer::{Web3SignerDb, Web3SignerError};
 use std::time::{Duration, Instant};
 
-/// For one call to the cluster, over all its endpoints. The database counts on it that none is sent much later than it
-/// was told.
+/// The deadline of one import call over all endpoints. The database relies on no import being sent much later than it
+/// was announced there.
 const CALL_MAX: Duration = Duration::from_secs(400);
 
 /// The message for a key that left Web3Signer and that the cluster refused.
@@ -28,20 +28,20 @@ const UNKNOWN: &str = "it is off in Web3Signer, and the cluster may have it: swi
 const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the cluster took it; \
                        repeat the command now";
 
-/// What a take-over needs to move a batch.
+/// The context for moving a batch.
 pub(super) struct Transfer<'a> {
     pub(super) database: &'a Web3SignerDb,
     pub(super) client: &'a ClusterClient,
-    /// Its instance.
+    /// The cluster's instance id.
     pub(super) cluster: &'a str,
-    /// The chain of both.
+    /// The genesis validators root of both sides.
     pub(super) root: Root,
     /// Keys named with `--accept`.
     pub(super) accept: &'a [PublicKey],
 }
 
 impl Transfer<'_> {
-    /// Moves some keys; a line for each.
+    /// Moves one batch, and returns an outcome for each key.
     pub(super) async fn batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
         let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
         if let Err(why) = self.cluster_is_ready().await {
@@ -71,8 +71,8 @@ impl Transfer<'_> {
         lines
     }
 
-    /// Sends an import without keys, to prove that the cluster answers in time, lets this
-    /// operator import, and signs for the same chain.
+    /// Sends an import without keys, to prove that the cluster answers in time, lets this operator import, and signs
+    /// for the same chain.
     async fn cluster_is_ready(&self) -> Result<(), String> {
         let history = Interchange::new(self.root).to_json();
         match tokio::time::timeout(RETRY_TIMEOUT, send_secrets(self.client, &[], Some(&history), &[])).await {
@@ -81,7 +81,7 @@ impl Transfer<'_> {
         }
     }
 
-    /// Asks the cluster until it has all of them, or the time is up.
+    /// Retries the import until the cluster has all keys, or the time is up.
     async fn bring(&self, mut moving: Vec<&OpenedKey>, history: &str, mut import_arrives: bool) -> Vec<MoveOutcome> {
         let begun = Instant::now();
         let mut done = Vec::new();
@@ -104,7 +104,7 @@ impl Transfer<'_> {
                 return done;
             }
             moving.retain(|ready| failed.iter().any(|line| line.pubkey == Some(ready.public_key)));
-            // Until there is a leader again.
+            // Waits for a new leader.
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -133,7 +133,7 @@ impl Transfer<'_> {
                 let why = answer.message.unwrap_or(answer.status);
                 return Answer::Again(MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}"))));
             }
-            // One that was there already came by a call whose answer is lost; nobody knows since when it signs.
+            // A duplicate was imported by a call whose answer was lost, so its time without a signer is unknown.
             let gap = finished.without_signer.get(&key).filter(|_| answer.status == "imported");
             Answer::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
         });
@@ -150,9 +150,9 @@ impl Transfer<'_> {
     }
 }
 
-/// What one call brought for a key.
+/// The result of one import call for one key.
 enum Answer {
     Final(MoveOutcome),
-    /// Another call may bring more.
+    /// A retry may succeed.
     Again(MoveOutcome),
 }
