@@ -1,4 +1,4 @@
-//! The layers of DESIGN 2, read from `cargo metadata`: imports point down, and a heavy dependency has one owner.
+//! Checks the crate layers with `cargo metadata`: imports point down, and each heavy dependency has one owner.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package};
@@ -50,15 +50,16 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("hdrhistogram", &["devnet"]),
 ];
 
-/// What is installed once per process, and by which crate; tests of other crates may look at their logs and metrics with it.
+/// Process-wide facilities, and the crate that installs each. Tests of other crates may use them to read logs and
+/// metrics.
 const ASSEMBLY: &[(&str, &str)] = &[("tracing-subscriber", "node"), ("metrics-exporter-prometheus", "net")];
 
-/// What `rules` may name besides data types: no I/O, clock, randomness, logging, async.
+/// The dependencies that `rules` may have besides data types: no I/O, clock, randomness, logging or async.
 const PURE: &[&str] = &[
     "hex",
     "rmp-serde",
     "serde",
-    // Network files of the consensus specification are YAML texts; who reads the file is somebody else.
+    // Network files of the consensus specification are YAML; another crate reads the file.
     "serde-saphyr",
     "serde_bytes",
     "serde_json",

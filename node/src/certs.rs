@@ -21,23 +21,23 @@ pub const ADMIN_NAME: &str = "dev-admin";
 /// Common name of the CA.
 const AUTHORITY_NAME: &str = "Consigner development CA";
 
-/// What every node certificate is valid for: nodes of a development cluster live on loopback.
+/// The subjects of every node certificate: a development cluster runs on loopback.
 const NODE_SUBJECTS: [&str; 2] = ["127.0.0.1", "localhost"];
 
-/// What the certificates are called.
+/// The names in the certificates.
 #[derive(Debug, Clone, Copy)]
 pub struct Names<'n> {
     /// Common name of the CA.
     pub authority: &'n str,
-    /// Of the certificate that may sign.
+    /// Common name of the client certificate.
     pub client: &'n str,
-    /// Of the one that may do everything.
+    /// Common name of the administrator's certificate.
     pub admin: &'n str,
-    /// Names and addresses of the nodes beside loopback.
+    /// The nodes' names and addresses, in addition to loopback.
     pub hosts: &'n [String],
 }
 
-/// Why certificates cannot be made or kept.
+/// Why certificates cannot be created or stored.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     /// A file cannot be read or written.
@@ -45,18 +45,18 @@ pub enum CertificateError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The kept key of the CA cannot be read.
+    /// The stored key of the CA cannot be read.
     #[error(transparent)]
     Key(#[from] PemError),
-    /// A certificate cannot be made, or a kept key cannot sign.
+    /// A certificate cannot be created, or a stored key cannot sign.
     #[error("certificate for {name}")]
     Make {
         /// Common name.
         name: String,
-        /// Why.
+        /// The cause.
         source: rcgen::Error,
     },
 }
@@ -68,7 +68,7 @@ pub struct CertificateDir {
 }
 
 impl CertificateDir {
-    /// Names files only; see [`Self::ensure`].
+    /// Creates no files; see [`Self::ensure`].
     #[must_use]
     pub fn new(dir: PathBuf) -> Self {
         Self { dir }
@@ -86,10 +86,7 @@ impl CertificateDir {
         self.dir.join(format!("{stem}-key.pem"))
     }
 
-    /// Makes what is missing: the CA, `client`, `admin` and one certificate per node name. What is there stays.
-    ///
-    /// # Errors
-    /// See [`CertificateError`].
+    /// Creates the CA, `client`, `admin` and one certificate per node name, unless they exist.
     pub fn ensure<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Result<(), CertificateError> {
         self.ensure_named(
             &Names { authority: AUTHORITY_NAME, client: CLIENT_NAME, admin: ADMIN_NAME, hosts: &[] },
@@ -97,10 +94,7 @@ impl CertificateDir {
         )
     }
 
-    /// As [`Self::ensure`], with other names than a development cluster's.
-    ///
-    /// # Errors
-    /// See [`CertificateError`].
+    /// Like [`Self::ensure`], with the given names.
     pub fn ensure_named<'n>(
         &self,
         names: &Names<'_>,
@@ -115,14 +109,14 @@ impl CertificateDir {
         self.leaf(&authority, "client", names.client, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
         self.leaf(&authority, "admin", names.admin, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
         for node in nodes {
-            // A node is a server on both of its doors and a client of the other nodes.
+            // A node is a server on both of its listeners, and a client of the other nodes.
             let usages = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
             self.leaf(&authority, node, node, &subjects, &usages)?;
         }
         Ok(())
     }
 
-    /// The CA, made at the first start. Its parameters are fixed, so that the kept key alone is the issuer again.
+    /// The CA, created at the first start. Its parameters are fixed, so the stored key is enough to rebuild the issuer.
     fn authority(&self, name: &str) -> Result<Issuer<'static, KeyPair>, CertificateError> {
         let made = |source| CertificateError::Make { name: name.to_owned(), source };
         let mut params = parameters(name, &[]).map_err(made)?;
@@ -160,7 +154,7 @@ impl CertificateDir {
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().map_err(made)?;
         let cert = params.signed_by(&key, authority).map_err(made)?;
-        // The certificate last: a stop in between leaves no pair that does not fit.
+        // The certificate is written last, so that a crash in between leaves no mismatched pair.
         save(&key_file, &key.serialize_pem(), files::SECRET)?;
         save(&cert_file, &cert.pem(), files::PUBLIC)
     }
@@ -171,7 +165,7 @@ fn parameters(name: &str, subjects: &[&str]) -> Result<CertificateParams, rcgen:
     let mut params = CertificateParams::new(subjects)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    // A development cluster must not stop one day because its certificates ended.
+    // A development cluster must not stop because its certificates expired.
     params.not_before = date_time_ymd(2020, 1, 1);
     params.not_after = date_time_ymd(2049, 12, 31);
     Ok(params)

@@ -1,5 +1,4 @@
-//! Writing small files so that a reader sees the old content or the new one, never half of either; opening those that
-//! are their owner's alone.
+//! Writes small files atomically, and opens files that only their owner may access.
 
 use consigner_keys::source::{FileUser, LoosePermissions, Warning};
 use rustix::fs::OFlags;
@@ -17,7 +16,7 @@ pub const SECRET: u32 = 0o600;
 /// Any of these bits would let somebody else than the owner read or change the file.
 pub const FOREIGN_MODE_BITS: u32 = 0o077;
 
-/// Who may read, write and enter; without the bits that say what a file is.
+/// The permission bits of a mode.
 const MODE_BITS: u32 = 0o777;
 
 /// Why a file with a secret is not read.
@@ -28,7 +27,7 @@ pub enum PrivateFileError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         source: io::Error,
     },
     /// It is a directory, a pipe, a device.
@@ -50,12 +49,12 @@ pub fn open_private(path: &Path) -> Result<File, PrivateFileError> {
     open_secret(path, LoosePermissions::Refuse).map(|(file, _)| file)
 }
 
-/// As [`open_private`]; what others may read is opened, too, with a warning, if `loose` says so.
+/// Like [`open_private`], but if `loose` allows it, a file that others can read is opened with a warning.
 pub fn open_secret(path: &Path, loose: LoosePermissions) -> Result<(File, Option<Warning>), PrivateFileError> {
     open_secret_for(&FileUser::this_process(), path, loose)
 }
 
-/// As [`open_secret`], by the rule for another user: root may look at a file for the user of a node.
+/// Like [`open_secret`] on behalf of another user: root may check a file for a node's user.
 pub fn open_secret_for(
     reader: &FileUser,
     path: &Path,
@@ -69,7 +68,7 @@ pub fn open_secret_for(
     }
 }
 
-/// Opens a file that has permission bits for its owner only, whoever that is: so the sealer's files are read.
+/// Opens a file that has permission bits for its owner only, whoever that is. Used for the sealer's files.
 pub fn open_owners_alone(path: &Path) -> Result<File, PrivateFileError> {
     let (file, metadata) = open(path)?;
     loose_mode(None, &metadata).map_or(Ok(file), |mode| Err(PrivateFileError::Mode { path: path.to_owned(), mode }))
@@ -96,10 +95,7 @@ fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
     Ok((file, metadata))
 }
 
-/// Writes beside the file, makes that durable, renames it over the file, makes the name durable.
-///
-/// # Errors
-/// What the system said; the old content then still stands.
+/// Replaces a file atomically: writes and syncs a temporary file, renames it, then syncs the directory.
 pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(format!(".{}.tmp", std::process::id()));

@@ -1,6 +1,6 @@
 //! Hints for error messages.
 
-/// What to add when a YAML text is refused: web pages put a space into copied text that YAML does not take for one.
+/// A hint for a YAML error: text copied from web pages may hold no-break spaces, which YAML does not treat as spaces.
 #[must_use]
 pub fn no_break_space_hint(yaml: &str) -> String {
     let has_one = |line: &str| line.split('#').next().unwrap_or_default().contains('\u{a0}');

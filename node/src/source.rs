@@ -4,7 +4,7 @@ use crate::config::SourceConfig;
 use consigner_base::error::one_line;
 use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LoosePermissions, Material, SourceError};
 
-/// What the sources offer.
+/// The result of reading all sources.
 #[derive(Default)]
 pub struct Gathered {
     /// Keys, readable or not.
@@ -18,13 +18,13 @@ pub struct Gathered {
 /// A source that was opened, for the audit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceRead {
-    /// Which, for people: a directory or an address.
+    /// Its directory or address, for messages.
     pub source: String,
     /// The id of Web3Signer's health check for such a source, if it loads one in bulk.
     pub check_id: Option<&'static str>,
     /// Keys that it offers, readable or not.
     pub offered: usize,
-    /// Those of them that were refused because other users can read their files, in words.
+    /// Describes the keys that were refused because other users can read their files.
     pub loose: Vec<String>,
     /// Why it could not be read as a whole.
     pub error: Option<String>,
@@ -33,20 +33,20 @@ pub struct SourceRead {
 /// A source that could not be read.
 #[derive(Debug)]
 pub struct SourceFailure {
-    /// Which, for people: a directory or an address.
+    /// Its directory or address, for messages.
     pub source: String,
-    /// Why.
+    /// The cause.
     pub error: SourceError,
 }
 
 impl SourceFailure {
-    /// Whether the source is there and merely has nothing to offer.
+    /// Whether the source exists but is empty.
     #[must_use]
     pub const fn is_empty_source(&self) -> bool {
         matches!(self.error, SourceError::NoKeystores { .. })
     }
 
-    /// Whether reading it later may succeed without anybody's doing.
+    /// Whether a later read may succeed without intervention.
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         matches!(self.error, SourceError::Remote { is_transient: true, .. } | SourceError::Read(..))
@@ -58,7 +58,7 @@ pub async fn gather(config: &SourceConfig) -> Gathered {
     gather_with(config, LoosePermissions::Warn).await
 }
 
-/// Reads all sources; `loose` says what becomes of files that other users can read.
+/// Reads all sources; `loose` decides about files that other users can read.
 pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gathered {
     let mut gathered = Gathered::default();
     if let Some(directory) = config.key_config.clone() {
@@ -107,7 +107,8 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     }
 }
 
-/// The sources whose login lacks something in this environment, each with its key of the configuration. Calls nobody.
+/// The sources whose credentials are incomplete in this environment, each with its configuration key. Makes no network
+/// call.
 #[must_use]
 #[cfg_attr(not(any(feature = "azure", feature = "gcp")), expect(unused_variables, reason = "no such source"))]
 pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {

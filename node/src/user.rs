@@ -30,7 +30,7 @@ pub struct User {
 }
 
 impl User {
-    /// Whoever runs this command.
+    /// The user of this process.
     #[must_use]
     pub fn this_process() -> Self {
         Self { reader: FileUser::this_process(), found_by: None }
@@ -78,12 +78,12 @@ impl User {
         name_in(USERS, self.reader.uid)
     }
 
-    /// What keeps another user than this process's from a file, as the end of "cannot be read ..". `None` for this
-    /// process, which can simply try, and for what is not there.
+    /// Why this user cannot access a file, as the end of "cannot be read ..". `None` for the user of this process,
+    /// which can simply try, and for a file that does not exist.
     #[must_use]
     pub fn obstacle(&self, path: &Path, needed: u32) -> Option<String> {
         let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
-        // A link is reached through its own directories, its target through others.
+        // A link and its target are reached through different directories.
         let written = std::path::absolute(path).ok()?;
         let real = fs::canonicalize(path).ok()?;
         let above = written.ancestors().skip(1).chain(real.ancestors().skip(1)).map(|dir| (dir, ENTER));

@@ -8,22 +8,22 @@ use serde::Serialize;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Group {
-    /// Validator keys and what seals them.
+    /// Validator keys and their sealers.
     Keys,
     /// Encryption and identities on the wire.
     Transit,
-    /// Who may ask what.
+    /// Access control.
     Access,
     /// Files and their owners.
     Files,
     /// The machine and the process.
     Host,
-    /// The nodes together.
+    /// The cluster as a whole.
     Cluster,
 }
 
 impl Group {
-    /// For people.
+    /// The heading in the text report.
     pub const fn title(self) -> &'static str {
         match self {
             Self::Keys => "Keys",
@@ -43,7 +43,7 @@ pub struct Check {
     pub id: &'static str,
     /// The heading that it is printed under.
     pub group: Group,
-    /// For people.
+    /// Its title in the text report.
     pub title: &'static str,
 }
 

@@ -18,7 +18,7 @@ pub struct DoctorArgs {
     /// A node's configuration file, examined on the machine that it runs on
     #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoint", "profile", "dir"])]
     config: Option<PathBuf>,
-    /// The node's user: name, UID or UID:GID [default: you; for root, who runs the node or owns its data]
+    /// The node's user: name, UID or UID:GID [default: you; for root, the user that runs the node or owns its data]
     #[arg(long, value_name = "USER", value_parser = User::parse, requires = "config")]
     user: Option<User>,
     #[command(flatten)]

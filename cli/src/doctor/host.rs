@@ -9,10 +9,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Devices below a device: a file system on LVM on RAID on dm-crypt on a partition on a disk.
+/// Bounds the walk down a device stack, such as LVM on RAID on dm-crypt on a partition.
 const DEVICES_MAX: usize = 64;
 
-/// Programs that are asked about the clock answer at once or not at all.
+/// The time service's tools answer at once or not at all.
 const PROGRAM_DEADLINE: Duration = Duration::from_secs(3);
 
 /// A machine.
@@ -27,7 +27,7 @@ impl Host {
         Self::below("/")
     }
 
-    /// The machine whose `/proc` and `/sys` lie below a directory.
+    /// The machine whose `/proc` and `/sys` are below a directory.
     pub fn below(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
@@ -55,7 +55,7 @@ impl Host {
         let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
         let status = self.text(&format!("proc/{pid}/status"))?;
         let mut process = process::parse(&limits, &status);
-        // The kernel gives the directory of a process that may not be dumped to root. This tells nothing about root's.
+        // The kernel gives the directory of an undumpable process to root. For a process of root, that shows nothing.
         let owner = std::fs::metadata(self.at(&format!("proc/{pid}"))).ok().map(|metadata| metadata.uid());
         process.undumpable = match (owner, process.uid) {
             (Some(0), Some(uid)) if uid != 0 => Some(true),
@@ -65,23 +65,23 @@ impl Host {
         Some(process)
     }
 
-    /// The executable's name of a process, to know whose number it is.
+    /// The name of a process's executable, to check what a pid belongs to.
     pub fn command(&self, pid: u32) -> Option<String> {
         self.text(&format!("proc/{pid}/comm")).map(|text| text.trim().to_owned())
     }
 
-    /// Limits of the process that looks: what a node started from here would have.
+    /// This process's limits, which a node started from here would inherit.
     pub fn own_limits(&self) -> Process {
         process::parse(&self.text("proc/self/limits").unwrap_or_default(), "")
     }
 
-    /// What a directory lies on.
+    /// The volume that holds a directory.
     pub fn volume(&self, directory: &Path) -> Option<Volume> {
-        // What is not there yet will lie where its parent lies.
+        // A directory that does not exist yet will be on its parent's volume.
         let there = directory.ancestors().find_map(|path| std::fs::canonicalize(path).ok())?;
         let mounts = self.text("proc/self/mountinfo")?;
         let mount = mounts.lines().filter_map(Mount::parse).filter(|mount| there.starts_with(&mount.point));
-        // The last of the deepest hides the others.
+        // Of the deepest mounts, the last one hides the others.
         let mount = mount.max_by_key(|mount| mount.point.components().count())?;
         let device = match mount.source.strip_prefix("/dev/") {
             Some(name) if mount.device.starts_with("0:") => self.device_of(name)?,

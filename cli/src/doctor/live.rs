@@ -1,4 +1,4 @@
-//! Examines a running cluster: asks it as an operator, and probes its listeners as a stranger.
+//! Examines a running cluster: queries it as an operator, and probes its listeners without credentials.
 
 use super::catalog;
 use super::checks::access::{self, Token};
@@ -19,7 +19,7 @@ const POLICY: &str = "/admin/v1/policy";
 const TOKENS: &str = "/admin/v1/policy/tokens";
 const UPCHECK: &str = "/upcheck";
 
-/// Scope of what is about all nodes together.
+/// The scope of findings about the whole cluster.
 pub const CLUSTER: &str = "cluster";
 
 /// The findings about a cluster, and its policy version, which other checks need.
@@ -31,7 +31,7 @@ pub struct ClusterFindings {
     pub findings: Vec<Finding>,
 }
 
-/// A listener to be looked at from outside.
+/// A listener to probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Target {
     node: String,
@@ -40,7 +40,7 @@ struct Target {
     address: String,
 }
 
-/// Asks the cluster and looks at its listeners.
+/// Queries the cluster and probes its listeners.
 pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     let mut findings = Vec::new();
     let status = match admin::status(client).await {
@@ -102,7 +102,7 @@ fn refusal(what: &str, error: &CallError) -> String {
 #[derive(serde::Deserialize)]
 struct PolicyAnswer {
     version: u64,
-    /// Its text; the version counts from before there was one.
+    /// The policy's text. The version alone does not show whether there is one.
     policy: Option<serde::de::IgnoredAny>,
 }
 
@@ -133,7 +133,7 @@ async fn data_keys(client: &ClusterClient) -> Verdict {
     }
 }
 
-/// What each node says of its archive: whether it is the same on all, and keeps up.
+/// Checks that all nodes have the same archive, and that it keeps up.
 async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2] {
     let (mut views, mut places) = (Vec::new(), BTreeMap::new());
     for (node, url) in api_urls(client, status) {
@@ -151,14 +151,14 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
     ]
 }
 
-/// Every node's clock beside this machine's. A load balancer's clock would be taken for a node's: endpoints are asked as
-/// the members advertise them.
+/// Compares each node's clock with this machine's. Uses the advertised URLs, so that a load balancer's clock is not
+/// mistaken for a node's.
 async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
     let mut offsets = BTreeMap::new();
     for (node, url) in api_urls(client, status) {
         let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let node_client = client.only(&url);
-        // The second question goes over the connection of the first: no handshake lies between the two times.
+        // The second request reuses the connection, so that no handshake is timed.
         for _ in 0..2 {
             let asked = seconds(SystemTime::now());
             let Ok(answer) = node_client.call(Method::GET, UPCHECK, &[], bytes::Bytes::new(), QUICK_TIMEOUT).await

@@ -1,4 +1,4 @@
-//! Examines the machine that a node runs on, or shall run on, and the node's process.
+//! Examines the machine that a node runs on, or will run on, and the node's process.
 
 use super::catalog;
 use super::checks::{machine, process};
@@ -7,7 +7,7 @@ use super::report::{Finding, Verdict};
 use super::setup::NodeSetup;
 use consigner_node::serve::preflight::is_in_memory;
 
-/// Scope of what is about the machine.
+/// The scope of findings about the machine.
 pub const MACHINE: &str = "machine";
 
 /// Swap and clock: the same for all nodes of a machine.

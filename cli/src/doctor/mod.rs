@@ -29,7 +29,7 @@ use std::path::Path;
 /// Name of a node's configuration beside its data, as `consigner dev` lays it out.
 const DEV_CONFIG: &str = "config.yaml";
 
-/// Examines one configuration for the node's user (found out if none is given), and the machine that it is read on.
+/// Examines one configuration as the node's user (detected if none is given), and this machine.
 async fn configuration(
     file: &Path,
     variables: &[(String, String)],
@@ -67,7 +67,7 @@ async fn directory(
     host: &Host,
 ) -> Result<DoctorReport, ConfigError> {
     let live::ClusterFindings { policy, mut findings } = live::examine(client).await;
-    // The files behind the doors show more of certificates than the doors.
+    // The certificate files show more than the probes of the listeners.
     findings.retain(|finding| finding.id != catalog::LIFETIMES.id);
     let anchors = crate::audit::anchors::anchors(client).await.ok().map(|found| found.anchors);
     let mut nodes = Vec::new();

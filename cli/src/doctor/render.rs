@@ -1,4 +1,4 @@
-//! The report for people: grouped, one line per finding, the fix below it.
+//! The text report: grouped, one line per finding, with the fix below it.
 
 use super::catalog::Group;
 use super::report::{DoctorReport, Finding, Status};
@@ -6,7 +6,7 @@ use super::report::{DoctorReport, Finding, Status};
 /// Columns of a line; longer texts are broken at spaces.
 const WIDTH: usize = 116;
 
-/// Where reasons begin.
+/// The column where reasons start.
 const INDENT: usize = 6;
 
 /// The whole report.

@@ -1,4 +1,4 @@
-//! What a check says, and the report of all of them with its stable JSON form.
+//! Verdicts, findings, and the report with its stable JSON form.
 
 use super::catalog::{CHECKS, Check, Group};
 use serde::Serialize;
@@ -7,18 +7,18 @@ use serde::Serialize;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Status {
-    /// As the guidelines ask.
+    /// Meets the guidelines.
     Pass,
     /// The check could not be made; the reason says why.
     Skip,
     /// Allowed but weaker than it could be, or not visible from here.
     Warn,
-    /// Against the guidelines.
+    /// Violates the guidelines.
     Fail,
 }
 
 impl Status {
-    /// As it is printed.
+    /// The word in the text report.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Pass => "PASS",
@@ -29,24 +29,24 @@ impl Status {
     }
 }
 
-/// What one check says.
+/// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
     /// The outcome.
     pub status: Status,
-    /// What was seen.
+    /// The observation behind the status.
     pub reason: String,
-    /// What to do about it; set for WARN and FAIL.
+    /// The fix; set for WARN and FAIL.
     pub fix: Option<String>,
 }
 
 impl Verdict {
-    /// As the guidelines ask.
+    /// Meets the guidelines.
     pub fn pass(reason: impl Into<String>) -> Self {
         Self { status: Status::Pass, reason: reason.into(), fix: None }
     }
 
-    /// Not looked at, and why.
+    /// Not checked, with the reason.
     pub fn skip(reason: impl Into<String>) -> Self {
         Self { status: Status::Skip, reason: reason.into(), fix: None }
     }
@@ -56,7 +56,7 @@ impl Verdict {
         Self { status: Status::Warn, reason: reason.into(), fix: Some(fix.into()) }
     }
 
-    /// Against the guidelines, and how to fix it.
+    /// Violates the guidelines, with the fix.
     pub fn fail(reason: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { status: Status::Fail, reason: reason.into(), fix: Some(fix.into()) }
     }
@@ -80,7 +80,7 @@ impl Verdict {
         Self { status, reason: reasons.join("; "), fix }
     }
 
-    /// [`Self::worst`]; if all pass, it says what each of them says.
+    /// Like [`Self::worst`], but if all pass, their reasons are joined.
     pub fn all(verdicts: impl IntoIterator<Item = Self>) -> Self {
         let verdicts: Vec<Self> = verdicts.into_iter().collect();
         let good = verdicts.iter().map(|verdict| verdict.reason.as_str()).collect::<Vec<_>>().join("; ");
@@ -102,15 +102,15 @@ pub struct Finding {
     pub id: &'static str,
     /// Which part of the guidelines.
     pub group: Group,
-    /// The check, for people.
+    /// Title of the check.
     pub title: &'static str,
-    /// What it is about: a node's name, `cluster`, `machine`.
+    /// The subject: a node's name, `cluster` or `machine`.
     pub scope: String,
     /// The outcome.
     pub status: Status,
-    /// What was seen.
+    /// The observation behind the status.
     pub reason: String,
-    /// What to do about it.
+    /// The fix, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
 }
@@ -120,7 +120,7 @@ pub struct Finding {
 pub struct DoctorReport {
     /// What was examined: a file, a directory, endpoints.
     pub subject: String,
-    /// Version of the program that looked.
+    /// Version of the program that made the report.
     pub version: &'static str,
     /// How many there are of each status.
     pub summary: Summary,
@@ -131,13 +131,13 @@ pub struct DoctorReport {
 /// Findings by status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// As the guidelines ask.
+    /// Findings that meet the guidelines.
     pub pass: usize,
-    /// Weaker than it could be.
+    /// Findings that are weaker than they could be.
     pub warn: usize,
-    /// Against the guidelines.
+    /// Findings that violate the guidelines.
     pub fail: usize,
-    /// Not looked at.
+    /// Skipped checks.
     pub skip: usize,
 }
 

@@ -6,7 +6,7 @@ use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use std::path::{Path, PathBuf};
 
-/// How the keys end that may name a secret which a node does not read: in a section that is off, or for another login.
+/// Suffixes of keys that may name a secret which the node does not read: in a disabled section, or for another login.
 const UNUSED_SECRETS: &[&str] = &[
     ".token-file",
     ".secret-id-file",
@@ -41,7 +41,7 @@ pub struct NodeSetup {
     pub config: Config,
     /// The user that the node runs as.
     pub user: User,
-    /// What a start would warn of, or refuse.
+    /// The warnings or errors that a start would report.
     pub start: Result<Vec<String>, ConfigError>,
 }
 
@@ -62,7 +62,7 @@ impl NodeSetup {
         })
     }
 
-    /// The secrets that a node reads, and those that are only named: they lie on the disk all the same.
+    /// All secrets that the configuration names, including unused ones: they are on the disk all the same.
     pub fn secrets(&self) -> Vec<NamedSecret> {
         let mut secrets = Vec::new();
         for file in self.config.secret_files() {

@@ -1,4 +1,4 @@
-//! The audit of a live cluster: what was asked is in every node's chain, the chain holds, and whoever touches it is named.
+//! The audit log of a live cluster: every node records its requests, the chain verifies, and tampering is detected.
 
 use crate::common::{Dev, START, STOP, deployment, eventually, free_base_port, mainnet, output};
 use consigner_api::client::{ClusterClient, keys};
@@ -76,14 +76,14 @@ fn lines_of_each_node(dir: &Path, deleted: &[PublicKey]) {
         let policies = shown(&["--data-dir", data.to_str().unwrap(), "--operation", "policy_*", "--outcome", "done"]);
         assert!(!policies.is_empty(), "node {node} was asked for the policy");
     }
-    // All nodes at once, for people.
+    // All nodes at once, as text.
     let (code, stdout, _) = output(&["audit", "show", "--dir", dir.to_str().unwrap(), "--outcome", "refused"]);
     assert_eq!(code, 0);
     assert!(stdout.contains("BLOCK_V2 REFUSED by dev-client (certificate) from 127.0.0.1:"), "{stdout}");
     assert!((1..=3).all(|node| stdout.contains(&format!(" node {node} seq "))), "{stdout}");
 }
 
-/// Until the cluster remembers a line of every node. (While it remembers only some of them, the others are foreign to it.)
+/// Waits until the cluster has an anchor of every node. Until then, nodes without one count as foreign.
 fn until_anchored(dir: &Path) {
     let answer = eventually("an anchor of every node", START, || {
         let (code, answer) = verified(&["--dir", dir.to_str().unwrap()]);
@@ -136,7 +136,7 @@ async fn every_node_records_what_it_was_asked_and_tampering_is_named() {
     wiped_and_started(dir.path(), &port);
 }
 
-/// One line of node 2 altered: its place is named, the others hold.
+/// Alters one line of node 2. Its position is reported, and the other nodes still verify.
 fn tampered_at_rest(dir: &Path) {
     let (first, second) = (data_dir(dir, 1), data_dir(dir, 2));
     let file = newest(&second);
@@ -155,7 +155,7 @@ fn tampered_at_rest(dir: &Path) {
     assert_eq!(verified(&["--data-dir", second.to_str().unwrap()]).0, 0);
 }
 
-/// Whoever empties a node's record and starts it again leaves a chain that is whole by itself; the cluster remembers.
+/// An audit log that was wiped and restarted is self-consistent, but the cluster's anchors expose it.
 fn wiped_and_started(dir: &Path, port: &str) {
     let data = data_dir(dir, 3);
     std::fs::remove_dir_all(data.join("audit")).unwrap();
@@ -165,7 +165,7 @@ fn wiped_and_started(dir: &Path, port: &str) {
         let lines = shown(&["--data-dir", data.to_str().unwrap(), "--all"]);
         lines.into_iter().find(|line| line["why"] == "break")
     });
-    // Whether another line has its number by now depends on how soon the node heard of its anchor.
+    // Whether another line has that number by now depends on how soon the node learned of its anchor.
     let reason = says["reason"].as_str().unwrap();
     let named =
         ["the cluster remembers this line, and it is not here", "the cluster remembers another line of this number"];

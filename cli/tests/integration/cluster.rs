@@ -46,7 +46,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
     let mut dev = Dev::start(dir, &["--nodes", "3", "--validators", "2"]);
     dev.until_ready();
     assert_eq!(deployment(dir).nodes.iter().map(|node| node.id).collect::<Vec<_>>(), [1, 2, 3]);
-    // A node that is kept from answering is left out, and one that is kept from hearing suspects its leader.
+    // On a loaded machine a slow node is left out of the status, or suspects its leader.
     let status = eventually("a status of all nodes", START, || {
         let status = json(dir, &["status"]);
         let is_ready = |node: &Value| node["status"]["ready"] == true && node["status"]["keys"] == 2;
@@ -83,7 +83,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
     let (code, stdout, stderr) = cluster(dir, &["remove", "--id", "3"]);
     assert_eq!(code, 0, "{stdout}{stderr}");
     assert!(stdout.contains("node 3 is out") && stdout.contains("warning: 2 voters"), "{stdout}");
-    // The supervisor notices, and tells of it where the commands look.
+    // The supervisor notices, and updates the file that the commands read.
     eventually("two nodes in cluster.json", END, || (deployment(dir).nodes.len() == 2).then_some(()));
     assert_eq!(voters(&json(dir, &["status"])), [1, 2]);
     dev.signal(Signal::TERM);
@@ -117,7 +117,7 @@ fn refusals(dir: &Path) {
         (&["join-token"], 2, "--id"),
     ];
     for (arguments, expected, says) in cases {
-        // Without a leader for a moment it is refused for that.
+        // While there is briefly no leader, that is the reason for the refusal.
         eventually("the refusal for its own reason", START, || {
             let (code, stdout, stderr) = cluster(dir, arguments);
             let is_it = code == expected && stderr.contains(says);
@@ -128,7 +128,7 @@ fn refusals(dir: &Path) {
     }
 }
 
-/// The live view shows the members again and again, and ends well on ctrl-c.
+/// `--watch` shows the members repeatedly, and exits with 0 on ctrl-c.
 fn watch(dir: &Path) {
     let mut command = consigner();
     command.args(["cluster", "status", "--watch", "--dir"]).arg(dir).stdout(Stdio::piped());
@@ -172,7 +172,7 @@ fn by_profile(dir: &Path, arguments: &[&str]) -> (i32, String) {
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// Repeats a command until it is done: an election may come between.
+/// Repeats a command until it succeeds: an election may intervene.
 fn done(dir: &Path, arguments: &[&str]) -> String {
     eventually(&arguments.join(" "), START, || Some(by_profile(dir, arguments)).filter(|(code, _)| *code == 0)).1
 }

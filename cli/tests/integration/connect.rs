@@ -1,4 +1,4 @@
-//! `consigner connect` as a validator client sees it: the real binary before a real cluster that loses nodes.
+//! `consigner connect` as a validator client sees it: the real binary in front of a real cluster that loses nodes.
 
 use crate::common::{
     Dev, END, START, STOP, attestation, consigner, deployment, eventually, free_base_port, mainnet, output,
@@ -25,10 +25,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Of the sidecar, so that no loaded machine makes a request fail; a real one has 2.8 s.
+/// The sidecar's deadline, long enough for a loaded machine; the default is 2.8 s.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Of the client, beyond it.
+/// The client's deadline, longer than the sidecar's.
 const CLIENT_DEADLINE: Duration = Duration::from_secs(90);
 
 /// A running `consigner connect`; killed if the test forgets it.
@@ -84,7 +84,7 @@ impl Client {
     fn new(cluster: &Deployment, url: &str) -> Self {
         let (cert, key, ca) = (cluster.client_cert.clone(), cluster.client_key.clone(), cluster.ca.clone());
         let tls = client_config(&consigner_net::ClientTls { cert, key, ca }, ALPN_API).unwrap();
-        // The certificate is never shown: the URL is http.
+        // The certificate is never presented: the URL is http.
         Self { http: HttpsClient::new(tls, 4), url: url.to_owned(), chain: mainnet() }
     }
 
@@ -146,7 +146,7 @@ impl Load {
         Self { done, signed, longest_ms, task }
     }
 
-    /// Until so many further signatures are there.
+    /// Waits for this many more signatures.
     async fn goes_on(&self, further: u64) {
         let wanted = self.signed.load(Ordering::Relaxed) + further;
         let until = Instant::now() + DEADLINE;
@@ -262,7 +262,7 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     let key = public_keys(&our_cluster.admin().unwrap()).await.unwrap()[0];
     client.sign(key, 0).await;
     let rival = attestation(&client.chain, key, 0, 2);
-    // Longer than it takes to look at every endpoint again, where another cluster says that it leads.
+    // Long enough for the sidecar to poll every endpoint again, including the other cluster's leader.
     let until = Instant::now() + Duration::from_secs(5);
     while Instant::now() < until {
         assert_eq!(client.post(&rival).await.0, StatusCode::PRECONDITION_FAILED);
@@ -330,7 +330,7 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     assert_eq!((status, &told["code"]), (StatusCode::BAD_REQUEST, &json!(400)), "{told}");
 }
 
-/// What passes and what does not, before a real node.
+/// Checks which requests the sidecar passes on to a real node, and which it refuses.
 async fn surface(client: &Client, keys: &[PublicKey]) {
     assert_eq!(client.get("/upcheck").await, (StatusCode::OK, Bytes::from("OK")));
     let (status, body) = client.get("/healthcheck").await;

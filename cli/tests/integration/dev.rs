@@ -58,7 +58,7 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     assert_eq!(patiently(&signer, &duty).await, Signed::Signature(signature), "the newest root repeats");
     assert_eq!(std::fs::read_to_string(dir.path().join("foreign.txt")).unwrap(), "kept");
 
-    // A supervisor that cannot say goodbye takes its nodes with it.
+    // The nodes stop even when their supervisor is killed.
     let children = pids(dir.path());
     dev.signal(Signal::KILL);
     let gone = || children.iter().all(|pid| !alive(*pid)).then_some(());
@@ -67,7 +67,7 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
 
 fn commands_answer(dir: &Path) {
     let text = dir.to_str().unwrap();
-    // A node that is kept from answering is left out, and one that is kept from hearing suspects its leader.
+    // On a loaded machine a slow node is left out of the status, or suspects its leader.
     eventually("a status of all nodes", START, || {
         let (code, stdout, _) = output(&["cluster", "status", "--dir", text]);
         (code == 0 && stdout.contains("leader") && stdout.matches("follower").count() == 2).then_some(())
@@ -157,7 +157,7 @@ fn an_overlay_that_no_node_would_take_is_said_at_once() {
     assert!(stderr.contains("unknown key; did you mean \"api.listen\"?"), "{stderr}");
 }
 
-/// The note that the cluster is initialised can be lost between the call and the write.
+/// A crash between the call and the write loses the note that the cluster is initialised.
 #[test]
 fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
     let dir = tempfile::tempdir().unwrap();

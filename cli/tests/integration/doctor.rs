@@ -35,7 +35,7 @@ impl Place {
     }
 }
 
-/// What the command says as JSON, and its exit code.
+/// Runs the command; returns its exit code and JSON report.
 fn doctor(arguments: &[&str]) -> (i32, Value) {
     let (code, stdout, stderr) = output(&[&["doctor", "--json"], arguments].concat());
     let report = serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stdout} {stderr}"));
@@ -46,7 +46,7 @@ fn findings<'r>(report: &'r Value, id: &str) -> Vec<&'r Value> {
     report["findings"].as_array().unwrap().iter().filter(|finding| finding["id"] == id).collect()
 }
 
-/// The only finding of a point.
+/// The only finding of a check.
 #[track_caller]
 fn finding<'r>(report: &'r Value, id: &str) -> &'r Value {
     let found = findings(report, id);
@@ -56,7 +56,7 @@ fn finding<'r>(report: &'r Value, id: &str) -> &'r Value {
 
 fn failed(report: &Value) -> Vec<&str> {
     let all = report["findings"].as_array().unwrap().iter();
-    // Whether the machine of the test keeps its clock is not its business.
+    // The test machine's clock may be unsynchronised.
     let failed = all.filter(|finding| finding["status"] == "FAIL" && finding["id"] != "host.clock");
     let mut failed: Vec<&str> = failed.map(|finding| finding["id"].as_str().unwrap()).collect();
     failed.dedup();
@@ -100,7 +100,7 @@ fn bad() -> (Place, PathBuf) {
     (place, config)
 }
 
-/// Every FAIL that the configuration deserves, and what it says.
+/// Every FAIL expected for the configuration, with a part of its reason.
 const DESERVED: &[(&str, &str)] = &[
     ("keys.at-rest", "sealing.key lies in the data directory"),
     ("keys.credentials", "1 key configuration document(s) with a private key in the clear"),
@@ -249,7 +249,7 @@ fn a_careful_configuration_has_no_fail() {
     if cfg!(feature = "aws") {
         assert_eq!(finding(&report, "keys.sealer")["status"], "PASS");
     }
-    // What one file cannot show is said to be so.
+    // Checks that one file cannot answer are reported as such.
     for id in ["access.policy", "cluster.size", "cluster.lease", "tls.archive", "keys.enclave"] {
         let finding = finding(&report, id);
         assert!(finding["status"] == "SKIP" && !finding["reason"].as_str().unwrap().is_empty(), "{finding}");
@@ -264,11 +264,11 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
     let mut dev = Dev::start(work.path(), &["--base-port", &port, "--validators", "4"]);
     dev.until_ready();
     let dir = work.path().display().to_string();
-    // A node that is kept from answering or hearing for a moment is not ready, and fails.
+    // On a loaded machine a node may briefly be not ready, which is a FAIL.
     let report = eventually("a report without FAIL", START, || {
         let (_, report) = doctor(&["--dir", &dir]);
         let failed = failed(&report);
-        // The record of a node is remembered by the cluster a moment after it has begun.
+        // The cluster anchors a node's audit log only a moment after it starts.
         let may_pass = |id: &str| id.starts_with("cluster.") || id == "access.audit-verified";
         assert!(failed.iter().all(|id| may_pass(id)), "{report:#}");
         failed.is_empty().then_some(report)

@@ -1,4 +1,4 @@
-//! All disks are emptied, the cluster is made again, and the keys come back from a source without what they signed.
+//! All disks are wiped, the cluster is formed again, and the keys come back from a source without their history.
 
 use crate::common;
 use crate::common::{Dev, consigner, deployment, free_base_port, mainnet, output, patiently};
@@ -72,9 +72,9 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
     let init = ["cluster", "init", "--dir", dir.path().to_str().unwrap(), "--member", &member];
     common::eventually("a new cluster", common::START, || (output(&init).0 == 0).then_some(()));
 
-    // Another client: the first one keeps to the cluster that is gone.
+    // A new client: the first one is pinned to the cluster that is gone.
     let signer = deployment(dir.path()).signer(1).unwrap();
-    // Nobody has the key before the source was read.
+    // The key is unknown until the source has been read.
     let unknown =
         |answer: &Signed| matches!(answer, Signed::Other(status, _) if *status == http::StatusCode::NOT_FOUND);
     let until = std::time::Instant::now() + common::START;

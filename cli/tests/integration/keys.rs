@@ -21,7 +21,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Costs nothing; what EIP-2335's own costs do is tested in `keys`.
+/// A cheap KDF; the real costs of EIP-2335 are tested in `keys`.
 const CHEAP: Kdf = Kdf::Pbkdf2 { c: 2 };
 
 const PASSWORD: &str = "correct horse battery";
@@ -151,7 +151,7 @@ fn history_of(public_key: &PublicKey, chain: &consigner_devnet::signing::Chain) 
 
 fn listed(dir: &Path, secrets: &[SecretKey]) {
     let text = dir.to_str().unwrap();
-    // A node that is kept from answering is left out.
+    // A slow node is left out of the list.
     eventually("every key open on every node", START, || {
         let (code, stdout, stderr) = output(&["keys", "list", "--dir", text, "--json"]);
         assert_eq!(code, 0, "{stderr}");
@@ -215,7 +215,7 @@ async fn deleted(dir: &Path, files: &Files, secret: &SecretKey) {
     assert!(code == 1 && stdout.contains("not_found"), "{stdout}");
 }
 
-/// What each kind of bad input is called: name of the file, and a part of the reason.
+/// Each kind of bad input: the file's name, and a part of the reason.
 const BAD: &[(&str, &str)] = &[
     ("wrong-password.json", "password"),
     ("truncated.json", "truncated"),
@@ -346,7 +346,7 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
         let mut command = consigner();
         command.args(["keys", "generate", "--count", "1", "--network", "hoodi", "--kdf", "pbkdf2"]);
         command.args(["--out", &out, "--password-file", password]).args(more);
-        // Away from the terminal that the tests may run on.
+        // Detached from the terminal that the tests may run on.
         let output = std::process::Command::new("setsid")
             .arg("--wait")
             .arg(command.get_program())
@@ -414,7 +414,7 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
     std::fs::remove_file(files.path("keys/first.json")).unwrap();
     files.write("keys/third.json", &keystore(&third));
     files.write("keys/broken.json", "{");
-    // The third arrives by a run that also saw the deleted one: by then it was left alone.
+    // The scan that imports the third key also saw the deleted one, so that one was not imported again.
     until_held(&signer, &[&first, &third]).await;
     let status = reloaded(&deployment, 2).await;
     assert_eq!(status["status"], "completed_with_errors", "{status}");
@@ -454,7 +454,7 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
     assert_eq!(on_api.response.status, StatusCode::NOT_FOUND, "{}", on_api.message());
 }
 
-/// The complete list of the cluster is exactly these keys, soon.
+/// Waits until the cluster lists exactly these keys.
 async fn until_held(signer: &ClusterClient, expected: &[&SecretKey]) {
     let mut expected: Vec<PublicKey> = expected.iter().map(|secret| secret.public_key()).collect();
     expected.sort();
@@ -505,7 +505,7 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
     let deployment = deployment(work.path());
     let arguments = ["--from", &from, "--password-file", &password];
     assert_eq!(keys("import", &through(&deployment, 1), &arguments).0, 0);
-    // The file is written anew only if it is not there: every node that starts from now on reads another key.
+    // The file is created only if it is missing, so every node that starts from now on reads the other key.
     std::fs::write(work.path().join("sealing.key"), hex::encode([7_u8, 1].repeat(16))).unwrap();
     consigner_devnet::dev::signal_pid(deployment.nodes[2].pid, rustix::process::Signal::KILL);
     let third = deployment.signer(1).unwrap().only(&deployment.nodes[2].api_url);

@@ -40,7 +40,7 @@ impl Site {
         path.display().to_string()
     }
 
-    /// Applies a document; asserts that it holds and what was said.
+    /// Applies a document, asserts success, and returns the output.
     fn applied(&self, text: &str) -> String {
         let (code, stdout, stderr) = self.policy(&["apply"], &[&self.write(text)]);
         assert_eq!(code, 0, "{stdout}{stderr}");
@@ -101,7 +101,7 @@ async fn a_policy_is_shown_applied_and_explained() {
     let stdout = site.applied(&shown);
     assert!(stdout.contains("no change"), "{stdout}");
 
-    // Every node acts by it at once.
+    // Every node enforces it at once.
     let chain = mainnet();
     for (step, node) in site.deployment.nodes.iter().enumerate() {
         let client = site.deployment.signer(1).unwrap().following(true).only(&node.api_url);
@@ -141,7 +141,7 @@ fn explained(site: &Site, mine: &str, other: &str) {
     assert!(stderr.contains("somebody"), "{stderr}");
 }
 
-/// What is wrong is said with its place, and nothing of it is applied.
+/// An invalid document is reported with its position, and nothing of it is applied.
 fn refused(site: &Site, good: &str) {
     let bad = site.write(&good.replace("roles: [validator]", "roles: [validatr]"));
     let (code, _, stderr) = site.policy(&["apply"], &[&bad]);
@@ -210,7 +210,7 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
     no_token_on_disk(&site.work.path().join("dev"), secret);
 }
 
-/// The cluster keeps a hash: the secret lies in no file that it wrote.
+/// The cluster stores only a hash: the secret is in none of its files.
 fn no_token_on_disk(dir: &Path, secret: &str) {
     let mut folders = vec![dir.to_owned()];
     let mut seen = 0;

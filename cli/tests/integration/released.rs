@@ -1,9 +1,9 @@
-//! What earlier releases wrote, and what was written for them: their directories open whole, and their commands,
-//! configurations and metrics are still taken and shown.
+//! Compatibility with earlier releases: their directories open intact, their commands and configurations are accepted,
+//! and their metrics still exist.
 //!
-//! They stand in `released` beside this file, and outside the project in `$CONSIGNER_RELEASED`, else in `../shared/released`
-//! beside its root. For each release: `COMMIT.tar.xz`, a cluster of `consigner dev` with an `expected.json` of what it
-//! answered; outside also `COMMIT.commands`, `COMMIT.example.yaml` and `COMMIT.metrics`.
+//! The fixtures are in `released` beside this file, and outside the project in `$CONSIGNER_RELEASED`, else in
+//! `../shared/released` beside its root. For each release: `COMMIT.tar.xz`, a cluster of `consigner dev` with an
+//! `expected.json` of its answers; outside also `COMMIT.commands`, `COMMIT.example.yaml` and `COMMIT.metrics`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use crate::common;
@@ -21,7 +21,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The files of all releases that end like this; says so if there are none outside.
+/// The files of all releases with this suffix. Prints a note if there are none outside the project.
 fn released(end: &str) -> Vec<PathBuf> {
     let outside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
     let outside = std::env::var_os("CONSIGNER_RELEASED").map_or_else(outside, PathBuf::from);
@@ -41,7 +41,7 @@ fn here() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
 }
 
-/// One after the other: a directory knows its ports. The one of this version is kept as an archive in the file that
+/// Runs them in sequence, because each directory has fixed ports. This version's directory is archived to the file that
 /// `CONSIGNER_RELEASE_TO` names.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directories_of_all_releases_open_whole() {
@@ -81,7 +81,7 @@ async fn opens_whole(dir: &Path, metrics: &Path) {
     files_are_read(dir);
 }
 
-/// Backup and audits; the chains of the audits go on under this version.
+/// Reads the backup and the audit logs, whose chains continue under this version.
 fn files_are_read(dir: &Path) {
     let text = |name: &str| dir.join(name).display().to_string();
     let mut commands = vec![vec!["cluster", "backup", "verify"]];
@@ -119,7 +119,7 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             continue;
         }
         assert!(matches!(rival, Signed::Refused(_)), "{public_key}: {rival:?}");
-        // A later history that was imported knows of no roots.
+        // A later history that was imported has no signing roots.
         if histories[entry[0].as_str().unwrap()].to_string().contains("signing_root") {
             let Signed::Signature(signature) = again else { panic!("{public_key}: {again:?}") };
             assert_eq!(signature.to_string(), entry[2].as_str().unwrap());

@@ -34,7 +34,7 @@ fn steps() -> (Vec<String>, BTreeMap<String, String>) {
     (order, scripts)
 }
 
-/// A place in which the commands of the document work as they stand.
+/// A directory in which the document's commands work unchanged.
 struct Drill {
     dir: tempfile::TempDir,
     base_port: u16,
@@ -54,12 +54,12 @@ impl Drill {
         self.dir.path().join(name)
     }
 
-    /// Runs one step; what it printed.
+    /// Runs one step and returns its output.
     fn step(&mut self, name: &str) -> String {
         self.done.push(name.to_owned());
         let script = self.scripts.get(name).unwrap_or_else(|| panic!("the document has no step {name}"));
         let path = format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap());
-        // To a file: what a step leaves running would keep a pipe open.
+        // Output goes to a file: a process that a step leaves running would keep a pipe open.
         let printed = self.path("printed");
         let file = std::fs::File::create(&printed).unwrap();
         let mut command = Command::new("sh");
@@ -86,7 +86,7 @@ impl Drill {
 }
 
 impl Drop for Drill {
-    /// Ends what the steps left running, by the numbers that they noted.
+    /// Stops the processes that the steps left running, by their recorded pids.
     fn drop(&mut self) {
         for file in ["dev.pid", "new/node1/pid", "new/node2/pid", "new/node3/pid"] {
             let pid = std::fs::read_to_string(self.path(file)).ok().and_then(|text| text.trim().parse().ok());
@@ -97,12 +97,12 @@ impl Drop for Drill {
     }
 }
 
-/// A number may have gone to another process since.
+/// The pid may have been reused since.
 fn is_ours(pid: u32, dir: &Path) -> bool {
     std::fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(dir))
 }
 
-/// Signs, or is refused; a cluster that cannot right now is asked again.
+/// Signs or is refused; retries while the cluster is unavailable.
 async fn patiently(client: &ClusterClient, duty: &Duty) -> Signed {
     let until = std::time::Instant::now() + DEADLINE;
     loop {
@@ -143,7 +143,7 @@ async fn the_drill_of_the_document() {
     let printed = tokio::task::block_in_place(|| drill.step("back-up"));
     assert!(printed.contains("the backup is good") && printed.contains("4 sealed"), "{printed}");
     enough.store(true, Ordering::Relaxed);
-    // What the backup cannot know.
+    // A signature that the backup does not contain.
     let last = signing.await.unwrap() + 1;
     let newest = attestation(&chain, key, last, 1);
     assert!(matches!(patiently(&signer, &newest).await, Signed::Signature(_)));
@@ -162,7 +162,7 @@ async fn the_drill_of_the_document() {
     assert!(named(&printed, &keys) == poisoned && !printed.contains("42187501"), "{printed}");
     drill.step("run");
     let (signer, admin) = (drill.client("client"), drill.client("admin"));
-    // Not a word before it was told a floor.
+    // Nothing is signed until it has a floor.
     let later = vote(&chain, key, 600_000, 600_001);
     eventually_says(&signer, &later, "consigner cluster resume").await;
     eventually_says(&signer, &Duty { public_key: key, body: chain.randao(1) }, "consigner cluster resume").await;
@@ -210,7 +210,7 @@ async fn poison(drill: &Drill, signer: &ClusterClient, chain: &Chain, keys: &[Pu
     assert!(code == 0 && printed.contains("lies in the future, at 2534-"), "{printed} {said}");
     let far = vote(chain, keys[2], 9_000_000, 9_000_001);
     assert!(matches!(patiently(signer, &far).await, Signed::Signature(_)));
-    // The disk that is going to be left has both.
+    // Both records must reach the disk that will survive.
     let survivor = format!("https://127.0.0.1:{}", drill.base_port + 20);
     let shown = ["history", "watermark", "show", "--endpoint", &survivor];
     let file = |name: &str| format!("{old}/certs/{name}.pem");
@@ -220,7 +220,7 @@ async fn poison(drill: &Drill, signer: &ClusterClient, chain: &Chain, keys: &[Pu
     keys[1..3].to_vec()
 }
 
-/// The validators of which a command says that they lie in the future.
+/// The validators that a command reports as being in the future.
 fn named(printed: &str, keys: &[PublicKey]) -> Vec<PublicKey> {
     keys.iter().copied().filter(|key| printed.contains(&format!("{key} has records in the future"))).collect()
 }
@@ -238,7 +238,7 @@ fn marks(drill: &Drill, key: PublicKey) -> history::Highest {
     history::Highest { target: mark("target_epoch"), slot: mark("slot") }
 }
 
-/// Waits until every node tells that all three vote; one that is kept from answering is left out of a status.
+/// Waits until every node reports three voters; a slow node is left out of a status.
 async fn all_vote(admin: &ClusterClient) {
     let until = std::time::Instant::now() + DEADLINE;
     let voters = |status: &NodeStatus| status.voters == [1, 2, 3];
@@ -327,7 +327,7 @@ fn refusals_of_restores(drill: &Drill) {
     let other = Interchange::minimal(consigner_rules::Root([1; 32]), Vec::new()).to_json();
     std::fs::write(&foreign, other).unwrap();
     restore(&config, &["--survivor", &survivor, "--interchange", &foreign], "belongs to the chain");
-    // A file has no date: its records alone tell of a clock that is behind.
+    // An interchange file has no date, so only its records can reveal a slow clock.
     let network = mainnet().network().clone();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let soon = network.epoch_at_time(now * 1000).unwrap() + 10;
@@ -337,7 +337,7 @@ fn refusals_of_restores(drill: &Drill) {
         std::fs::write(&foreign, file.to_json()).unwrap();
         restore(&config, &["--interchange", &foreign, "--resume-at-epoch", "now"], reason);
     }
-    // Over what is there, and as who the old cluster was.
+    // Refused over existing data, and under the old cluster's id.
     restore(&text("old/node3/config.yaml"), &["--backup", &backup, "--passphrase-file", &pass], "is not empty");
     restore(&text("old/node1/config.yaml"), &["--survivor", &survivor], "needs a new one");
     assert!(!drill.path("old/node1/data").exists());
@@ -353,7 +353,7 @@ fn refusals_of_restores(drill: &Drill) {
     restore(&strange, &["--survivor", &survivor], "fingerprint");
 }
 
-/// The survivor was written by the right clock until a moment ago; nothing else tells that this one is an hour behind.
+/// Only the survivor's recent timestamps reveal that this clock is an hour behind.
 fn a_slow_clock_is_refused(drill: &Drill) {
     let Some(library) = faketime() else {
         // Not through `println!`, which shows only what fails.
@@ -421,7 +421,7 @@ fn a_running_node_is_neither_read_nor_overwritten() {
     });
 }
 
-/// What a killed restore leaves is no fresh directory in which somebody could begin a cluster without the histories.
+/// A killed restore must not leave a directory that looks fresh, where a cluster could start without the histories.
 #[test]
 fn a_killed_restore_leaves_nothing_that_starts() {
     let dir = tempfile::tempdir().unwrap();
@@ -435,7 +435,7 @@ fn a_killed_restore_leaves_nothing_that_starts() {
     let survivor = dir.path().join("survivor");
     let config = node.join("config.yaml");
     std::fs::rename(&data, &survivor).unwrap();
-    // Another cluster, as a restore wants it.
+    // A restore needs a new cluster id.
     let yaml = std::fs::read_to_string(&config).unwrap();
     let id = yaml.split('"').find(|text| text.len() == 34 && text.starts_with("0x")).unwrap().to_owned();
     std::fs::write(&config, yaml.replace(&id, &format!("0x{}", "5a".repeat(16)))).unwrap();

@@ -101,7 +101,7 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
     };
     refuses(&["--archive", &config], "names no database");
     refuses(&["--archive", &with], "the restore goes on");
-    // The identity is the survivor's; another cluster's archive is none.
+    // The identity comes from the survivor, so another cluster's archive is refused.
     let old = consigner_raft::restore::Source::from_survivor(Path::new(&survivor)).unwrap().identity;
     let known = chain.newest_fork_epoch() + 90_000;
     archive(&postgres, &ClusterIdentity { cluster_id: ClusterId([3; 16]), ..old.clone() }, key, known).await;

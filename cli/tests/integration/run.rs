@@ -1,4 +1,4 @@
-//! `consigner run` and `consigner config check`: what a bad configuration is answered.
+//! `consigner run` and `consigner config check`: the errors for bad configurations.
 
 mod alerts;
 use crate::common;
@@ -67,7 +67,7 @@ fn the_environment_overrides_the_file() {
     assert!(stderr.contains("environment variable CONSIGNER_LOG_LEVEL: log.level: \"loud\" does not fit"), "{stderr}");
 }
 
-/// Prepares the files of a cluster of one with `dev`, which then leaves.
+/// Prepares the files of a one-node cluster with `dev`, then stops it.
 fn cluster_of_one(dir: &std::path::Path) {
     let port = common::free_base_port(1).to_string();
     let mut dev = common::Dev::start(dir, &["--nodes", "1", "--base-port", &port]);

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// moto looks at no credentials but wants some.
+/// moto requires credentials but does not check them.
 const AWS: [(&str, &str); 3] =
     [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node"), ("AWS_EC2_METADATA_DISABLED", "true")];
 
@@ -117,7 +117,7 @@ impl Load {
         Self { stop, signed, tasks }
     }
 
-    /// Waits for so many more signatures.
+    /// Waits for this many more signatures.
     async fn more(&self, count: u64) {
         let goal = self.signed.load(Ordering::Relaxed) + count;
         let until = Instant::now() + START;
@@ -136,7 +136,7 @@ impl Load {
     }
 }
 
-/// Moves all keys and looks that they lie where they should.
+/// Rewraps all keys, and checks that they are under the right sealer.
 fn rewrap(dir: &Path, to: &str, keys: usize) {
     let dir = dir.to_str().unwrap();
     let (code, stdout, stderr) = output(&["keys", "rewrap", "--dir", dir, "--to", to, "--json"]);
@@ -144,7 +144,7 @@ fn rewrap(dir: &Path, to: &str, keys: usize) {
     let report: serde_json::Value = serde_json::from_str(&stdout).unwrap();
     assert_eq!((report["moved"].as_u64(), report["remaining"].as_u64()), (Some(keys as u64), Some(0)), "{report}");
     let open_everywhere = |entry: &serde_json::Value| entry["open_on"].as_array().unwrap().len() == 3;
-    // A node that is kept from answering is left out.
+    // A slow node is left out of the list.
     eventually("every key open on every node", START, || {
         let (code, stdout, _) = output(&["keys", "list", "--dir", dir, "--json"]);
         let list: serde_json::Value = serde_json::from_str(&stdout).unwrap();
@@ -210,7 +210,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     load.more(20).await;
     let signed = load.end().await;
 
-    // All nodes start anew with keys that only KMS opens.
+    // All nodes restart with keys that only KMS can unseal.
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
     drop(dev);
@@ -223,7 +223,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     let load = Load::start(others, &keys, &chain, signed);
     rewrap(dir, "vault-transit", keys.len());
     load.more(20).await;
-    // Vault hangs: what is open signs on; who starts now waits and says for what.
+    // Vault hangs. Running nodes keep signing; a node that starts now waits and reports why.
     signal_pid(vault.child.id(), Signal::STOP);
     load.more(20).await;
     signal_pid(follower.pid, Signal::KILL);
@@ -352,7 +352,8 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
         cluster.until_said(command, "disagree on the master key: node 1 has local ");
     }
 
-    // Once all have it, a new key goes under it. A node that lacks the old one is out while most keys are closed.
+    // Once all nodes have it, a new key goes under it. A node without the old one is not ready while most keys are
+    // sealed.
     cluster.restart(2, BOTH, true).await;
     cluster.restart(3, BOTH, true).await;
     cluster.until_open_everywhere(3);

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Another CA vouches for the new certificate: a client that trusts one of the two sees which one is served, and one
-/// that trusts the first can only go on through the connection that it has.
+/// The new certificate is from another CA. A client that trusts only one CA thus shows which certificate is served, and
+/// one that trusts the first can continue only over its open connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     let (work, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

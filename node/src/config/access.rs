@@ -1,4 +1,4 @@
-//! Who may call and how often, and what is recorded: `api`, `keymanager`, `oauth`, `limits` and `audit`.
+//! The sections `api`, `keymanager`, `oauth`, `limits` and `audit`.
 
 use super::listener::Listener;
 use super::resolve::Resolver;

@@ -56,7 +56,7 @@ fn keys_of_access_tokens_come_from_a_file_or_a_server() {
     }
 }
 
-/// Lines, the key that is complained about, and a part of what is said.
+/// Configuration lines, the key that is reported, and a part of the message.
 const MISTAKES: &[(&str, &str, &str)] = &[
     ("oauth: {issuer: i, jwks-file: f}", "oauth.audience", "a token for another service would count"),
     ("oauth: {issuer: i, audience: a}", "oauth.jwks-url", "missing"),

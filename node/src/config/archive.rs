@@ -8,11 +8,11 @@ use std::time::Duration;
 /// See `archive.*` in [`super::keys::KEYS`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveConfig {
-    /// What the outbox may take of the file system of the data directory, percent.
+    /// The outbox's largest share of the data directory's file system, in percent.
     pub outbox_share_percent: u8,
-    /// How long rows stay where no database takes them; `None` is for ever.
+    /// How long rows are kept if there is no database; `None` is for ever.
     pub retention: Option<Duration>,
-    /// How much of them stays, bytes; `None` is everything.
+    /// How many bytes of them are kept; `None` is no limit.
     pub retention_bytes: Option<u64>,
     /// How long rows stay after the database has confirmed them.
     pub keep_confirmed: Duration,
@@ -25,7 +25,7 @@ pub struct ArchiveConfig {
 pub struct PostgresConfig {
     /// `postgres://USER@HOST:PORT/DATABASE`.
     pub url: String,
-    /// How the server proves who it is.
+    /// How the server is authenticated.
     pub server: PostgresServer,
     /// Where the password comes from.
     pub password: PostgresPassword,
@@ -35,25 +35,25 @@ pub struct PostgresConfig {
     pub batch_rows: usize,
     /// Time after which a smaller batch is written.
     pub flush_interval: Duration,
-    /// For each call of the database.
+    /// The deadline of each database call.
     pub deadline: Duration,
 }
 
-/// How the server proves who it is.
+/// How the server is authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PostgresServer {
     /// A certificate of these CAs for the host of the URL.
     Verified {
-        /// PEM.
+        /// The CA certificates, PEM.
         ca: PathBuf,
         /// This node's certificate chain and key, PEM.
         identity: Option<(PathBuf, PathBuf)>,
     },
-    /// Not at all, and in the clear.
+    /// No TLS, and no authentication of the server.
     InTheClear,
 }
 
-/// Where the password comes from, at each connect anew.
+/// The source of the password, which is read again at each connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PostgresPassword {
     /// There is none.
@@ -64,16 +64,16 @@ pub enum PostgresPassword {
     Variable(String),
 }
 
-/// Beyond it the log and the snapshots would have no room.
+/// A larger share would leave no room for the log and the snapshots.
 const SHARE_PERCENT_MAX: u64 = 80;
 
-/// A transaction of about a second, and some ten megabytes of parameters; `storage` takes one more entry on top of it.
+/// A transaction of about a second, with some ten megabytes of parameters; `storage` may add one more entry.
 const BATCH_ROWS_MAX: u64 = 50_000;
 
-/// Below it a connection over TLS with a slow password exchange never comes about.
+/// With less, a TLS connection with a slow password exchange never completes.
 const DEADLINE_MIN: Duration = Duration::from_millis(500);
 
-/// Longer, and a new leader would wait too long for the locks of one that hangs.
+/// With more, a new leader would wait too long for the locks of one that hangs.
 const DEADLINE_MAX: Duration = Duration::from_secs(120);
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -171,7 +171,7 @@ impl PostgresConfig {
         rest.rsplit_once('@').map_or(rest, |(_, place)| place).to_owned()
     }
 
-    /// As `storage` takes it; `application` is what the server shows of this connection.
+    /// Converts to the type of `storage`; `application` is the connection's name on the server.
     #[cfg(feature = "postgres")]
     #[must_use]
     pub fn database(&self, application: &'static str) -> consigner_storage::archive::ArchiveDb {

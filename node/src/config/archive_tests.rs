@@ -1,4 +1,4 @@
-//! What every mistake in the section `archive` is answered, and what a right one becomes.
+//! Tests of the section `archive`: valid settings, and the message for each mistake.
 
 use super::tests::{MINIMAL, loaded};
 use super::{Config, ConfigError, PostgresPassword, PostgresServer};
@@ -51,7 +51,7 @@ fn confirmed_records_are_kept_for_two_days_unless_said_otherwise() {
 
 const URL: &str = "url: \"postgres://writer@db/archive\"";
 
-/// The section, the key that is complained about, and a part of what is said; `%` stands for a right URL.
+/// The section, the key that is reported, and a part of the message; `%` stands for a valid URL.
 const MISTAKES: &[(&str, &str, &str)] = &[
     ("outbox-share-percent: 81", "archive.outbox-share-percent", "at most 80"),
     ("retention-days: 0", "archive.retention-days", "from 1 up"),

@@ -5,13 +5,13 @@ use super::settings::Settings;
 use consigner_base::error::one_line;
 use std::error::Error;
 
-/// What was found so far. Each entry names the line, variable or flag that set its key.
+/// The problems and warnings so far. Each names the line, variable or flag that set its key.
 #[derive(Debug)]
 pub struct Diagnostics<'s> {
     settings: &'s Settings,
     /// Why a node would not start.
     pub problems: Vec<Problem>,
-    /// What a node would start with, but an operator should know.
+    /// Warnings, which do not prevent a start.
     pub warnings: Vec<String>,
 }
 
@@ -19,7 +19,7 @@ impl<'s> Diagnostics<'s> {
     /// The suffix of a warning that may be a false alarm.
     pub const NOT_STRICT: &'static str = " (--strict lets this pass)";
 
-    /// Nothing yet.
+    /// An empty collection.
     #[must_use]
     pub const fn new(settings: &'s Settings) -> Self {
         Self { settings, problems: Vec::new(), warnings: Vec::new() }
@@ -33,7 +33,7 @@ impl<'s> Diagnostics<'s> {
         }
     }
 
-    /// The node does not start until somebody mends this.
+    /// The node does not start until somebody fixes this.
     pub fn refuse(&mut self, key: &str, what: impl Into<String>) {
         self.problems.push(Problem::new(self.settings.origin(key), key, what.into()));
     }
@@ -43,7 +43,7 @@ impl<'s> Diagnostics<'s> {
         self.problems.push(Problem { is_transient: true, ..Problem::new(self.settings.origin(key), key, what.into()) });
     }
 
-    /// The node does not start: for now if a file could not be read, else until it is mended.
+    /// The node does not start: for now if a file could not be read, else until it is fixed.
     pub fn failed(&mut self, key: &str, error: &(dyn Error + 'static)) {
         let said = one_line(error);
         let what = said.strip_prefix(&format!("{key}: ")).unwrap_or(&said);

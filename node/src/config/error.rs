@@ -1,9 +1,9 @@
-//! What is wrong with a configuration: where it stands, which key, and what would be allowed.
+//! Configuration errors: the origin, the key, and what would be allowed.
 
 use std::path::PathBuf;
 use std::{fmt, io};
 
-/// Who set a value.
+/// Where a value was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// A line of the configuration file.
@@ -17,7 +17,7 @@ pub enum Origin {
     Variable(String),
     /// A flag of the command line, with its dashes.
     Flag(String),
-    /// Nobody: the built-in default.
+    /// The built-in default.
     Default,
 }
 
@@ -26,14 +26,14 @@ impl Origin {
     pub const COMMAND_LINE: Self = Self::File { file: PathBuf::new(), line: 0 };
 }
 
-/// One thing that is wrong.
+/// One problem with a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// Where the value was set.
     pub origin: Origin,
     /// Dotted path of the key; empty when the whole file is meant.
     pub key: String,
-    /// What is wrong, in words.
+    /// The message.
     pub what: String,
     /// Whether it may go away by itself: a file arrives, the clock is set, a certificate is renewed.
     pub is_transient: bool,
@@ -52,14 +52,14 @@ impl Problem {
 pub struct ConfigError(pub Vec<Problem>);
 
 impl ConfigError {
-    /// Whether a later start can succeed although nobody has done anything.
+    /// Whether a later start can succeed without anybody's intervention.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         self.0.iter().all(|problem| problem.is_transient)
     }
 }
 
-/// Whether a file could not be reached, which may change, rather than holding the wrong thing.
+/// Whether a file could not be reached, which may change, rather than having the wrong content.
 pub(super) fn is_transient(error: &io::Error) -> bool {
     !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge)
 }

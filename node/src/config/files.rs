@@ -17,7 +17,7 @@ use consigner_net::oauth::KeySet;
 use std::fs::File;
 use std::path::Path;
 
-/// What is required of a file.
+/// The requirements on a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Public,
@@ -108,7 +108,7 @@ impl Config {
     #[must_use]
     pub fn secret_files(&self) -> Vec<SecretFile<'_>> {
         let all = self.needed_files().0.into_iter().chain(self.other_files().0);
-        // An empty path stands in for a key that is missing.
+        // A missing key has an empty path.
         all.filter(|(_, path, kind)| matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new(""))
             .map(|(key, path, kind)| SecretFile { key, path, is_master_key: kind == Kind::SealerSecret })
             .collect()

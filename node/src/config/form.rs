@@ -1,16 +1,16 @@
-//! What the value of a configuration key may look like, and how error messages describe that.
+//! The forms of configuration values, and how error messages describe them.
 
 /// The networks that are built in.
 pub const NETWORKS: &[&str] = consigner_rules::Network::NAMES;
 
-/// What a key may hold.
+/// The form of a key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// A positive integer.
     Id,
     /// An integer from 0 up.
     Count,
-    /// A certificate's common name, or a name for people.
+    /// A certificate's common name, or a display name.
     Name,
     /// A file or directory; relative ones start at the directory of the configuration file.
     Path,

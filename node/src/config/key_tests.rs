@@ -154,10 +154,10 @@ fn the_key_manager_has_a_door_of_its_own_or_none() {
     assert_eq!(off.keymanager, None);
 }
 
-/// Calls of one caller of the key manager API, unless the configuration says otherwise.
+/// The default rate limit for one caller of the key manager API.
 const RATE: RateLimit = RateLimit { per_second: 10, burst: 100 };
 
-/// Sections, the key that is complained about, and a part of what is said.
+/// Sections, the key that is reported, and a part of the message.
 const MISTAKES: &[(&str, &str, &str)] = &[
     ("", "keys.sealer.local.key-file", "missing; keys.sealer.use is local"),
     ("keys: {sealer: {use: hsm}}", "keys.sealer.use", "one of local, aws-kms, vault-transit"),

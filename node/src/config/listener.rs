@@ -17,13 +17,13 @@ pub struct Listener {
     pub section: &'static str,
     /// Where to listen.
     pub listen: SocketAddr,
-    /// Host headers that are served; the peer listener does not look at them.
+    /// Host headers that are served; the peer listener does not check them.
     pub host_allowlist: HostAllowlist,
     /// Addresses that may connect.
     pub ip_allowlist: IpAllowlist,
     /// Load balancers in front of it.
     pub balancers: Option<Balancers>,
-    /// What it presents and whom it trusts.
+    /// Its certificate, and the clients that it trusts.
     pub tls: ListenerTls,
 }
 
@@ -85,7 +85,7 @@ impl Resolver<'_> {
         self.listener("api", tls)
     }
 
-    /// A listener beside the API port, if it has an address. It inherits what its `tls` section leaves out from `api`.
+    /// An additional listener, if it has an address. It inherits from `api` whatever its `tls` section leaves out.
     pub(super) fn extra_listener(&mut self, section: &'static str, api: &Listener) -> Option<Listener> {
         let listen = format!("{section}.listen");
         let certificate = format!("{section}.tls.client-certificate");
@@ -104,7 +104,7 @@ impl Resolver<'_> {
         if self.is_set(&listen) {
             return Some(listener);
         }
-        // Whoever wrote an allowlist believes that it keeps others out.
+        // These keys have no effect without the listener, but an operator who set them relies on them.
         let prefixes = ["host-allowlist", "ip-allowlist", "balancers", "tls."].map(|word| format!("{section}.{word}"));
         let applies = |path: &str| path != certificate && prefixes.iter().any(|prefix| path.starts_with(prefix));
         self.unused(applies, &listen, "it would mean nothing, since nothing listens there");
@@ -161,7 +161,7 @@ impl Resolver<'_> {
         self.checked(&format!("{section}.ip-allowlist"), parse).unwrap_or_default()
     }
 
-    /// Overrides `tls` with what the section sets. The identity counts as a whole, and so does the trust.
+    /// Overrides `tls` with the section's settings. The identity is replaced as a whole, and so is the trust.
     fn tls(&mut self, section: &str, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.identity = self.identity(section).unwrap_or(tls.identity);
@@ -173,7 +173,7 @@ impl Resolver<'_> {
         };
         tls.admin_ca = self.path(&key("admin-ca")).or(tls.admin_ca);
         let tls = self.tls_rules(section, tls);
-        // What is only inherited was reported for the API.
+        // Problems with inherited values were already reported for the API.
         if self.is_set(&key("crl")) || self.is_set(&key("known-clients")) {
             let what = "revocation lists need a CA (client-ca): remove known clients from their file instead";
             self.require(tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(), &key("crl"), what);

@@ -79,7 +79,7 @@ fn a_listener_says_what_it_has_of_its_own_and_the_api_says_the_rest() {
     assert!(!token.ip_allowlist.allows("192.0.2.1".parse().unwrap()));
 }
 
-/// What stands in place of the API's `tls`, further lines, the key that is complained about, and what is said.
+/// The API's `tls` section, further lines, the key that is reported, and a part of the message.
 const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("{client-ca: ca.pem}", "", "api.tls.cert", "or api.tls.pkcs12"),
     ("{cert: a, key: k}", "", "api.tls.client-ca", "missing; a path, or api.tls.known-clients"),
@@ -143,7 +143,7 @@ fn every_mistake_names_its_key_and_the_cure() {
     }
 }
 
-/// Everything that is said about the minimal configuration with these lines: the keys.
+/// The keys that are reported for the minimal configuration with these lines.
 fn complaints(more: &str) -> Vec<String> {
     let error = loaded(&format!("{MINIMAL}{more}\n"), &[], &[]).expect_err(more);
     error.0.into_iter().map(|problem| problem.key).collect()

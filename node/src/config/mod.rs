@@ -55,7 +55,7 @@ pub struct Loaded {
     pub remarks: Vec<String>,
 }
 
-/// Reads the file and lays environment and flags over it.
+/// Reads the file, and overrides it with environment and flags.
 pub fn load(
     file: &Path,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -64,7 +64,7 @@ pub fn load(
     resolve(&gather(file, environment, flags))
 }
 
-/// What file, environment and flags say, mistakes included. The file is read once: it may be a pipe.
+/// Collects the settings of file, environment and flags, mistakes included. The file is read once: it may be a pipe.
 pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String)>, flags: &[FlagValue]) -> Settings {
     let mut settings = Settings::default();
     settings.take_read(file, web3signer::unless_theirs(file, Tree::read(file)));
@@ -80,7 +80,7 @@ pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
     }
     let (config, mut problems) = Config::with_problems(settings);
     if !problems.is_empty() {
-        // Whatever renders the file may have created it and not yet written it.
+        // A tool that renders the file may have created it and not yet written it.
         problems.iter_mut().for_each(|problem| problem.is_transient = files::is_empty(&settings.file));
         return Err(ConfigError(problems));
     }

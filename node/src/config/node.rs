@@ -66,7 +66,7 @@ pub struct Config {
     pub audit: Option<AuditConfig>,
     /// Where records go, and how long they stay.
     pub archive: ArchiveConfig,
-    /// What is logged.
+    /// Log level and format.
     pub log: LogConfig,
     /// Raft's timers.
     pub raft: Timing,
@@ -115,29 +115,29 @@ pub struct KeysConfig {
     pub sealer: SealerConfig,
     /// Where keys are found.
     pub source: SourceConfig,
-    /// How many keystores are decrypted at one time.
+    /// Limits on parallel decryption of keystores.
     pub decrypt: DecryptConfig,
-    /// Keys that the cluster shall hold, for development.
+    /// Keys to import, for development.
     pub import: ImportConfig,
 }
 
 /// See `keys.import.*`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImportConfig {
-    /// The first so many interop keys.
+    /// The number of interop keys.
     pub interop_count: u64,
     /// Whether the configuration names that number, 0 included.
     pub is_interop_set: bool,
     /// Hexadecimal secrets, one per line.
     pub raw_keys_file: Option<PathBuf>,
-    /// What becomes of that file if others can read it.
+    /// How to treat that file if other users can read it.
     pub loose: LoosePermissions,
 }
 
 /// See `log.*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogConfig {
-    /// Least severity, lower case.
+    /// The lowest severity that is logged, in lower case.
     pub level: String,
     /// Form of the lines.
     pub format: LogFormat,
@@ -146,14 +146,14 @@ pub struct LogConfig {
 /// Form of the log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Plain text.
     Text,
     /// One JSON object per line.
     Json,
 }
 
 impl NetworkConfig {
-    /// Of a chain whose genesis time nobody needs to be told.
+    /// A network without a configured genesis time.
     #[must_use]
     pub const fn new(name_or_file: String, genesis_validators_root: Option<Root>) -> Self {
         Self { name_or_file, genesis_validators_root, genesis_time: None }
@@ -167,7 +167,7 @@ pub struct DiskConfig {
     pub warn_percent: u8,
     /// Disk usage at which the node stops leading and taking proposals.
     pub stop_percent: u8,
-    /// Most log between snapshots, and most log kept behind the newest.
+    /// The most log bytes between snapshots, and the most kept behind the newest snapshot.
     pub snapshot_bytes: u64,
 }
 

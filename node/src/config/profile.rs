@@ -5,7 +5,7 @@ use super::keys::nearest;
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
 use std::path::{Path, PathBuf};
 
-/// Variables of the command line. A node passes over them.
+/// The variables of the operator's commands. A node ignores them.
 pub const VARIABLES: [&str; 5] = [ENDPOINT, CA, CERT, KEY, PROFILE];
 
 const ENDPOINT: &str = "CONSIGNER_ENDPOINT";
@@ -23,7 +23,7 @@ const DEFAULT_FILE: &str = "profile.yaml";
 /// Looks up an environment variable.
 pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// What is known of the way to a cluster.
+/// The endpoints and certificates for a cluster, as far as they are known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Profile {
     /// Base URLs of nodes.
@@ -37,20 +37,17 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Fills what the flags left out from the profile `named`. Without one: from the environment, then from its profile,
-    /// else from the user's default if `use_default`.
-    ///
-    /// # Errors
-    /// The first value that cannot be used, with where it stands.
+    /// Fills in what the flags left out from the profile `named`. Without one, from the environment, then from the
+    /// profile that it names, or else from the user's default profile if `use_default`.
     pub fn complete(mut self, named: Option<&Path>, use_default: bool, env: Environment<'_>) -> Result<Self, Problem> {
         let flag = |name: &str| Origin::Flag(format!("--{name}"));
         self.endpoints =
             endpoints(&self.endpoints.join(",")).map_err(|what| Problem::new(flag("endpoint"), "", what))?;
-        // The environment may be another cluster's.
+        // A named profile ignores the environment, which may be another cluster's.
         if named.is_none() {
             self.fill_from_environment(env)?;
         }
-        // A command that names everything works whatever state the user's profile is in.
+        // A command that gives all values must work even if the user's profile is broken.
         if named.is_none() && self.missing().is_empty() {
             return Ok(self);
         }
@@ -156,7 +153,7 @@ fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
     }
 }
 
-/// The content of a key file is refused here: as a path it would be repeated in an error.
+/// Refuses the content of a key file in place of its path, because an error message would repeat it.
 fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
         return Err("holds PEM text; put that into a file and give its path".to_owned());
@@ -177,7 +174,7 @@ fn endpoints(text: &str) -> Result<Vec<String>, String> {
     text.split(|c: char| c == ',' || c.is_whitespace()).filter(|url| !url.is_empty()).map(endpoint).collect()
 }
 
-/// Nodes speak TLS only, so `host:port` can mean one thing.
+/// Nodes speak only TLS, so `host:port` means `https://`.
 fn endpoint(text: &str) -> Result<String, String> {
     if text.contains('@') {
         return Err("an endpoint takes no user or password: the certificate says who calls".to_owned());

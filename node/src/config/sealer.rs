@@ -1,7 +1,7 @@
-//! `keys.sealer.*`: what wraps the data keys of the cluster.
+//! `keys.sealer.*`: the sealers that wrap the cluster's data keys.
 //!
-//! In: settings. Out: one section per kind that is set up, and which one wraps what is new. Every section that is set
-//! up can open; deliberately absent is every secret: sections name files, or leave it to the environment.
+//! One sealer wraps new data keys, and every configured one can unwrap. No section holds a secret: secrets come from
+//! files or the environment.
 
 use super::keys::SEALERS;
 use super::resolve::Resolver;
@@ -9,7 +9,7 @@ use super::values;
 use super::vault::VaultAccess;
 use std::path::PathBuf;
 
-/// The sealers of a node; the one in use is set up.
+/// The sealers of a node; the one in use is always configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealerConfig {
     /// Which one wraps new data keys.
@@ -36,11 +36,11 @@ pub enum SealerKind {
 /// See `keys.sealer.local.*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalConfig {
-    /// What wraps.
+    /// The secret that wraps new data keys.
     pub secret: LocalSecret,
-    /// Key files that open what was wrapped before.
+    /// Earlier key files, for unwrapping only.
     pub previous_key_files: Vec<PathBuf>,
-    /// Files with passphrases that open what was wrapped before.
+    /// Earlier passphrase files, for unwrapping only.
     pub previous_passphrase_files: Vec<PathBuf>,
 }
 
@@ -65,9 +65,9 @@ pub struct AwsKmsConfig {
 /// How AWS is reached; credentials come from the standard chain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AwsAccess {
-    /// If not the chain's.
+    /// Overrides the region of the standard chain.
     pub region: Option<String>,
-    /// If not the region's.
+    /// Overrides the region's endpoint.
     pub endpoint: Option<String>,
     /// Profile of the configuration files.
     pub profile: Option<String>,
@@ -75,7 +75,7 @@ pub struct AwsAccess {
 
 #[cfg(feature = "aws")]
 impl AwsAccess {
-    /// As `keys` takes it.
+    /// Converts to the type of `keys`.
     #[must_use]
     pub fn to_config(&self) -> consigner_keys::remote::AwsConfig {
         let Self { region, endpoint, profile } = self.clone();
@@ -95,7 +95,7 @@ pub struct VaultTransitConfig {
 }
 
 impl SealerKind {
-    /// By its word in the configuration.
+    /// Parses its word in the configuration.
     fn from_word(word: &str) -> Option<Self> {
         match word {
             "local" => Some(Self::Local),

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub struct Setting {
     /// The text; for lists, one per item.
     pub texts: Vec<String>,
-    /// Who wrote it.
+    /// Where it was set.
     pub origin: Origin,
 }
 
@@ -24,11 +24,11 @@ pub struct Settings {
     pub file: PathBuf,
     /// Why the file gave no values at all.
     pub unread: Option<Problem>,
-    /// What is wrong.
+    /// The problems found so far.
     pub problems: Vec<Problem>,
-    /// What looks odd but may be somebody else's, e.g. `CONSIGNER_` variables that are no keys.
+    /// Oddities that may belong to another program, e.g. `CONSIGNER_` variables that are no keys.
     pub remarks: Vec<String>,
-    /// What the node starts with, but an operator must know.
+    /// Warnings, which do not prevent a start.
     pub warnings: Vec<String>,
     /// Secrets of Web3Signer's options; no key holds one.
     pub logins: Logins,
@@ -68,7 +68,7 @@ impl Settings {
         self.by_path.contains_key(path)
     }
 
-    /// Who set a key; the file as a whole if nobody did.
+    /// Where a key was set; the file as a whole if it was not set.
     #[must_use]
     pub fn origin(&self, path: &str) -> Origin {
         let whole_file = || Origin::File { file: self.file.clone(), line: 0 };

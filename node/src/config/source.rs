@@ -1,4 +1,4 @@
-//! `keys.source.*` and `keys.decrypt.*`: where a node finds keys that the cluster shall hold.
+//! `keys.source.*` and `keys.decrypt.*`: where a node finds keys to import.
 
 use super::resolve::Resolver;
 use super::sealer::AwsAccess;
@@ -25,14 +25,14 @@ pub struct SourceConfig {
     pub gcp_secrets: Option<GcpSecretsSource>,
     /// A Vault KV v2 engine.
     pub vault_kv: Option<VaultKvConfig>,
-    /// Between two looks at the directories.
+    /// Time between scans of the directories.
     pub poll_interval: Duration,
-    /// Whether files with keys that other users may read are taken all the same.
+    /// Whether to accept key files that other users can read.
     pub allow_loose_permissions: bool,
 }
 
 impl SourceConfig {
-    /// What becomes of files with keys that other users may read.
+    /// How to treat key files that other users can read.
     #[must_use]
     pub const fn loose_files(&self) -> LoosePermissions {
         if self.allow_loose_permissions { LoosePermissions::Warn } else { LoosePermissions::Refuse }
@@ -53,9 +53,9 @@ pub struct KeystoresConfig {
 pub struct AwsSecretsConfig {
     /// How AWS is reached.
     pub access: AwsAccess,
-    /// Id and secret in place of the standard chain.
+    /// Id and secret to use instead of the standard chain.
     pub access_key: Option<(SecretText, SecretText)>,
-    /// Beginnings of names; empty: any.
+    /// Name prefixes; empty: any name.
     pub prefixes: Vec<String>,
     /// Tags that a secret must have, all of them.
     pub tags: Vec<(String, String)>,
@@ -75,9 +75,9 @@ pub struct VaultKvConfig {
 /// See `keys.decrypt.*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecryptConfig {
-    /// Keystores at one time.
+    /// Keystores decrypted in parallel.
     pub threads: NonZeroUsize,
-    /// Bytes of their key derivations together.
+    /// The total memory of their key derivations, in bytes.
     pub memory_max: u64,
 }
 
@@ -92,7 +92,7 @@ impl KeystoresConfig {
     #[must_use]
     pub fn password_paths(&self) -> Vec<PathBuf> {
         match &self.passwords {
-            // Clients have them beside the keystores; what is below the path itself is seen with it.
+            // Clients keep passwords beside the keystores. Those below the keystores' own path are scanned with it.
             Passwords::Beside => {
                 let beside = match self.path.parent() {
                     Some(parent) if self.path.file_name().is_some() => parent.to_owned(),

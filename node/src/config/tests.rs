@@ -1,4 +1,4 @@
-//! Tests of the configuration: the example file, precedence, and what every mistake is answered.
+//! Tests of the configuration: the example file, precedence, and the message for each mistake.
 
 use super::error::Origin;
 use super::keys::{KEYS, Key, find, nearest};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/consigner.example.yaml");
 
-/// The least that a node needs.
+/// The minimal configuration.
 pub(super) const MINIMAL: &str = "\
 node: {id: 1, name: node1, data-dir: data}
 cluster: {id: 000102030405060708090a0b0c0d0e0f}
@@ -142,7 +142,7 @@ fn a_foreign_variable_is_a_remark_not_an_error() {
     assert!(loaded.remarks[0].contains("did you mean CONSIGNER_API_LISTEN?"), "{:?}", loaded.remarks);
 }
 
-/// Text added to the minimal configuration, line (within the addition, from 1), key, and a part of what is said.
+/// Text added to the minimal configuration, line (within the addition, from 1), key, and a part of the message.
 const MISTAKES: &[(&str, usize, &str, &str)] = &[
     ("metrics: {listn: 1}", 1, "metrics.listn", "did you mean \"metrics.listen\"?"),
     ("metrics:\n  lisen: 127.0.0.1:1", 2, "metrics.lisen", "did you mean \"metrics.listen\"?"),

@@ -61,10 +61,7 @@ impl Tree {
             .map_err(|error| problem(error.line, error.what + &no_break_space_hint(&text), text.is_empty()))
     }
 
-    /// Reads one document. An empty document is an empty mapping.
-    ///
-    /// # Errors
-    /// Text that is not YAML, a duplicate key, or one of the features that are not accepted.
+    /// Parses one document. An empty document is an empty mapping, and a duplicate key is an error.
     pub fn parse(text: &str) -> Result<Self, TreeError> {
         let mut reader = Reader { parser: Parser::new_from_str(text) };
         let mut root = None;
@@ -118,7 +115,7 @@ impl Tree {
         }
     }
 
-    /// Lays `over` on top: mappings merge key by key, everything else is replaced.
+    /// Merges `over` into this tree: mappings merge key by key, everything else is replaced.
     pub fn merge(&mut self, over: Self) {
         match (&mut self.value, over.value) {
             (Value::Map(entries), Value::Map(others)) => {

@@ -4,7 +4,7 @@ use consigner_net::HostAllowlist;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// A length of a name that fits every certificate field (X.520: common name, 64 characters).
+/// The longest name that fits every certificate field (X.520: common name, 64 characters).
 const NAME_LENGTH_MAX: usize = 64;
 
 /// Longer than any ARN, namespace or tag (AWS: 2,048 bytes at most for any identifier).
@@ -41,7 +41,7 @@ pub fn host_port(text: &str) -> Option<String> {
     valid.then(|| text.to_owned())
 }
 
-/// `https://HOST[:PORT]`, one trailing slash is forgiven.
+/// `https://HOST[:PORT]`; one trailing slash is ignored.
 pub fn https_url(text: &str) -> Option<String> {
     let url = text.strip_suffix('/').unwrap_or(text);
     let authority = url.strip_prefix("https://")?;
@@ -50,7 +50,8 @@ pub fn https_url(text: &str) -> Option<String> {
     host_port(&with_port).map(|_| url.to_owned())
 }
 
-/// `https://HOST[:PORT]`; without TLS only on this machine, because secrets travel there. Trailing slashes are forgiven.
+/// `https://HOST[:PORT]`; plain HTTP only to this machine, because secrets are sent there. Trailing slashes are
+/// ignored.
 pub fn service_url(text: &str) -> Option<String> {
     let url = text.trim_end_matches('/');
     let Some(authority) = url.strip_prefix("http://") else { return https_url(url) };
@@ -155,7 +156,7 @@ pub fn names(texts: &[String]) -> Option<Vec<String>> {
     if texts == ["*"] { Some(texts.to_vec()) } else { texts.iter().map(|text| common_name(text)).collect() }
 }
 
-/// Whatever a CA may have written, but no pattern and nothing that cannot be seen.
+/// Any name that a CA may have issued, but without wildcards or invisible characters.
 fn common_name(text: &str) -> Option<String> {
     let visible = |c: char| c != '*' && (c.is_ascii_graphic() || c.escape_debug().len() == 1);
     let fits =

@@ -21,7 +21,7 @@ pub struct VaultAccess {
 /// How to log in. Mounts are the method's own name unless set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VaultAuth {
-    /// A token that somebody else made.
+    /// A token that was issued elsewhere.
     Token {
         /// Its file; the variable `VAULT_TOKEN` without it.
         file: Option<PathBuf>,
@@ -59,7 +59,7 @@ pub enum VaultAuth {
 
 #[cfg(feature = "vault")]
 impl VaultAccess {
-    /// As `keys` takes it.
+    /// Converts to the type of `keys`.
     #[must_use]
     pub fn to_config(&self) -> consigner_keys::remote::VaultConfig {
         use consigner_keys::remote::VaultAuth as Auth;

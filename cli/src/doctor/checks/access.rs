@@ -1,4 +1,4 @@
-//! Who may ask what.
+//! Checks of access control and the audit log.
 
 use super::listeners::allows_anybody;
 use crate::doctor::report::Verdict;
@@ -7,7 +7,7 @@ use consigner_node::config::{ApiConfig, Config};
 use consigner_storage::audit::{Anchor, Expect, VerifyError, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Who may sign and administer while no policy is applied.
+/// Checks which clients may sign and administer while no policy is applied.
 pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
     Verdict::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
         _ if *names != ["*"] => Verdict::pass(format!("{key}: {} name(s)", names.len())),
@@ -44,12 +44,12 @@ pub struct Token {
     /// Its name.
     #[serde(default)]
     pub name: String,
-    /// When it ends, in milliseconds since 1970; `None`: never.
+    /// When it expires, in milliseconds since 1970; `None`: never.
     #[serde(default)]
     pub expires_ms: Option<u64>,
 }
 
-/// Tokens that are good for ever, or that ended and were not taken away.
+/// Reports tokens that never expire, and expired ones that were not removed.
 pub fn tokens(tokens: &[Token], now: SystemTime) -> Verdict {
     let now_ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let look = |token: &Token| match token.expires_ms {
@@ -69,7 +69,7 @@ pub fn tokens(tokens: &[Token], now: SystemTime) -> Verdict {
     Verdict::worst(tokens.iter().map(look), good)
 }
 
-/// Every protection of the key manager API that is missing.
+/// Reports each missing protection of the key manager API.
 pub fn key_manager(config: &Config) -> Verdict {
     let Some(keymanager) = &config.keymanager else { return Verdict::pass("off") };
     let listener = keymanager.listener.as_ref().unwrap_or(&config.api.listener);
@@ -89,7 +89,7 @@ pub fn key_manager(config: &Config) -> Verdict {
     Verdict::worst(verdicts.into_iter().flatten(), "on, on a narrow listener of its own, with certificate and token")
 }
 
-/// Rates per identity, and the pauses after wrong tokens.
+/// Checks the rate limits per identity, and the delays after wrong tokens.
 pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
     let rates = match (config.limits.per_identity, policy) {
         (Some(rate), _) => Verdict::pass(format!("{} requests/s for an identity", rate.per_second)),
@@ -137,10 +137,10 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<Anchor>>) -> Verdict
     }
 }
 
-/// What became of the verification of a record; `has_anchors` says whether the cluster's anchors were compared.
+/// Judges the verification of an audit log; `has_anchors` says whether the cluster's anchors were compared.
 pub fn record(verified: &Result<VerifyReport, VerifyError>, has_anchors: bool) -> Verdict {
     match verified {
-        // A chain that is consistent in itself proves nothing against somebody who has the node's key.
+        // A self-consistent chain proves nothing against an attacker who has the node's key.
         Ok(VerifyReport { lines, .. }) if !has_anchors => Verdict::warn(
             format!("{lines} lines hold; not compared with the cluster's anchors"),
             "`consigner audit verify --config FILE --endpoint URL,URL`, with other nodes' URLs",

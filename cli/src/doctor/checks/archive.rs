@@ -1,14 +1,14 @@
-//! The archive: how the database is spoken to, whether records are kept, whether the export keeps up.
+//! Checks of the archive: the database connection, retention, and export lag.
 
 use crate::doctor::report::Verdict;
 use consigner_api::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
 use consigner_raft::OutboxLevel;
 
-/// Behind this the database is away, or too slow for what is signed.
+/// A larger lag means that the database is down, or too slow for the signing rate.
 const LAG_WARN_S: u64 = 300;
 
-/// TLS, client certificate and channel binding on the way to the database.
+/// Checks TLS, client certificate and channel binding of the database connection.
 pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
     let Some(postgres) = postgres else { return Verdict::skip("no archive in a database: nothing goes over the wire") };
     let PostgresServer::Verified { identity, .. } = &postgres.server else {
@@ -46,7 +46,7 @@ pub fn kept(archive: &ArchiveConfig) -> Verdict {
     )
 }
 
-/// Whether the export keeps up, by every node that answers; `None`: a node that does not say.
+/// Whether the export keeps up on every node that answers; `None` for a node that reports no view.
 pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
     if views.iter().all(|(_, view)| view.is_none()) {
         return Verdict::skip("no node says how its archive stands");

@@ -14,19 +14,19 @@ const DAY: i64 = 86_400;
 /// Renewal should be done by now; the last third of a 90-day certificate.
 const RENEW_DAYS: i64 = 30;
 
-/// What is renewed in less than a week is renewed in a hurry, or not.
+/// Less than a week leaves no time for an orderly renewal.
 const ENDS_DAYS: i64 = 7;
 
-/// Revocation lists live for a day or a week: only one with fewer seconds left than this is late.
+/// Revocation lists are valid for a day or a week, so only one with fewer seconds left than this is overdue.
 const LIST_LATE_S: i64 = 3600;
 
 //= CA/Browser Forum Baseline Requirements, 6.3.2: 398 days for certificates since September 2020.
 const LEAF_DAYS_MAX: i64 = 398;
 
-/// A CA outlives its certificates several times; more than this outlives what is known of its algorithm.
+/// A CA outlives its certificates several times, but its algorithm cannot be trusted for longer than this.
 const CA_DAYS_MAX: i64 = 7305;
 
-/// When one certificate or list ends.
+/// Checks the expiry of one certificate or revocation list.
 pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
     let Expiry { what, subject, unix } = expiry;
     let left = (unix - now).div_euclid(DAY);
@@ -53,7 +53,7 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
     }
 }
 
-/// The certificate that a listener presents: when it ends, and whether it is valid for too long.
+/// Checks the certificate that a listener presents: its expiry, and whether it is valid for too long.
 pub fn presented(listener: &str, certificate: &CertificateInfo) -> Verdict {
     let expiry =
         Expiry { what: ExpiryKind::Certificate, subject: certificate.name.clone(), unix: certificate.not_after };

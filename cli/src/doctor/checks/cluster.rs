@@ -5,10 +5,10 @@ use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::wire::MemberStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slot has twelve seconds; a third of it is when attestations are due.
+/// Attestations are due a third into a slot of twelve seconds.
 const CLOCK_FAIL_S: f64 = 4.0;
 
-/// More than networks and load explain.
+/// More than network delay and load can explain.
 const CLOCK_WARN_S: f64 = 1.0;
 
 /// Whether all endpoints lead to one cluster: two that hold the same keys would both sign.
@@ -69,7 +69,7 @@ pub fn ready(nodes: &[MemberStatus]) -> Verdict {
     Verdict::worst(nodes.iter().map(look), "all are ready")
 }
 
-/// Whether all have the same of something: old and new rules in one cluster could judge differently.
+/// Whether all nodes report the same value: old and new rules in one cluster could decide differently.
 pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Verdict {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
@@ -104,24 +104,24 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
     }
 }
 
-/// By how much a node's clock was seen to differ from this machine's: the bounds of (node - here), in seconds.
+/// The bounds of a node's clock minus this machine's, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ClockOffset {
-    /// At least so much.
+    /// The lower bound.
     pub low: f64,
-    /// At most so much.
+    /// The upper bound.
     pub high: f64,
 }
 
 impl ClockOffset {
-    /// From a `Date` header, which names a second, and the times before the question and after the answer (all in seconds
-    /// since 1970).
+    /// Computes the bounds from a `Date` header, which has whole seconds, and the times before the request and after
+    /// the response (all in seconds since 1970).
     pub fn seen(date: f64, asked: f64, answered: f64) -> Self {
         Self { low: date - answered, high: date + 1.0 - asked }
     }
 }
 
-/// The surest difference between any two clocks, the asking one included.
+/// Judges the largest certain difference between any two clocks, this machine's included.
 pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
     if offsets.is_empty() {
         return Verdict::skip("no node reported its time");
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn only_what_the_seconds_of_a_header_prove_counts() {
-        // A clock that is right shows anything up to a second behind; a slow answer proves less.
+        // A correct clock can appear up to a second behind, and a slow answer widens the bounds.
         for (date, asked, answered, status) in [
             (1000.0, 1000.2, 1000.3, Pass),
             (1000.0, 1000.9, 1001.2, Pass),

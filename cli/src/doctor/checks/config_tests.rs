@@ -1,4 +1,4 @@
-//! What the checks of a configuration say about each setting.
+//! Tests of the configuration checks, setting by setting.
 
 use crate::doctor::host::Host;
 use crate::doctor::local::node_on;
@@ -186,13 +186,13 @@ fn a_secret_counts_even_if_the_node_does_not_read_it() {
 #[test]
 fn owners_and_groups_of_files_count() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    // Root may own any file of a node, so root gives this one away. Others cannot, and need not.
+    // Root may own any file of a node, so as root the test gives this one to another user. Other users need not.
     let _given = std::os::unix::fs::chown(&file, Some(54_321), None);
     let metadata = file.as_file().metadata().unwrap();
     let (owner, group) = (metadata.uid(), metadata.gid());
     let mut node = setup(&format!("keymanager.enabled=true keymanager.token-file={}", file.path().display()));
     for (id, mode, uid, gid, expected) in [
-        // A Kubernetes volume with fsGroup: the node reads by the group, and only so.
+        // A Kubernetes volume with fsGroup: the node can read only through the group.
         ("files.secrets", 0o440, owner + 1, group, Pass),
         ("files.secrets", 0o444, owner + 1, group, Fail),
         ("files.secrets", 0o440, owner + 1, group + 1, Fail),

@@ -44,7 +44,7 @@ fn inspect(node: &NodeSetup, what: &str, path: &Path, judge: impl FnOnce(&Metada
     }
 }
 
-/// Judges a secret by the rule of a start, see [`loose_mode`].
+/// Judges a secret by the rule that applies at startup, see [`loose_mode`].
 fn secret(node: &NodeSetup, what: &str, path: &Path, reader: Option<&FileUser>) -> Verdict {
     inspect(node, what, path, |metadata, mode| match loose_mode(reader, metadata) {
         Some(_) => {
@@ -83,7 +83,7 @@ pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     Verdict::worst(verdicts.chain(sources.unread.iter().map(Verdict::skip)), good)
 }
 
-/// Whether others can look into the data directory, or change it.
+/// Whether other users can read or change the data directory.
 pub fn data_dir(node: &NodeSetup) -> Verdict {
     let Some(dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
     if !dir.exists() {

@@ -1,4 +1,4 @@
-//! Validator keys and what seals them.
+//! Checks of validator keys and their sealers.
 
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
@@ -7,11 +7,11 @@ use consigner_node::config::sealer::{LocalSecret, SealerKind};
 use consigner_node::config::{Config, SealerConfig};
 use consigner_raft::{NodeStatus, Sealing};
 
-/// A master key that is older should be exchanged. Cryptographic periods of key-wrapping keys are one to two years
-/// (NIST SP 800-57 part 1, 5.3.6).
+/// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years (NIST SP 800-57 part
+/// 1, 5.3.6).
 const MASTER_KEY_DAYS_MAX: u64 = 365;
 
-/// What wraps the data keys.
+/// Checks the sealer that wraps the data keys.
 pub fn sealer(sealer: &SealerConfig) -> Verdict {
     if sealer.in_use != SealerKind::Local {
         return Verdict::pass(format!(
@@ -45,7 +45,7 @@ pub fn at_rest(node: &NodeSetup) -> Verdict {
     Verdict::pass(format!("keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"))
 }
 
-/// Keys that everybody knows, or that are stored in the clear.
+/// Reports publicly known keys, and keys stored in the clear.
 pub fn development(config: &Config) -> Verdict {
     let fix = "remove keys.import; bring real keys with `consigner keys import`";
     let is_local = config.addresses().iter().all(|(_, address)| address.ip().is_loopback());
@@ -97,8 +97,8 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
     }
 }
 
-/// Whether every data key of the cluster is open on the asked node and wrapped by what is in use. When a data key was
-/// made, the cluster does not record.
+/// Whether every data key is open on the asked node and wrapped by the sealer in use. The cluster does not record the
+/// age of a data key.
 pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
     let fix = "`consigner keys rewrap`";
     let look = |key: &DataKeyEntry| {

@@ -41,7 +41,7 @@ pub fn hosts(node: &NodeSetup) -> Verdict {
     let metrics = node.config.metrics.iter().map(|metrics| ("metrics", &metrics.host_allowlist));
     Verdict::all(listeners.chain(metrics).map(|(section, allowlist)| {
         let key = format!("{section}.host-allowlist");
-        // No list can name a host with a space.
+        // Only a wildcard matches a host name with a space.
         if allowlist.allows("any host") {
             let reason =
                 format!("{section} serves any Host: a web page in an operator's browser can reach it by DNS rebinding");

@@ -2,12 +2,12 @@
 
 use crate::doctor::report::Verdict;
 
-/// What lies below a directory.
+/// The volume that holds a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
     /// Type of the file system.
     pub file_system: String,
-    /// What is mounted.
+    /// The mounted device.
     pub source: String,
     /// `dm/uuid` of the device and of all devices below it; empty if none is a device mapper's.
     pub dm_uuids: Vec<String>,
@@ -28,7 +28,7 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
     Verdict::warn(reason, fix)
 }
 
-/// Swap areas of `/proc/swaps`; `encrypted` says of a device whether it is.
+/// Checks the swap areas in `/proc/swaps`; `encrypted` returns whether a device is encrypted.
 pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
     let Some(swaps) = swaps else { return Verdict::skip("/proc/swaps cannot be read") };
     let areas = swaps.lines().skip(1).filter_map(|line| line.split_whitespace().next());
@@ -43,9 +43,9 @@ pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
 /// Whether the clock is synchronised.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClockSync {
-    /// The named service says that it is.
+    /// Synchronised, according to the named service.
     Yes(String),
-    /// The named service says that it is not.
+    /// Not synchronised, according to the named service.
     No(String),
     /// No service answers.
     Unknown,

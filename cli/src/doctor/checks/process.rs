@@ -1,14 +1,14 @@
-//! The running process: what the kernel says of it below `/proc/PID`.
+//! Checks of the running process, from `/proc/PID`.
 
 use crate::doctor::report::Verdict;
 
-/// Locked pages of a node with one key; a node that locks nothing has none.
+/// A node with one key has at least this much locked memory; a node that cannot lock has none.
 const LOCKED_KIB_MIN: u64 = 1;
 
-/// What a node needs beside its keys: 1.7 KiB for each of 100,000 validators lies far below it.
+/// The limit of locked memory that a node should have.
 const MEMLOCK_BYTES: u64 = 64 << 20;
 
-/// What `/proc/PID/{limits,status}` say.
+/// Values from `/proc/PID/{limits,status}`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Process {
     /// Soft limit of core files in bytes; `u64::MAX`: unlimited.
@@ -19,7 +19,7 @@ pub struct Process {
     pub locked_kib: Option<u64>,
     /// Effective user.
     pub uid: Option<u32>,
-    /// Whether the kernel refuses dumps and tracing by equals: `/proc/PID` then belongs to root.
+    /// Whether the kernel refuses core dumps and tracing by the same user: `/proc/PID` then belongs to root.
     pub undumpable: Option<bool>,
 }
 
@@ -53,7 +53,7 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
     match (process.core_max, process.undumpable) {
         (Some(0), Some(true)) => Verdict::pass("the limit is 0 and the process is not dumpable"),
         (_, Some(true)) => Verdict::pass("the process is not dumpable: no core, whatever the limit"),
-        // A program behind a pipe gets the core even where the limit is 0... unless the process is not dumpable.
+        // A pipe handler gets the core even with a limit of 0, unless the process is not dumpable.
         (Some(0), _) if core_pattern.is_some_and(|pattern| pattern.starts_with('|')) => Verdict::warn(
             "the limit is 0, but kernel.core_pattern hands cores to a program, which may not look at limits",
             fix,

@@ -36,7 +36,7 @@ pub fn versions(listener: &str, seen: &ProbeResult) -> Verdict {
 pub fn plain_http(listener: &str, seen: &ProbeResult) -> Verdict {
     match &seen.plain_http {
         None => Verdict::pass(format!("{listener} does not answer plain HTTP")),
-        // What some proxies say before they close.
+        // Some proxies answer this way before they close.
         Some(line) if line.contains(" 400") => Verdict::pass(format!("{listener} answers plain HTTP with {line} only")),
         Some(line) => Verdict::fail(format!("{listener} answers plain HTTP: {line}"), NOT_OURS),
     }

@@ -1,4 +1,4 @@
-//! Probes a listener as a stranger would: with plain HTTP, old versions, weak suites, and without a certificate.
+//! Probes a listener with plain HTTP, old TLS versions, weak suites, and without a certificate.
 
 mod hello;
 pub mod judge;
@@ -13,13 +13,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// For one probe; a listener answers in milliseconds.
+/// The deadline of one probe; a listener answers in milliseconds.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// What no listener should accept, and the protocol version of the hello that offers it.
+/// Offers that no listener should accept, each with the protocol version of its hello.
 const WEAK_OFFERS: [(&str, u16); 3] = [("TLS 1.0", 0x0301), ("TLS 1.1", 0x0302), ("a weak cipher suite", 0x0303)];
 
-/// What a stranger sees of a listener.
+/// The result of probing one listener.
 #[derive(Debug, Clone, Default)]
 pub struct ProbeResult {
     /// Whether it speaks TLS 1.3.

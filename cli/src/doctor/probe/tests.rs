@@ -8,7 +8,7 @@ use consigner_node::certs::CertificateDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// A listener of `net` that serves nothing; its address. It ends with the token.
+/// Starts a listener that serves nothing, until the token is cancelled. Returns its address.
 async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut ListenerTls), stop: &CancellationToken) -> String {
     let certificates = CertificateDir::new(dir.to_owned());
     certificates.ensure(std::iter::once("node1")).unwrap();
@@ -53,7 +53,7 @@ async fn a_strict_listener_is_seen_to_be_strict_and_a_lax_one_lax() {
     stop.cancel();
 }
 
-/// Answers every connection with the same bytes, whatever it says.
+/// Answers every connection with the same bytes.
 async fn parrot(bytes: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -63,7 +63,7 @@ async fn parrot(bytes: &'static [u8]) -> String {
                 let mut heard = [0; 1024];
                 let _anything = stream.read(&mut heard).await;
                 let _sent = stream.write_all(bytes).await;
-                // An orderly end, so that the answer is not lost with what was not read.
+                // A graceful close, so that unread input does not cause a reset that loses the answer.
                 let _closed = stream.shutdown().await;
                 while matches!(stream.read(&mut heard).await, Ok(1..)) {}
             });
@@ -87,7 +87,7 @@ async fn plain_http_is_noticed() {
     }
 }
 
-/// A server of old that takes whatever is offered: TLS 1.0, RSA key exchange, no certificate asked for.
+/// An outdated server that accepts any offer: TLS 1.0, RSA key exchange, no client certificate.
 const OLD: &[u8] = &{
     let mut flight = [0; 5 + 42 + 4];
     let head = [0x16, 3, 1, 0, 46, 2, 0, 0, 38, 3, 1];

@@ -53,7 +53,7 @@ async fn rows_stand_once_whatever_happens_to_the_database() {
     drop(site);
 }
 
-/// The server's certificate, then the node's: what is wrong is named, and a new file needs no restart.
+/// Breaks the server's certificate, then the node's. Each error is reported, and a new file needs no restart.
 async fn certificates(site: &mut Site<'_>, postgres: &Postgres) {
     for (shown, reason) in [
         (ServerCertificate::OtherName, "another name"),
@@ -97,7 +97,7 @@ async fn rights_and_tables(site: &mut Site<'_>, postgres: &Postgres) {
     postgres.sql("archive", "DELETE FROM consigner.schema_version WHERE version = 999");
     site.archived().await;
 
-    // The records of another cluster in the place of ours.
+    // Replaces our records with another cluster's.
     postgres.sql("archive", "UPDATE consigner.clusters SET cluster_id = decode(repeat('ab', 16), 'hex')");
     postgres.end_sessions();
     site.sign(1).await;
@@ -108,7 +108,7 @@ async fn rights_and_tables(site: &mut Site<'_>, postgres: &Postgres) {
     site.archived().await;
 }
 
-/// Whoever leads goes on where the one before stopped.
+/// A new leader continues where the previous one stopped.
 async fn leaders(site: &mut Site<'_>) {
     for _ in 0..2 {
         let before = site.leader().await;
@@ -134,7 +134,7 @@ fn whole_export(site: &Site<'_>) {
     assert_eq!(targets.len() as u64, site.signed(), "{stderr}");
 }
 
-/// All tables are emptied under a connection that stays, while nothing is signed.
+/// All tables are emptied while the connection stays open and nothing is signed.
 async fn lost_database(site: &mut Site<'_>, postgres: &Postgres) {
     postgres.sql(
         "archive",

@@ -1,4 +1,4 @@
-//! A development cluster whose archive is the test's Postgres, and what is asked of both.
+//! A development cluster that archives to the test's Postgres, with helpers to query both.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use crate::archive_db::archive_db;
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// How long anything may take on a loaded machine; pauses between the exporter's tries are part of it.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Of the first attestation of `common::attestation`, behind the newest fork.
+/// The target of the first `common::attestation`, counted from the newest fork.
 const FIRST_TARGET: u64 = 10;
 
 pub struct Site<'p> {
@@ -45,7 +45,7 @@ impl<'p> Site<'p> {
         Self { postgres, dir, dev, chain: mainnet(), key: keys[0], signed: 0 }
     }
 
-    /// The same cluster with another way to the database.
+    /// Restarts the cluster with another database connection.
     pub async fn restart_with(&mut self, url: &str, binding: &str) {
         self.dev.signal(Signal::TERM);
         assert_eq!(self.dev.ended(STOP).code(), Some(0), "{:#?}", self.dev.printed);
@@ -59,7 +59,7 @@ impl<'p> Site<'p> {
     }
 
     pub fn text(&self) -> &'static str {
-        // The few texts of one test.
+        // Leaks only a few strings per test.
         Box::leak(self.dir().to_str().unwrap().to_owned().into_boxed_str())
     }
 
@@ -75,7 +75,7 @@ impl<'p> Site<'p> {
         secret(&self.postgres.path("archive-password"), text);
     }
 
-    /// Signs so many attestations; each must succeed, with or without a database.
+    /// Signs `count` attestations; each must succeed, with or without a database.
     pub async fn sign(&mut self, count: u64) {
         let signer = deployment(&self.dir()).signer(2).unwrap().following(true);
         for _ in 0..count {
@@ -93,7 +93,7 @@ impl<'p> Site<'p> {
         }
     }
 
-    /// Waits until `consigner archive status` is content, and prints this.
+    /// Waits until `consigner archive status` succeeds and prints this text.
     pub async fn until_status_says(&self, text: &str) {
         let until = Instant::now() + DEADLINE;
         loop {
@@ -131,7 +131,7 @@ impl<'p> Site<'p> {
         self.view().await["exporter"].clone()
     }
 
-    /// Waits until the leader says why it does not export.
+    /// Waits until the leader reports why it does not export.
     pub async fn paused(&self, class: &str, reason: &str) {
         let until = Instant::now() + DEADLINE;
         loop {
@@ -150,7 +150,8 @@ impl<'p> Site<'p> {
     pub async fn archived(&self) {
         let until = Instant::now() + DEADLINE;
         loop {
-            // The database first: rows are there before the exporter tells of them, and before the mark moves.
+            // The database is read first: rows arrive there before the exporter reports them, and before the cursor
+            // moves.
             let head = self.holds_all().then(|| self.head()).flatten();
             let view = self.view().await;
             let status = &view["exporter"];
@@ -172,7 +173,7 @@ impl<'p> Site<'p> {
     /// Every attestation has a target of its own, one higher than the one before.
     fn holds_all(&self) -> bool {
         let Some((count, targets)) = self.found() else { return false };
-        // A request that was sent twice may stand there twice; that no row does, the verification shows.
+        // A request that was sent twice may be recorded twice. The verification shows that no row is duplicated.
         let newest = self.signed == targets.1 + 1 - self.first_target() && count == targets.1 + 1 - targets.0;
         newest && count == self.signed
     }
@@ -181,7 +182,7 @@ impl<'p> Site<'p> {
         self.chain.newest_fork_epoch() + FIRST_TARGET
     }
 
-    /// How many attestations, their least and their greatest target.
+    /// The number of attestations, and their lowest and highest target.
     fn found(&self) -> Option<(u64, (u64, u64))> {
         let question = "SELECT count(DISTINCT target_epoch), min(target_epoch), max(target_epoch) FROM consigner.signed_attestations";
         let text = self.postgres.try_sql("archive", question).ok()?;
@@ -195,18 +196,18 @@ impl<'p> Site<'p> {
         line.unwrap().split(':').nth(1).unwrap().trim().trim_matches(['"', '\'']).trim_start_matches("0x").to_owned()
     }
 
-    /// Makes the tables.
+    /// Creates the tables.
     pub async fn migrate(&self) {
         let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
         migrate::apply(&mut self.connect(OWNER).await, &roles).await.unwrap();
     }
 
-    /// Nothing is missing, altered or doubled, and the archive is where the cluster says.
+    /// Asserts that nothing is missing, altered or duplicated, and that the archive is at the cluster's cursor.
     pub async fn verified(&self) {
         let mut archive = self.connect(READER).await;
         let lineages = archive.lineages().await.unwrap();
         let until = Instant::now() + DEADLINE;
-        // Nodes anchor their audit in their own time, so head and mark can move between the two looks.
+        // Nodes anchor their audit logs at any time, so head and cursor can move between the two reads.
         loop {
             let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
             assert!(report.is_complete(), "{report:#?}");

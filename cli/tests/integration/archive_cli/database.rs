@@ -1,4 +1,4 @@
-//! docs/ARCHIVE.md, step by step, and what its commands say afterwards: one cluster and one Postgres for all.
+//! Runs docs/ARCHIVE.md step by step, then checks its commands. All steps share one cluster and one Postgres.
 
 use super::{DEADLINE, archive, archive_json, interchange, sign_steps, targets};
 use crate::common::{Dev, eventually, free_base_port, output};
@@ -18,7 +18,7 @@ fn script(name: &str) -> String {
     rest.split_once("```").unwrap().0.to_owned()
 }
 
-/// A directory in which the commands of the document work as they stand.
+/// A directory in which the document's commands work unchanged.
 struct Place {
     work: tempfile::TempDir,
     postgres: Postgres,
@@ -30,7 +30,7 @@ impl Place {
         let (database, place) = (work.path().join("pg"), work.path().join("place"));
         std::fs::create_dir(&database).unwrap();
         std::fs::create_dir_all(place.join("bin")).unwrap();
-        // The server's user reaches its directory.
+        // The server's user must be able to reach its directory.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(work.path(), open).unwrap();
         let postgres = Postgres::start(&database)?;
@@ -57,7 +57,7 @@ impl Place {
         format!("localhost:{}", self.postgres.port)
     }
 
-    /// Runs one step; what it printed.
+    /// Runs one step and returns its output.
     fn step(&self, name: &str) -> String {
         let path = format!("{}:{}", self.text("bin"), std::env::var("PATH").unwrap());
         let mut command = Command::new("sh");
@@ -91,8 +91,8 @@ impl Place {
         self.text("dev")
     }
 
-    /// Waits until the database has so many votes and no node holds a row any more: nobody but it has them. What nodes say
-    /// of their rows may be a second old, and from before the votes.
+    /// Waits until the database has this many votes and no node holds a row any more. A node's row count may be a
+    /// second old, and so predate the votes.
     fn until_archived(&self, votes: usize) {
         let (dev, reader) = (self.dev(), self.reader());
         let show = Self::on_reader(&reader, &["show"], &["--kind", "attestation", "--since", "1d", "--json"]);
@@ -119,7 +119,7 @@ fn the_archive_as_its_document_sets_it_up() {
     for step in ["roles", "migrate", "configure"] {
         place.step(step);
     }
-    // What is read out of the database, and what is lost with it, shows only if the nodes keep no copy.
+    // The nodes must keep no copy, or the test could not show what is read from the database and lost with it.
     let section = std::fs::read_to_string(place.path("archive.yaml")).unwrap();
     std::fs::write(place.path("archive.yaml"), section + "    keep-confirmed-hours: 0\n").unwrap();
     let (port, dev_dir, overlay) = (free_base_port(3).to_string(), place.path("dev"), place.text("archive.yaml"));
@@ -142,7 +142,7 @@ fn the_archive_as_its_document_sets_it_up() {
     replaced(&place);
 }
 
-/// A cluster is born with older rules, by which rows do not say which node was asked.
+/// A new cluster starts with older rules, under which rows do not name the node that was asked.
 fn until_rules_3(dev: &str) {
     eventually("rules that name the node", DEADLINE, || {
         let (_, stdout, _) = output(&["cluster", "status", "--dir", dev, "--json"]);
@@ -170,7 +170,7 @@ fn shown(place: &Place, key: PublicKey) {
     assert!(exit == 0 && stderr.contains("no row fits"), "{stderr}");
 }
 
-/// The complete interchange, though no node has a row of it: from the cluster, and from the database alone.
+/// Exports the complete interchange, although no node has its rows: from the cluster, and from the database alone.
 fn exported(place: &Place, key: PublicKey) {
     let (dev, reader) = (place.dev(), place.reader());
     let (live, alone) = (place.text("live.json"), place.text("alone.json"));
@@ -186,7 +186,7 @@ fn exported(place: &Place, key: PublicKey) {
     assert_eq!(live.reduce(), alone.reduce());
 }
 
-/// The views, read as Web3Signer's database by our own import: nothing in them is news to the cluster.
+/// Imports the views as if they were Web3Signer's database; the cluster already knows all their records.
 fn imported(place: &Place) {
     let (dev, reader) = (place.dev(), place.reader());
     let url = format!("{}?options=-csearch_path%3Dweb3signer", reader[1]);
@@ -197,7 +197,7 @@ fn imported(place: &Place) {
     assert!(stdout.lines().filter(|line| line.contains("0x")).all(|line| line.contains("unchanged")), "{stdout}");
 }
 
-/// One number in one row, one word in another: found, named; and put right again.
+/// Alters a number in one row and a word in another. Both are detected and named, then undone.
 fn tampered(place: &Place) {
     let (dev, reader) = (place.dev(), place.reader());
     let asked = Place::on_reader(&reader, &["verify"], &["--dir", &dev]);
@@ -214,7 +214,7 @@ fn tampered(place: &Place) {
     };
     change("signed_attestations", "target_epoch = target_epoch + 1000000");
     let said = broken();
-    // Such a row consists of its columns alone: the chain says in which batch it was altered, the cluster whose it is.
+    // Such a row consists only of its columns: the chain identifies the altered batch, and the cluster the validator.
     assert!(said.contains("batch (") && said.contains("INVENTED") && said.contains("target epoch"), "{said}");
     change("signed_attestations", "target_epoch = target_epoch - 1000000");
     let index = change("key_events", "kind = kind || '!'");
@@ -235,7 +235,8 @@ fn doctored(place: &Place) {
     }
 }
 
-/// The database is gone: what nodes dropped on its word is a gap, that is told for ever, and that protects all the same.
+/// The database is lost. Rows that the nodes dropped after its confirmation become a gap, which is always reported and
+/// still protected.
 fn dropped(place: &Place, key: PublicKey) {
     let (dev, reader) = (place.dev(), place.reader());
     place.postgres.sql("consigner", "DROP TABLE consigner.refusals CASCADE");

@@ -1,4 +1,4 @@
-//! Several clusters in one database: what an export of them lacks, and who is let in beside whom.
+//! Several clusters in one database: what their exports lack, and which cluster may write beside which.
 
 use super::{DEADLINE, archive, archive_json, interchange, targets};
 use crate::archive_db::archive_db;
@@ -14,7 +14,7 @@ use std::path::Path;
 /// Signs before the restore and after it.
 const BUSY: PublicKey = PublicKey([0x61; 48]);
 
-/// Signs before the restore alone.
+/// Signs only before the restore.
 const IDLE: PublicKey = PublicKey([0x62; 48]);
 
 fn identity(byte: u8) -> ClusterIdentity {
@@ -111,7 +111,7 @@ fn clusters_that_follow_each_other_are_exported_and_let_in_together() {
     assert!(done["missing"][0].as_str().unwrap().contains("without --lineage"), "{done}");
 }
 
-/// Another cluster comes into the database of one that has written.
+/// A second cluster is adopted into a database that the first has written to.
 fn adopted(postgres: &Postgres, cluster: &ClusterId) {
     let cluster = cluster.to_string();
     let arguments = command(postgres, "migrate", OWNER, "pair", &["--adopt", &cluster]);

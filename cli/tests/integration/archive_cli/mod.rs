@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 /// A machine that builds beside the test is slow.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Signs attestations for the first validator, one per step; a cluster that cannot right now is asked again.
+/// Signs one attestation per step for the first validator, retrying while the cluster is unavailable.
 pub fn sign_steps(dir: &Path, steps: std::ops::RangeInclusive<u64>) -> PublicKey {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -57,7 +57,7 @@ pub fn interchange(path: &Path) -> Interchange {
     Interchange::parse(std::fs::read(path).unwrap()).unwrap()
 }
 
-/// Its attestations of one validator, by target, without doubles.
+/// Its distinct attestation targets for one validator.
 pub fn targets(file: &Interchange, key: &PublicKey) -> std::collections::BTreeSet<u64> {
     file.validators()[key].attestations.iter().map(|vote| vote.target_epoch).collect()
 }

@@ -26,7 +26,7 @@ fn spill(data_dir: &Path) {
     outbox.spill(SpillLimits { rows: 1, bytes: 1 }, last).unwrap();
     assert!(outbox.segment_bytes() > 0);
     drop(outbox);
-    // Without the mark of a clean stop: the node builds its state anew from snapshot and log, and keeps the segments.
+    // Not a clean stop, so the node rebuilds its state from snapshot and log, and keeps the segments.
     drop(store);
 }
 
@@ -82,7 +82,7 @@ fn a_node_is_its_own_archive() {
     damaged(&data, work.path());
 }
 
-/// Exports a data directory; what was said, and the targets of one validator.
+/// Exports a data directory. Returns the report, and the targets of one validator.
 fn exported(data_dir: &Path, key: PublicKey, expected: i32) -> (Value, BTreeSet<u64>) {
     let to = data_dir.with_extension("json");
     let done =
@@ -107,7 +107,7 @@ fn lost_in_part(data: &Path, work: &Path, key: PublicKey, newest: u64) {
     assert!(done["notes"][0].as_str().unwrap().contains("was last written at"), "{done}");
 }
 
-/// The disk of a cluster that was restored from this one: what was signed before stands in no row of it.
+/// The disk of a cluster that was restored from this one has no rows for earlier signatures.
 fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
     let old = Source::from_survivor(data).unwrap();
     let identity = ClusterIdentity { cluster_id: ClusterId([0x5a; 16]), ..old.identity };

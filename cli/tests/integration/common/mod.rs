@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 /// A cluster starts in one to two seconds; a machine that builds beside it may take many times that.
 pub const START: Duration = Duration::from_secs(120);
 
-/// DESIGN 11: "exits 0 within 15 s"; a starved machine counts other seconds.
+/// A stop takes at most 15 s, but far longer on a starved machine.
 pub const STOP: Duration = Duration::from_secs(60);
 
-/// How long one node may take to end in order: tens of milliseconds, on a machine that builds beside it far more.
+/// How long a node's graceful stop may take: tens of milliseconds, but far more on a loaded machine.
 pub const END: Duration = Duration::from_secs(60);
 
 /// The binary under test.
@@ -29,13 +29,12 @@ pub fn consigner() -> Command {
 
 /// A first port above which all ports of a cluster are free now.
 pub fn free_base_port(nodes: u16) -> u16 {
-    // Tests of one process run side by side, and a port is free again between the look and the start: no two look at the
-    // same ones.
+    // Tests of one process run in parallel, and a port is free again between the check and the start, so no two tests
+    // check the same ports.
     static TAKEN: AtomicU16 = AtomicU16::new(0);
     let first = u16::try_from(std::process::id() % 90).unwrap();
     loop {
-        // Below the range from which the system gives ports to outgoing connections, and below those that the tests'
-        // databases look for, which run in the same process.
+        // Below the ephemeral port range, and below the ports of the test databases, which start from the same process.
         let base = 10_000 + (first + TAKEN.fetch_add(1, Ordering::Relaxed)) % 116 * 100;
         let ports = (0..nodes).flat_map(|node| (0..3).map(move |door| base + node * 10 + door));
         let taken: Result<Vec<TcpListener>, _> = ports.map(|port| TcpListener::bind(("127.0.0.1", port))).collect();
@@ -56,12 +55,12 @@ pub struct Dev {
     _overlay: tempfile::NamedTempFile,
 }
 
-/// What every node is told, so that the machine's state decides nothing: how full its disk is (nodes warn from 80 % on
-/// and take nothing from 95 % on), and elections that nobody caused, which requests wait out instead of being answered
-/// 503 after 2 s; less than the 6 s that a client here gives a request.
+/// Settings for every node, so that the machine's state does not affect a test. The disk thresholds are raised from 80
+/// % and 95 %. Requests wait out a spurious election instead of getting 503 after 2 s, but for less than the 6 s
+/// timeout of the clients here.
 const PATIENT: &str = "disk: {warn-percent: 98, stop-percent: 99}\nraft: {leader-wait: 5s}\n";
 
-/// The arguments with [`PATIENT`] laid over what they lay over every configuration.
+/// The arguments, with [`PATIENT`] added to their configuration overlay.
 fn patient(arguments: &[&str]) -> (Vec<String>, tempfile::NamedTempFile) {
     let mut all: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
     let flag = all.iter().position(|text| text == "--config-overlay");
@@ -70,7 +69,7 @@ fn patient(arguments: &[&str]) -> (Vec<String>, tempfile::NamedTempFile) {
         std::fs::read_to_string(all.remove(at)).unwrap()
     });
     assert!(!own.lines().any(|line| line.starts_with("disk:") || line.starts_with("raft:")), "twice: {own}");
-    // Nothing, as a whole document, has nothing after it.
+    // Nothing can be appended to the empty document `{}`.
     let own = if own.trim() == "{}" { "" } else { &own };
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), format!("{own}\n{PATIENT}")).unwrap();
@@ -124,7 +123,7 @@ impl Dev {
         consigner_devnet::dev::signal_pid(self.child.id(), signal);
     }
 
-    /// What it and its nodes said, for a test that failed.
+    /// Prints its output and its nodes' logs, for a test that failed.
     #[expect(clippy::print_stderr, reason = "a failed test explains itself")]
     fn tell(&mut self) {
         self.printed.extend(self.lines.try_iter());
@@ -132,7 +131,7 @@ impl Dev {
         for node in 1..=7 {
             if let Ok(log) = std::fs::read_to_string(self.dir.join(format!("node{node}/log"))) {
                 let lines: Vec<&str> = log.lines().collect();
-                // openraft repeats itself while nodes are slow; what the program itself said comes first.
+                // openraft repeats itself while nodes are slow, so the program's own lines come first.
                 let own = lines.iter().filter(|line| !line.contains(" openraft::"));
                 eprintln!("the log of node {node} without openraft:\n{}", own.copied().collect::<Vec<_>>().join("\n"));
                 let tail = &lines[lines.len().saturating_sub(20)..];
@@ -165,7 +164,7 @@ impl Drop for Dev {
     }
 }
 
-/// Looks until there is something to see.
+/// Polls until `look` returns a value.
 #[expect(clippy::disallowed_methods, reason = "the pause between two looks at a condition, in a plain thread")]
 pub fn eventually<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let until = Instant::now() + deadline;
@@ -178,7 +177,7 @@ pub fn eventually<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> O
     }
 }
 
-/// As [`eventually`], for what is asked of a node.
+/// Like [`eventually`], for async conditions.
 pub async fn until(what: &str, deadline: Duration, mut look: impl AsyncFnMut() -> bool) {
     let begun = Instant::now();
     while !look().await {
@@ -187,7 +186,7 @@ pub async fn until(what: &str, deadline: Duration, mut look: impl AsyncFnMut() -
     }
 }
 
-/// Signs, or is refused; a cluster that cannot right now, or a machine that is too slow, is asked again.
+/// Signs or is refused; retries while the cluster is unavailable or the machine too slow.
 pub async fn patiently(client: &ClusterClient, duty: &Duty) -> Signed {
     let until = Instant::now() + START;
     loop {

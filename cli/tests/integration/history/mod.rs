@@ -21,7 +21,7 @@ fn dev(dir: &Path) -> Dev {
     dev
 }
 
-/// Runs `consigner history ..` on it, where nobody can be asked; exit code, stdout, stderr.
+/// Runs `consigner history ..` on it without a terminal; returns exit code, stdout and stderr.
 fn history(dir: &Path, arguments: &[&str]) -> (i32, String, String) {
     let mut command = consigner();
     command.arg("history").args(arguments).arg("--dir").arg(dir).stdin(Stdio::null());
@@ -36,7 +36,7 @@ fn json_of(dir: &Path, arguments: &[&str], code: i32) -> Value {
     serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stdout}"))
 }
 
-/// What EIP-3076 asks of a file, field by field, and nothing beside it.
+/// Asserts that a file has exactly the fields of EIP-3076.
 fn assert_schema(text: &[u8]) {
     let file: Value = serde_json::from_slice(text).unwrap();
     let fields = |value: &Value| value.as_object().unwrap().keys().cloned().collect::<Vec<_>>();

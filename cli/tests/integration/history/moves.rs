@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How Web3Signer decides on an attestation of each validator, one transaction for each: what it has inserted it signs.
+/// Imitates Web3Signer's slashing check, in one transaction per validator: it signs what it has inserted.
 const ATTEST: &str = "
 CREATE PROCEDURE attest(source numeric, target numeric, root bytea) LANGUAGE plpgsql AS $$
 DECLARE validator integer;
@@ -115,14 +115,15 @@ impl Site {
         command
     }
 
-    /// Runs it to its end; exit code and everything it said.
+    /// Runs the command; returns its exit code and all output.
     fn run(&self, name: &str, more: &[&str]) -> (i32, String) {
         let output = self.command(name, more).output().unwrap();
         let said = [output.stdout, output.stderr].concat();
         (output.status.code().unwrap_or(-1), String::from_utf8(said).unwrap())
     }
 
-    /// Asks both signers at the same time to attest in an epoch, with every validator; for which the cluster did.
+    /// Asks both signers concurrently to attest in an epoch with every validator. Returns the duties that the cluster
+    /// signed.
     async fn attest(self: &Arc<Self>, step: u64) -> Duties {
         let target = self.target(step);
         let site = Arc::clone(self);
@@ -163,8 +164,8 @@ impl Site {
         self.keys.iter().map(|key| (*key, self.target(step))).collect()
     }
 
-    /// Runs the command while both signers are asked for one epoch after the other, and kills it when it has said one
-    /// line, then two, and so on, until it ends by itself. Answers what the cluster signed, and the next epoch.
+    /// Runs the command while both signers are asked for one epoch after another. Kills it after one line of output,
+    /// then after two, and so on, until it ends by itself. Returns what the cluster signed, and the next epoch.
     async fn through_kills(self: &Arc<Self>, step: u64, name: &str, more: &[&str]) -> (Duties, u64) {
         let ended = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&ended);

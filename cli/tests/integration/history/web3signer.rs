@@ -46,7 +46,7 @@ INSERT INTO low_watermarks (validator_id, slot)
 INSERT INTO low_watermarks (validator_id, source_epoch, target_epoch)
     SELECT id, 70000 + id, 70001 + id FROM validators WHERE id % 11 = 3 AND id % 2 = 1 AND id % 35 <> 1 AND id > 10;";
 
-/// What must come out, in other words than the program's.
+/// The expected result, computed independently of the program.
 const EXPECTED: &str = "
 SELECT encode(public_key, 'hex'),
     greatest((SELECT max(slot) FROM signed_blocks WHERE validator_id = v.id),

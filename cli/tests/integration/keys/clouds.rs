@@ -1,4 +1,4 @@
-//! The way from configuration and flags to Azure and GCP. Their protocols are tested in `keys`.
+//! Tests that configuration and flags reach Azure and GCP. Their protocols are tested in `keys`.
 
 use super::{Files, reloaded, secret, until_held};
 use crate::common::{Dev, consigner, deployment, free_base_port};

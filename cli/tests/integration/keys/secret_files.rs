@@ -10,7 +10,7 @@ fn key_of(passphrase: &str, index: u32) -> String {
     Mnemonic::parse(WORDS).unwrap().seed(passphrase).validator(index).unwrap().public_key().to_string()
 }
 
-/// Makes one key in `out`: the exit code, the key's line of the report, and what was said.
+/// Generates one key in `out`. Returns the exit code, the key's line of the report, and the messages.
 fn generate(
     files: &Files,
     out: &str,

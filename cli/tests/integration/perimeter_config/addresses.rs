@@ -1,4 +1,4 @@
-//! Address lists, and a layer-4 balancer that tells for whom it connects.
+//! Address lists, and a layer-4 balancer that passes on the client's address.
 
 use super::site::{PATIENCE, Site, apply, ran, tool, until, upcheck};
 use crate::common::eventually;
@@ -15,7 +15,7 @@ async fn connect_from(source: &str, to: &str) -> std::io::Result<TcpStream> {
     socket.connect(to.parse().unwrap()).await
 }
 
-/// Whether the other side closes before it has said anything.
+/// Whether the server closes the connection before it sends anything.
 async fn is_closed_at_once(source: &str, to: &str, said: &[u8]) -> bool {
     let Ok(mut stream) = connect_from(source, to).await else { return true };
     let _closed_already = stream.write_all(said).await;
@@ -82,7 +82,7 @@ async fn a_policy_narrows_each_door_by_what_is_served_there_also_after_a_restart
     }
 }
 
-/// A balancer before the API port, which connects from 127.0.0.3.
+/// A balancer in front of the API port, which connects from 127.0.0.3.
 struct Balancer {
     process: Child,
     port: u16,

@@ -17,7 +17,7 @@ peer:
 keys: {sealer: {local: {key-file: sealing.key}}}
 ";
 
-/// The API's TLS section in place of the good one, the key that is named, and what is said about it.
+/// A bad TLS section of the API, the key that is reported, and a part of the message.
 const TLS: &[(&str, &str, &str)] = &[
     ("{cert: certs/node1.pem, key: certs/client-key.pem, client-ca: certs/ca.pem}", "api.tls.cert", "does not match"),
     ("{cert: gone.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}", "api.tls.cert", "gone.pem cannot be read"),
@@ -81,7 +81,7 @@ impl Place {
         Self { site, file }
     }
 
-    /// What `run` and `config check` say to this configuration.
+    /// The error that `run` and `config check` report for this configuration.
     fn refused(&self, text: &str) -> String {
         std::fs::write(&self.file, text).unwrap();
         let file = self.file.to_str().unwrap();

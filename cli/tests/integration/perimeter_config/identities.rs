@@ -1,4 +1,4 @@
-//! What a listener shows, whom it knows, and which versions it speaks.
+//! A listener's certificate, its known clients, and its TLS versions.
 
 use super::site::{Authority, CALL, Site, ran, tool, until, upcheck};
 use consigner_net::ClientTls;
@@ -47,7 +47,7 @@ async fn a_key_store_and_known_clients_as_web3signer_has_them() {
     assert_eq!(upcheck(&site.api_client(&named)).await, Some(StatusCode::OK), "whoever issued it");
     assert_eq!(upcheck(&site.api_client(&unnamed)).await, None, "the same name is not the same certificate");
 
-    // Each kind of file: a bad one changes nothing and is told.
+    // For each kind of file: a bad one changes nothing and is reported.
     for (name, good) in
         [("known-clients", all.clone().into_bytes()), ("node1.p12", std::fs::read(site.path("node1.p12")).unwrap())]
     {
@@ -62,7 +62,7 @@ async fn a_key_store_and_known_clients_as_web3signer_has_them() {
     assert_eq!(upcheck(&kept).await, Some(StatusCode::OK));
     site.write("known-clients", own);
     until("who is known no more is out", async || upcheck(&site.api_client(&named)).await.is_none()).await;
-    // New ones are refused from the moment of the new list; open ones are looked through right after it.
+    // The new list applies to new connections at once; open ones are checked just afterwards.
     until("the connection that it had is closed", async || upcheck(&kept).await.is_none()).await;
     assert_eq!(upcheck(&site.api_client(&site.identity("client"))).await, Some(StatusCode::OK));
 }

@@ -1,4 +1,4 @@
-//! What the configuration of the perimeter does to a real node: revocation, identities, versions, addresses, tokens.
+//! Listener settings on a real node: revocation, identities, TLS versions, addresses, tokens.
 
 mod addresses;
 mod bad;

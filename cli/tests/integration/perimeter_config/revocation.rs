@@ -39,7 +39,7 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     let begun = Instant::now();
     until("the revoked client is out", async || upcheck(&site.api_client(&identity)).await.is_none()).await;
     eprintln!("a revoked client was out after {:?}", begun.elapsed());
-    // New ones are refused from the moment of the new list; open ones are looked through right after it.
+    // The new list applies to new connections at once; open ones are checked just afterwards.
     until("its kept connection is closed, too", async || upcheck(&client).await.is_none()).await;
     if let Some(held) = &mut held {
         let ended = || held.try_wait().unwrap();

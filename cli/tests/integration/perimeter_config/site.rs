@@ -21,7 +21,7 @@ use std::time::Duration;
 /// A machine that builds beside the test takes many times what it should.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Of one call.
+/// The deadline of one call.
 pub const CALL: Duration = Duration::from_secs(60);
 
 /// A directory of `consigner dev` with one node.
@@ -32,7 +32,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// With certificates, but nothing that runs.
+    /// Creates the certificates, but starts nothing.
     pub fn new() -> Self {
         let site = Self { work: tempfile::tempdir().unwrap(), base_port: free_base_port(1), dev: None };
         site.certificates().ensure(["node1"].into_iter()).unwrap();
@@ -48,7 +48,7 @@ impl Site {
         self.work.path().join(name)
     }
 
-    /// Puts a file in its place at once, readable by its owner only.
+    /// Writes a file atomically, readable by its owner only.
     pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
         let (path, new) = (self.path(name), self.path(&format!("{name}.new")));
         let mut options = std::fs::OpenOptions::new();
@@ -63,7 +63,7 @@ impl Site {
         self.base_port + 2 + number
     }
 
-    /// Runs the node with this laid over its configuration until it is ready.
+    /// Starts the node with this configuration overlay, and waits until it is ready.
     pub fn start(&mut self, overlay: &str) {
         let overlay = self.write("overlay.yaml", overlay);
         let port = self.base_port.to_string();
@@ -121,7 +121,7 @@ impl Site {
         ClientTls { cert: certificates.cert(stem), key: certificates.key(stem), ca: certificates.cert("ca") }
     }
 
-    /// The value of a metric line that begins so.
+    /// The value of the metric line with this prefix.
     pub async fn metric(&self, line: &str) -> Option<String> {
         let client = consigner_net::HttpsClient::new(
             consigner_net::tls::client_config(&self.identity("client"), consigner_net::tls::ALPN_API).unwrap(),
@@ -134,7 +134,7 @@ impl Site {
     }
 }
 
-/// Status of `/upcheck`; `None` if no connection came about.
+/// Status of `/upcheck`; `None` if the connection failed.
 pub async fn upcheck(client: &ClusterClient) -> Option<StatusCode> {
     client.probe("/upcheck", CALL).await
 }
@@ -152,7 +152,7 @@ pub async fn apply(admin: &ClusterClient, policy: &str) -> (StatusCode, Value) {
     post(admin, "/admin/v1/policy/apply", &json!({"policy": policy})).await
 }
 
-/// Waits until it is so.
+/// Waits until the condition holds.
 pub async fn until(what: &str, look: impl AsyncFnMut() -> bool) {
     common::until(what, PATIENCE, look).await;
 }
@@ -236,7 +236,7 @@ fn authority(name: &str) -> CertificateParams {
     params
 }
 
-/// A program of others, or `None` after saying what is not tested without it.
+/// Finds an external program. If it is missing, prints what is skipped and returns `None`.
 #[expect(clippy::print_stderr, reason = "what is skipped must be seen")]
 pub fn tool(program: &str, what: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -248,7 +248,7 @@ pub fn tool(program: &str, what: &str) -> Option<PathBuf> {
     found
 }
 
-/// Runs a program of others to its end; whether it succeeded, stdout, stderr.
+/// Runs an external program; returns whether it succeeded, stdout and stderr.
 pub fn ran(program: &Path, arguments: &[&str]) -> (bool, String, String) {
     let output = std::process::Command::new(program).args(arguments).stdin(std::process::Stdio::null()).output();
     let output = output.unwrap();

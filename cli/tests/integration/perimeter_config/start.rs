@@ -1,4 +1,4 @@
-//! `run`, `config check` and `doctor` agree about a start, and `run` gives up only on what cannot become right.
+//! `run`, `config check` and `doctor` agree about a start, and `run` gives up only on permanent problems.
 
 use super::bad::{CONFIG, Place};
 use super::site::{Authority, Site, ran, tool};
@@ -88,7 +88,7 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
         assert_eq!((ended, line["level"].as_str(), line["error"].as_str()), (code, Some("ERROR"), Some(&*said)));
     }
     assert!(!site.path("data").exists(), "nothing was begun");
-    // A mistake stays one beside a file that comes later.
+    // A permanent problem still gives exit code 2 when there is a transient one too.
     assert_eq!(place.ask(&showing(PEER, "early").replace("sealing.key", "short"), &["run"]).0, 2);
     assert_eq!(output(&["run", "--config", site.path("later.yaml").to_str().unwrap()]).0, 1);
     assert_eq!(place.ask("", &["run"]).0, 1);

@@ -26,7 +26,7 @@ fn full_socket() -> (UnixStream, OwnedFd) {
     (reader, writer.into())
 }
 
-/// Starts a command whose output nobody takes.
+/// Starts a command whose output nobody reads.
 fn stalled(command: &mut Command) -> (Process, UnixStream) {
     let (reader, writer) = full_socket();
     (Process(command.stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap()), reader)
@@ -94,7 +94,7 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
     let through = ClusterClient::new(vec![format!("http://{listen}")], &super::client_tls(&deployment), 1).unwrap();
     signs(&through, &deployment, 0).await;
 
-    // A second one of each fails, and has a last line to write.
+    // A second instance of each fails, and has a last line to write.
     for (mut second, _unread) in [run(), connect()] {
         assert_eq!(second.ended(), Some(1));
     }

@@ -76,7 +76,7 @@ impl Site {
         (format!("127.0.0.1:{}", api + 1), format!("https://127.0.0.1:{api}"))
     }
 
-    /// `consigner cluster ..` through node 1, again and again until it ends with this code and says this.
+    /// Repeats `consigner cluster ..` through node 1 until it exits with this code and prints this text.
     fn cluster(&self, command: &str, code: i32, says: &str) {
         let certs = self.dir.path().join("certs").display().to_string();
         let access = format!("--ca {certs}/ca.pem --cert {certs}/admin.pem --key {certs}/admin-key.pem");
@@ -117,7 +117,7 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
     site.until_noted(3);
     drop(third);
 
-    // The root of mainnet, left standing in the file, does not hide it.
+    // Mainnet's root, left in the file, does not hide the mismatch.
     let root = mainnet().network().genesis_validators_root().unwrap();
     let hidden = format!("network: hoodi\ngenesis-validators-root: \"{root}\"");
     site.run(3, "network: hoodi").ends_with(2, BOTH_NAMES);
@@ -125,7 +125,7 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
     // As on data of an earlier version.
     std::fs::remove_file(site.file(3, "data/network")).unwrap();
     site.run(3, &hidden).ends_with(1, BOTH_NAMES);
-    // Only the members know better than this file.
+    // Only the other members can detect that this file is wrong.
     let file =
         "CONFIG_NAME: gnosis-preset\nPRESET_BASE: gnosis\nGENESIS_FORK_VERSION: 0x00000000\nSECONDS_PER_SLOT: 12\n";
     std::fs::write(site.file(3, "odd.yaml"), file).unwrap();

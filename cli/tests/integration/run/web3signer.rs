@@ -1,4 +1,4 @@
-//! Web3Signer's command line: it starts a node, and so does what `config from-web3signer` makes of it.
+//! Web3Signer's command line starts a node, and so does its conversion by `config from-web3signer`.
 
 use super::Process;
 use super::common::{self, consigner, output};
@@ -21,7 +21,7 @@ fn convert(flags: &[&str], line: &[String]) -> (i32, String, String) {
     output(&[&["config", "from-web3signer"], flags, &["--", "/opt/web3signer/bin/web3signer"], &line].concat())
 }
 
-/// The command of the notes that begins so.
+/// The command in the notes that has this prefix.
 fn step<'n>(notes: &'n str, beginning: &str) -> Vec<&'n str> {
     let command = notes.split('`').find(|part| part.starts_with(beginning)).unwrap_or_else(|| panic!("{notes}"));
     command.split(' ').skip(1).collect()
@@ -75,7 +75,7 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
     assert!(code == 2 && stdout.is_empty() && stderr.contains("is there already"), "{stderr}");
     assert_eq!(kept(), before);
 
-    // Where the machine has a file system in memory.
+    // Only if the machine has a file system in memory.
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap();
     if mounts.contains(" /dev/shm tmpfs ")
         && let Ok(memory) = tempfile::tempdir_in(Path::new("/dev/shm"))

@@ -11,7 +11,7 @@ pub use rows::{FOLLOWER_REQUESTS, Key, SEALERS};
 use rows::*;
 use std::sync::LazyLock;
 
-/// What the environment variables of the configuration begin with.
+/// The prefix of the configuration's environment variables.
 pub const VARIABLE_PREFIX: &str = "CONSIGNER_";
 
 /// All keys, with their full paths.
@@ -63,7 +63,7 @@ pub fn find(path: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.path == path)
 }
 
-/// Whether keys lie below this path.
+/// Whether this path is a section, with keys below it.
 #[must_use]
 pub fn is_section(path: &str) -> bool {
     KEYS.iter().any(|key| key.path.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')))

@@ -8,7 +8,7 @@ use consigner_keys::remote::AzureAuthMode;
 pub struct Key {
     /// Dotted path in the file, e.g. `api.tls.cert`.
     pub path: &'static str,
-    /// What it may hold.
+    /// The form of its value.
     pub form: Form,
     /// Used when nobody sets it.
     pub default: Option<&'static str>,
@@ -30,10 +30,10 @@ const fn defaulted(path: &'static str, form: Form, default: &'static str, help: 
     Key { path, form, default: Some(default), required: false, help }
 }
 
-/// What `api.follower-requests` may be.
+/// The values of `api.follower-requests`.
 pub const FOLLOWER_REQUESTS: &[&str] = &["auto", "redirect", "forward"];
 
-/// What `keys.sealer.use` may be.
+/// The values of `keys.sealer.use`.
 pub const SEALERS: &[&str] = &["local", "aws-kms", "vault-transit"];
 
 const TLS_VERSION: Form = Word(&["1.2", "1.3"]);

@@ -1,4 +1,4 @@
-//! What Web3Signer was told: its command line, its variables and its YAML file, read by its own rules.
+//! Reads Web3Signer's command line, variables and YAML file by Web3Signer's own rules.
 //!
 //! Any value may be a password, so no message here repeats one.
 
@@ -71,7 +71,8 @@ fn is_command(word: &str) -> bool {
 }
 
 impl CommandLine {
-    /// Takes Web3Signer's words and returns ours. `ours` knows our flags, and says whether one takes a value.
+    /// Splits a command line into Web3Signer's part and our words. For each of our flags, `ours` returns whether it
+    /// takes a value.
     pub fn split(words: &[OsString], ours: impl Fn(&str) -> Option<bool>) -> (Self, Vec<OsString>) {
         let mut line = Self::default();
         let mut left = Vec::new();
@@ -100,7 +101,8 @@ impl CommandLine {
                 let following = match (value, option.shape) {
                     (Some(_), _) => None,
                     (None, Shape::Switch) => next_if(&is_plain),
-                    // The value of a key is quoted if it does not fit; only a password may begin like a flag.
+                    // An invalid value of a key is quoted in the error, so it must not swallow the next flag. Only a
+                    // password may start like one.
                     (None, _) if matches!(option.meaning, Meaning::Key(..)) => next_if(&|next| !next.starts_with("--")),
                     (None, _) => next_if(&|next| flag(next).is_none_or(|(name, _)| !is_known(name, &ours))),
                 };
@@ -153,7 +155,7 @@ impl CommandLine {
         config_file(&self.given)
     }
 
-    /// Whether a node can be started without `--config`, or has something better to say than that it is missing.
+    /// Whether a node can start without `--config`, or there is a more useful error than the missing flag.
     #[must_use]
     pub fn replaces_config(&self) -> bool {
         self.is_eth2 || self.other_command.is_some() || self.config_file().is_some()
@@ -221,7 +223,7 @@ pub(super) fn is_web3signers(tree: &Tree) -> bool {
     !has_our_keys(tree) && top_keys(tree).any(is_theirs)
 }
 
-/// The options of Web3Signer's file. Those of its other commands are passed over, as it does.
+/// The options in Web3Signer's file. Like Web3Signer, it ignores those of other commands.
 pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec<Given> {
     let at = |line| Origin::File { file: file.to_owned(), line };
     let Value::Map(entries) = &tree.value else {
@@ -248,7 +250,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
     given
 }
 
-/// With the keys below `eth2:` as `eth2.network`.
+/// Flattens the keys below `eth2:` to names like `eth2.network`.
 fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
     let mut flat = Vec::new();
     for (name, entry) in entries {

@@ -8,10 +8,10 @@ use crate::config::tree::Tree;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// A rendered chart with its dashboards.
+/// Room for a rendered chart with its dashboards.
 const BYTES_MAX: u64 = 8 << 20;
 
-/// Variables of a script, and the length of one; they can be made of each other.
+/// Bounds on the number and length of a script's variables, which can expand each other.
 const CONSTANTS_MAX: usize = 200;
 const CONSTANT_BYTES_MAX: usize = 4096;
 
@@ -20,10 +20,10 @@ type Variables = Vec<(String, String)>;
 /// How Web3Signer is started.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Launch {
-    /// Without the program.
+    /// The arguments, without the program.
     pub(super) words: Vec<String>,
     pub(super) variables: Variables,
-    /// Variables that count where nothing else is said.
+    /// Variables that apply unless they are set elsewhere.
     pub(super) defaults: Variables,
     pub(super) remarks: Vec<String>,
     /// Paths in the container, and where they are here.
@@ -33,7 +33,7 @@ pub(super) struct Launch {
 }
 
 impl Launch {
-    /// Of words as a shell passes them, or of the whole line in one.
+    /// Takes the words as a shell passes them, or the whole command line as one word.
     pub(super) fn of_words(words: &[String], environment: &[(String, String)]) -> Self {
         let mut launch = Self::default();
         match words {
@@ -130,7 +130,7 @@ impl Launch {
         }
     }
 
-    /// Drops what stands before Web3Signer's arguments: variables, `exec`, `docker run` with its flags, the program.
+    /// Drops what precedes Web3Signer's arguments: variables, `exec`, `docker run` with its flags, the program.
     fn take_command(&mut self, mut words: Vec<String>) {
         let is_image = |word: &String| {
             word.contains("/web3signer")
@@ -213,7 +213,7 @@ fn service_lines(text: &str) -> Option<String> {
     lines.contains(&"[Service]").then(|| wanted.collect::<Vec<_>>().join("\n"))
 }
 
-/// Where the program is, behind what starts it with flags of its own: `sudo -u web3signer`, `java -Xmx2g`.
+/// The position of the program, after any wrapper with flags of its own: `sudo -u web3signer`, `java -Xmx2g`.
 fn program(words: &[String]) -> Option<usize> {
     let is_option = |word: &String| {
         let name = word.strip_prefix("--").and_then(|rest| rest.split('=').next());
@@ -226,7 +226,7 @@ fn program(words: &[String]) -> Option<usize> {
     words[..words.iter().position(is_option).unwrap_or(words.len())].iter().rposition(is_program)
 }
 
-/// Whether a command runs the signer, and not one of its tools or something that only speaks of it.
+/// Whether a command runs the signer, rather than one of its tools or something that only mentions it.
 fn starts_signer(words: &[String]) -> bool {
     let is_tool = |word: &String| super::options::COMMANDS.iter().any(|(name, _)| name == word);
     words.iter().any(|word| word == MODE)
@@ -243,7 +243,7 @@ fn assignment(words: &[String]) -> Option<(&str, &str)> {
     }
 }
 
-/// The variables that a script sets once. Which of several values holds, only running it would tell.
+/// The variables that a script sets only once. With several assignments, only running it would show the value.
 fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Variables {
     let assigned: Vec<_> = commands.iter().filter_map(|words| assignment(words)).collect();
     let mut constants = Variables::new();
@@ -264,7 +264,7 @@ fn expanded(text: &str, variables: &[(String, String)]) -> String {
     shell::expanded(text, &|name| variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone()))
 }
 
-/// What a `.env` file sets; nothing if there is none.
+/// The variables of a `.env` file; none if it does not exist.
 fn variables_file(file: &Path) -> Variables {
     let text = consigner_base::text::read(file, BYTES_MAX).unwrap_or_default();
     let words = text.lines().rev().flat_map(shell::commands).flatten();

@@ -1,4 +1,4 @@
-//! Web3Signer's command line, variables and YAML file as settings of ours: for a start, or to be written down.
+//! Translates Web3Signer's command line, variables and YAML file into our settings, for a start or for a new file.
 
 mod given;
 mod launcher;
@@ -24,9 +24,10 @@ use translate::Purpose;
 /// Web3Signer's file, and what it holds.
 type File = (PathBuf, Result<Tree, Problem>);
 
-/// What `consigner run` is told. `config` is our file, from `--config` if `is_flag`, else from its variable.
+/// Collects the settings of `consigner run`. `config` is our file, from `--config` if `is_flag`, else from its
+/// variable.
 ///
-/// Web3Signer's variables count only beside the word `eth2` or its file: elsewhere they are left over from something else.
+/// Web3Signer's variables count only together with the word `eth2` or its file; otherwise they are leftovers.
 #[must_use]
 pub fn gather(
     config: Option<&Path>,
@@ -81,17 +82,14 @@ pub(super) fn unless_theirs(file: &Path, read: Result<Tree, Problem>) -> Result<
 /// Web3Signer's set-up in our keys.
 #[derive(Debug)]
 pub struct Converted {
-    /// The keys, and in `remarks`, `warnings` and `problems` what did not become one.
+    /// The keys. Options that became no key are in `remarks`, `warnings` and `problems`.
     pub settings: Settings,
     /// Its slashing database, as `--web3signer-db` takes it.
     pub database: Option<String>,
 }
 
-/// Translates a command line, which may begin with the program, or the one that `launcher` starts. `config_file` takes the
-/// place of the file that it names.
-///
-/// # Errors
-/// There is no command line of a signer for validators.
+/// Translates a command line, which may start with the program, or the one that `launcher` runs. `config_file`
+/// overrides the file that it names. Fails if there is no command line of a signer for validators.
 pub fn convert(
     words: &[String],
     launcher: Option<&Path>,
@@ -136,7 +134,7 @@ fn read(file: PathBuf) -> File {
     (file, tree)
 }
 
-/// Each option once, as Web3Signer has it: a flag wins over a variable, and that over the file.
+/// Each option once, with Web3Signer's precedence: flag, then variable, then file.
 fn merged(line: &CommandLine, variables: Vec<Given>, file: Option<File>, problems: &mut Vec<Problem>) -> Vec<Given> {
     let mut given = line.given.clone();
     add(&mut given, variables);

@@ -1,4 +1,4 @@
-//! Every option of Web3Signer's `eth2` mode, those of older releases included, and what becomes of it here.
+//! Every option of Web3Signer's `eth2` mode, those of older releases included, and its meaning here.
 
 use Meaning::{Credential, DataPath, Database, File, Ignored, Key, Off, Refused, Replaced};
 use Shape::{List, One, Switch};
@@ -12,7 +12,7 @@ pub struct Opt {
     pub(super) meaning: Meaning,
 }
 
-/// What follows an option.
+/// The kind of value that an option takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     /// One value.
@@ -28,13 +28,13 @@ pub(super) enum Shape {
 pub(super) enum Meaning {
     /// It sets this key of ours, or a part of it.
     Key(&'static str, Part),
-    /// It is taken with this note.
+    /// It is accepted and ignored, with this note.
     Ignored(&'static str),
-    /// A node does not start with it, for this reason; a switch may be off.
+    /// It is refused for this reason; a switch only when it is on.
     Refused(&'static str),
     /// A switch that is refused for this reason when it is off.
     Off(&'static str),
-    /// A filter that must be written anew: leaving it out would load more keys.
+    /// A filter that must be rewritten: ignoring it would load more keys.
     Replaced(&'static str),
     /// A part of the login to a key source.
     Credential(Login),
@@ -46,7 +46,7 @@ pub(super) enum Meaning {
     Database,
 }
 
-/// How a value becomes ours.
+/// How a value is translated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Whole,

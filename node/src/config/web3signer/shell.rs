@@ -74,7 +74,7 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
     done + rest
 }
 
-/// What stands in the brackets at the beginning, and what follows them.
+/// Splits into the content of the leading brackets and the text after them.
 fn bracketed(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix(['{', '('])?;
     let mut open = 1;

@@ -1,4 +1,4 @@
-//! Tests of Web3Signer's options: each source, their order, and what is said instead of a start.
+//! Tests of Web3Signer's options: each source, their precedence, and the messages when a start is refused.
 
 use super::options::{self, Meaning, Shape};
 use super::{CommandLine, convert, gather};

@@ -14,20 +14,20 @@ const METRICS_PORT: &str = "9001";
 /// Our longest timer, for Web3Signer's 0, which means none.
 const DAY_IN_SECONDS: &str = "86400";
 
-/// What the options are read for.
+/// Why the options are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Flags beside our file: relative paths start at its directory.
     Flags,
     /// A whole command line of Web3Signer: they start at the working directory.
     Start,
-    /// A file of ours: what a start refuses is left out, with a note.
+    /// Conversion to our file: options that a start would refuse are left out, with a note.
     Conversion,
 }
 
 struct Translation<'s> {
     settings: &'s mut Settings,
-    /// What our own file, variables and flags say.
+    /// The settings from our own file, variables and flags.
     own: Settings,
     given: &'s [Given],
     purpose: Purpose,
@@ -35,7 +35,8 @@ struct Translation<'s> {
     notes: Vec<(String, Vec<String>)>,
 }
 
-/// Lays the options over the settings. Flags override our configuration; Web3Signer's variables and file only add to it.
+/// Applies the options to the settings. Flags override our configuration; Web3Signer's variables and file only add to
+/// it.
 pub(super) fn apply(settings: &mut Settings, given: &[Given], purpose: Purpose) {
     let own = settings.clone();
     let mut translation = Translation { settings, own, given, purpose, notes: Vec::new() };
@@ -72,11 +73,11 @@ impl<'s> Translation<'s> {
 
     fn set(&mut self, given: &Given, path: &str, part: Part, text: String) {
         let Some(key) = keys::find(path) else { return self.complain(given, "is not known to this build") };
-        // What does not fit a key is quoted, and a URL may hold a password.
+        // An invalid value is quoted in the error, and a URL may hold a password.
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
             return self.complain(given, &format!("this URL is not taken; {path} is {}", key.form.allowed()));
         }
-        // The option that has run into this one may be a password.
+        // Another option may have run into this value, and it may hold a password.
         if text
             .split_whitespace()
             .skip(1)
@@ -133,7 +134,7 @@ impl<'s> Translation<'s> {
         let Some(key) = keys::find(KEY) else { return };
         let text = given.text.trim().to_owned();
         let dir = self.settings.base().join(self.located(key, text.clone()));
-        // What cannot be looked into is left to the checks of the data directory, which say why.
+        // An unreadable directory is left to the checks of the data directory, which report the reason.
         let has_state = dir.join("initialized").try_exists().unwrap_or(true);
         if self.purpose == Purpose::Conversion || !has_state {
             let what =
@@ -204,7 +205,7 @@ impl<'s> Translation<'s> {
         }
     }
 
-    /// Whoever switched metrics on without a port has a scrape job for Web3Signer's default.
+    /// If metrics are enabled without a port, the scrape job expects Web3Signer's default.
     fn keep_metrics_port(&mut self) {
         const KEY: &str = "metrics.listen";
         let sets = |meaning| self.given.iter().find(|given| given.option.meaning == meaning);
