@@ -1,4 +1,4 @@
-//! What signing costs on this machine: plain, with the root hashed already, through the keyring, and 10,000 sealed keys.
+//! Measures the cost of signing: plain, with a hashed root, through the keyring, and with 10,000 sealed keys.
 //!
 //! `cargo run --release -p consigner-keys --example bench_sign [KEYS]`
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "an example that prints its results")]

@@ -1,4 +1,4 @@
-//! What an import costs on this machine: keystores opened on one core and on all, and keys derived from a mnemonic.
+//! Measures the cost of an import: keystores decrypted on one core and on all, and keys derived from a mnemonic.
 //!
 //! `cargo run --release -p consigner-keys --example keystore_rate [KEYSTORES]`
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "an example that prints its results")]
@@ -30,7 +30,7 @@ fn main() {
 
 async fn import(name: &str, kdf: Kdf, count: u64, threads: NonZeroUsize) {
     let password = Password::new("a password of usual length");
-    // One key derivation serves all: what differs does not change the cost, and making them costs as much as opening.
+    // One keystore serves for all: its content does not affect the cost, and encrypting is as slow as decrypting.
     let made = Keystore::encrypt(&interop_secret(0), &password, "m/12381/3600/0/0/0", kdf).unwrap();
     let mut unnamed: serde_json::Value = serde_json::from_str(&made.to_json()).unwrap();
     unnamed.as_object_mut().unwrap().remove("pubkey");

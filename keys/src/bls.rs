@@ -36,7 +36,7 @@ pub enum BadSecret {
 
 /// A validator's secret key: erased when dropped, never shown, never copied.
 ///
-/// Outside this crate it can be sealed, asked for its public key, and taken out by [`Self::expose_hex`], nothing else.
+/// Outside this crate it can only be sealed, asked for its public key, or exported with [`Self::expose_hex`].
 pub struct SecretKey(blst_scalar);
 
 impl SecretKey {
@@ -74,16 +74,16 @@ impl SecretKey {
         bytes
     }
 
-    /// The secret as text: `0x` and 64 hexadecimal digits, as the importing call of the administrators' API takes it.
+    /// The secret as `0x` and 64 hexadecimal digits, the format of the admin API's import call.
     ///
-    /// For an operator's command alone, which hands a key that it has just decrypted or made to a cluster, inside of
-    /// mutual TLS. A node never calls it: what a node holds leaves it only sealed.
+    /// Only for CLI commands that send a key they have just decrypted or generated to a cluster over mutual TLS. A node
+    /// never calls it: keys leave a node only sealed.
     #[must_use]
     pub fn expose_hex(&self) -> Zeroizing<String> {
         let mut digits = Zeroizing::new([0_u8; 64]);
         // 32 bytes are 64 digits.
         let _fits = hex::encode_to_slice(self.to_bytes().as_slice(), digits.as_mut_slice());
-        // Reserved at once: a growing text would leave copies behind.
+        // Allocated up front: growing the string would leave copies behind.
         let mut text = Zeroizing::new(String::with_capacity(66));
         text.push_str("0x");
         text.push_str(std::str::from_utf8(digits.as_slice()).unwrap_or_default());
@@ -102,24 +102,24 @@ impl SecretKey {
         Self(scalar)
     }
 
-    /// The root of a tree of keys (EIP-2333: `derive_master_SK`), or nothing for a seed of less than 32 bytes.
+    /// The root of a key tree (EIP-2333: `derive_master_SK`); `None` for a seed shorter than 32 bytes.
     pub(crate) fn derive_master(seed: &[u8]) -> Option<Self> {
         Self::from_blst(&min_pk::SecretKey::derive_master_eip2333(seed).ok()?)
     }
 
-    /// A child in a tree of keys (EIP-2333: `derive_child_SK`); 0.15 ms of computation. Nothing cannot happen:
-    /// blst repeats until the key is not zero.
+    /// A child in a key tree (EIP-2333: `derive_child_SK`); 0.15 ms of computation. Never `None` in practice: blst
+    /// repeats until the key is not zero.
     pub(crate) fn derive_child(&self, index: u32) -> Option<Self> {
         let parent = min_pk::SecretKey::from_bytes(self.to_bytes().as_slice()).ok()?;
         Self::from_blst(&parent.derive_child_eip2333(index))
     }
 
-    /// `min_pk::SecretKey` erases itself; its copy in between is erased here.
+    /// `min_pk::SecretKey` erases itself; the intermediate copy is erased here.
     fn from_blst(secret: &min_pk::SecretKey) -> Option<Self> {
         Self::from_bytes(&Zeroizing::new(secret.to_bytes())).ok()
     }
 
-    /// A little-endian number of 32 bytes modulo the group order, or nothing if that is zero.
+    /// A little-endian number of 32 bytes modulo the group order; `None` if that is zero.
     pub(crate) fn reduced(bytes: &[u8; 32]) -> Option<Self> {
         let mut scalar = blst_scalar::default();
         // SAFETY: `scalar` is live and initialised; the call reads exactly the 32 bytes that `bytes` has.
@@ -140,7 +140,7 @@ impl FromStr for SecretKey {
     }
 }
 
-/// `blst_scalar` erases itself when dropped; [`tests`] holds it to that.
+/// `blst_scalar` erases itself when dropped; [`tests`] checks that.
 impl ZeroizeOnDrop for SecretKey {}
 
 impl fmt::Debug for SecretKey {
@@ -165,7 +165,7 @@ pub fn hash_to_curve(root: &Root) -> HashedRoot {
     hash_message(root.as_bytes(), ETHEREUM_DST)
 }
 
-/// Signs a hashed root; the bytes are those of the plain signature over the root.
+/// Signs a hashed root; the result equals the plain signature over the root.
 pub(crate) fn sign_hashed(secret: &SecretKey, root: &HashedRoot) -> Signature {
     let mut point = blst_p2_affine::default();
     let mut bytes = [0_u8; Signature::LENGTH];
@@ -178,9 +178,9 @@ pub(crate) fn sign_hashed(secret: &SecretKey, root: &HashedRoot) -> Signature {
     Signature(bytes)
 }
 
-/// Whether a signature over a signing root is the public key's; 1.2 to 1.4 ms of computation.
+/// Verifies a signature over a signing root; 1.2 to 1.4 ms of computation.
 ///
-/// False as well for bytes that are no points of the right groups.
+/// Also returns false for bytes that are not points of the right groups.
 //= consensus-specs phase0/beacon-chain.md: `bls.Verify(pubkey, signing_root, signature)`
 #[must_use]
 pub fn verify(public_key: &PublicKey, root: &Root, signature: &Signature) -> bool {

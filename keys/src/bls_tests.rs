@@ -1,4 +1,4 @@
-//! Official vectors, and that signing a hashed root gives what blst's own plain signing gives.
+//! Tests against the official vectors, and that signing a hashed root equals blst's plain signing.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
@@ -80,7 +80,7 @@ fn coordinates(point: &HashedRoot) -> [[String; 2]; 2] {
 
 #[test]
 fn signs_all_requests_of_the_executable_specification() {
-    // Stated with the vectors: the key of all known answers.
+    // The key that the vectors use for all known answers.
     let secret: SecretKey = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f".parse().unwrap();
     let Some(cases) = load("signing-kat") else { return };
     assert_eq!(cases.len(), 118);
@@ -160,7 +160,7 @@ fn bytes_that_are_no_points_verify_nothing() {
     assert!(!verify(&PublicKey([0; 48]), &root, &signature));
     assert!(!verify(&PublicKey([0xFF; 48]), &root, &signature));
     assert!(!verify(&public_key, &root, &Signature([0; 96])));
-    // The point at infinity: valid for every message if it were let through.
+    // The point at infinity would be valid for every message if it were accepted.
     let (mut infinite_key, mut infinite_signature) = ([0; 48], [0; 96]);
     (infinite_key[0], infinite_signature[0]) = (0xC0, 0xC0);
     assert!(!verify(&PublicKey(infinite_key), &root, &Signature(infinite_signature)));
@@ -168,7 +168,7 @@ fn bytes_that_are_no_points_verify_nothing() {
 
 #[test]
 fn a_scalar_erases_itself() {
-    // `SecretKey` promises `ZeroizeOnDrop` on blst's word: its scalar must have a destructor, and the erasing one.
+    // `SecretKey` relies on blst for `ZeroizeOnDrop`: the scalar must have a destructor that erases it.
     assert!(std::mem::needs_drop::<blst_scalar>());
     let mut scalar = blst_scalar { b: [0xA5; 32] };
     zeroize::Zeroize::zeroize(&mut scalar);

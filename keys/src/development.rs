@@ -15,7 +15,7 @@ pub fn interop_secret(index: u64) -> SecretKey {
         if let Some(secret) = SecretKey::reduced(&hash) {
             return secret;
         }
-        // Only a hash equal to 0, r or 2r comes here: none is known, but a total function is easier to trust.
+        // Reached only for a hash of 0, r or 2r. None is known, but the loop keeps the function total.
         hash = Sha256::digest(hash).into();
     }
 }

@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// The metadata are those of the open file, so nobody can swap it between check and use.
+/// Returns the metadata of the open file, so it cannot be swapped between check and use.
 pub(crate) fn open(path: &Path) -> io::Result<(File, Metadata)> {
     // Without NONBLOCK, opening a pipe would wait for a writer for ever.
     let file = OpenOptions::new().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)?;

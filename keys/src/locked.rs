@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence};
 use std::sync::{Arc, Mutex, Once, PoisonError};
 use zeroize::Zeroizing;
 
-/// Slots of one chunk: 64 KiB, the largest page size in use, so that a chunk never shares a page with anything else
-/// (locks count per page and do not nest), and what an old default limit of 64 KiB can still lock.
+/// Slots per chunk: 64 KiB. That is the largest page size in use, so a chunk never shares a page (locks are per page
+/// and do not nest), and it still fits the old default lock limit of 64 KiB.
 const SLOTS_PER_CHUNK: usize = 2048;
 const WORDS_PER_SLOT: usize = 4;
 
@@ -30,7 +30,7 @@ pub(crate) struct Slot {
 }
 
 struct Chunk {
-    /// Declared before `memory`: dropped first, that is, unlocked before the memory is given back.
+    /// Declared before `memory`, so that the memory is unlocked before it is freed.
     _lock: Option<LockGuard>,
     memory: Box<Chunk64K>,
     free: Mutex<Vec<u16>>,
@@ -127,7 +127,7 @@ impl fmt::Debug for Slot {
     }
 }
 
-/// One warning per process: the cause is a limit of the process, and an operator needs the cure, not a count.
+/// Warns once per process: the cause is a process limit, and the operator needs the fix, not a count.
 fn warn_once(error: &region::Error) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {

@@ -1,16 +1,17 @@
-//! Disables core dumps and tracing, so that the operating system does not hand out this process's secrets.
+//! Disables core dumps and tracing, so that the operating system does not expose this process's secrets.
 
 use rustix::process::{Resource, Rlimit};
 use std::fmt;
 use std::io;
 
-/// What [`harden_process`] achieved; `Display` makes one line of it.
+/// The result of [`harden_process`]; displayed as one line.
 #[derive(Debug)]
 #[must_use = "a process that is not hardened should say so"]
 pub struct Hardening {
     /// Core dumps limited to zero bytes, soft and hard (`RLIMIT_CORE`).
     pub core_limit: io::Result<()>,
-    /// Process marked as not dumpable (`PR_SET_DUMPABLE`): no core, no `ptrace`, no `/proc/PID/mem` for equals.
+    /// Process marked as not dumpable (`PR_SET_DUMPABLE`): no core, and no `ptrace` or `/proc/PID/mem` for the same
+    /// user.
     pub not_dumpable: io::Result<()>,
 }
 

@@ -7,8 +7,8 @@ use consigner_rules::Root;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Roots remembered by default: a slot has about a dozen common roots (attestations, sync committee, selection proofs,
-/// randao) among unique ones (aggregates); 256 keep the common ones over a burst of unique ones, in 100 KiB.
+/// Roots cached by default. A slot has about a dozen shared roots (attestations, sync committee, selection proofs,
+/// randao) among unique ones (aggregates); 256 entries, 100 KiB, keep the shared ones through a burst of unique ones.
 pub(crate) const HASHED_ROOTS_DEFAULT: usize = 256;
 
 pub(crate) struct RootCache {
@@ -32,7 +32,7 @@ impl RootCache {
         Self { recent: Mutex::new(Recent::default()), limit: limit.max(1) }
     }
 
-    /// The root on the curve, from memory or computed now.
+    /// The root hashed to the curve, from the cache or computed now.
     pub(crate) fn hashed(&self, root: &Root) -> HashedRoot {
         self.hashed_by(root, hash_to_curve)
     }

@@ -47,7 +47,7 @@ impl SecretFile {
         self.text.as_ref().map(|text| text.as_str()).map_err(|why| *why)
     }
 
-    /// What was typed. Everything new is encrypted with this.
+    /// The typed line. All new encryption uses this.
     pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
         let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
@@ -57,8 +57,8 @@ impl SecretFile {
         }
     }
 
-    /// The variants of a passphrase, the `plain` one first. `saved` is the bytes without what the caller takes for a
-    /// line end.
+    /// The variants of a passphrase, the `plain` one first. `saved` is the file's bytes after the caller has stripped
+    /// the line end.
     pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
         let mut variants = Variants::default();
         if let Some(plain) = plain {
@@ -74,7 +74,7 @@ impl SecretFile {
             return variants;
         }
         variants.add(SecretVariant::Typed, line.as_bytes());
-        // The file that was used may be lost, and its passphrase written down.
+        // The original file may be lost, and its passphrase retyped into a new one.
         variants.add(SecretVariant::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
         for line_end in ["\r\n", "", "\n"] {
             let mut bytes = Zeroizing::new(Vec::with_capacity(2 * line.len() + 6));
@@ -86,7 +86,7 @@ impl SecretFile {
     }
 }
 
-/// Without its line end, of whichever system.
+/// The first line without its line end, in any system's convention.
 pub(crate) fn first_line(text: &str) -> &str {
     text.split(['\r', '\n']).next().unwrap_or_default()
 }
@@ -110,9 +110,9 @@ pub enum SecretVariant {
     Marked,
     /// In an encoding that this file does not have.
     Utf16,
-    /// As the Go encryptor made it before version 1.1.4.
+    /// As the Go encryptor normalised it before version 1.1.4.
     WithoutAccents,
-    /// As tools made it that skip EIP-2335's normalisation.
+    /// As used by tools that skip EIP-2335's normalisation.
     NotNormalised,
 }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// All JSON files of one folder of vectors with their names, or nothing (said plainly) when there are no vectors here.
+/// All JSON files of one vector folder with their names; prints a notice and returns `None` if there are no vectors.
 pub(crate) fn load(folder: &str) -> Option<Vec<(String, Value)>> {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors");
     let folder = std::env::var_os("CONSIGNER_VECTORS").map_or_else(beside, PathBuf::from).join(folder);

@@ -1,4 +1,4 @@
-//! Hardening, in a process of its own: what it forbids cannot be allowed again.
+//! Tests hardening in a process of its own, because it cannot be undone.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 

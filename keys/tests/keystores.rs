@@ -1,4 +1,4 @@
-//! EIP-2335 keystores against the official vectors, and what is encrypted is decrypted.
+//! EIP-2335 keystores: the official vectors, and round trips.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod support;
@@ -24,7 +24,7 @@ fn the_test_cases_of_erc_2335_open() {
     }
 }
 
-/// File, and its refusal or nothing if it opens.
+/// Each file with its error, or `None` if it opens.
 const CASES: &[(&str, Option<&str>)] = &[
     ("missingCrypto.json", Some("crypto is missing")),
     ("missingKdfSectionTestVector.json", Some("crypto.kdf.params is missing")),

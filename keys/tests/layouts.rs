@@ -1,4 +1,4 @@
-//! Every client's directory of keystores, and what happens to directories that are not quite one.
+//! The keystore directories of every client, and malformed ones.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod support;
@@ -27,7 +27,7 @@ fn refusal(keystores: &Path, passwords: Passwords) -> String {
     source(keystores, passwords).read().unwrap_err().to_string()
 }
 
-/// The file, and why it failed or nothing.
+/// Each file with its error, if any.
 fn outcomes(root: &Path, candidates: &[Candidate]) -> Vec<(String, Option<String>)> {
     let outcome = |candidate: &Candidate| {
         let file = candidate.origin.strip_prefix(&format!("{}/", root.display())).unwrap().to_owned();
@@ -97,7 +97,7 @@ async fn the_data_directories_of_clients_are_recognised() {
             password(&format!("{passwords}/key-{index}.txt"));
         }
     }
-    // What clients put beside their keystores is no keystore.
+    // Other files that clients put beside their keystores are skipped.
     write(&root.join("nimbus/validators").join(name(3)).join("remote_keystore.json"), "{\"version\": 3}");
     write(&root.join("lighthouse/validators/validator_definitions.yml"), "- enabled: true");
     write(&root.join("flat/validator_keys/deposit_data-1700000000.json"), "[{}]");
@@ -214,7 +214,7 @@ fn other_json_files_do_not_hide_the_keystores_below() {
     let empty = ("empty.json".to_owned(), Some("the keystore is empty".to_owned()));
     let below = (keystore_of(1).display().to_string(), None);
     assert_eq!(outcomes(root, &read(root, Passwords::Beside)), [below, empty.clone()]);
-    // Keystores in the directory itself are the ones that are meant, also while one is being written.
+    // Keystores in the directory itself take precedence, even while one is being written.
     write(&root.join("a.json"), r#"{"crypto": {"kdf": "#);
     let names: Vec<String> = outcomes(root, &read(root, Passwords::Beside)).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["a.json", "empty.json"]);
@@ -288,7 +288,7 @@ fn files_that_others_can_read_are_reported() {
     assert_eq!(candidates[1].warnings, []);
     let shown = format!("{} holds a secret and has mode 644; others can read it: chmod 600 it", open_file.display());
     assert_eq!(warning.to_string(), shown);
-    // One file for all is said once.
+    // A shared password file is reported once.
     let candidates = read(root, Passwords::File(open_file.clone()));
     assert_eq!(candidates.iter().map(|candidate| candidate.warnings.len()).collect::<Vec<_>>(), [1, 0]);
     write(&open_file, "\n");
@@ -355,7 +355,7 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
     let mut saved = DEFINITIONS.replace("ROOT", &root.display().to_string());
     for index in 1..=7 {
         write(&root.join(keystore_of(index)), keystore(index, "p #1").to_json());
-        // The definitions have those of the second and third.
+        // The definitions hold the passwords of the second and third.
         if !matches!(index, 2 | 3) {
             write(&root.join("secrets").join(name(index)), "p #1");
         }
@@ -434,7 +434,7 @@ fn a_keystore_that_another_signer_has_locked_is_not_read() {
     assert!(failed().is_empty());
     lighthouse.lock().unwrap();
     assert_eq!(failed(), both);
-    // Only closed, the file would stay locked by a process that another test has just forked.
+    // If merely closed, the file would stay locked by a process that another test has just forked.
     lighthouse.unlock().unwrap();
     assert!(failed().is_empty());
     // Teku writes its process id.

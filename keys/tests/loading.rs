@@ -1,4 +1,4 @@
-//! Runs over candidates: what is known is not decrypted, what is twice is decrypted once, what fails does not stop.
+//! Loading candidates: known keys are not decrypted, duplicates are decrypted once, and failures do not stop the run.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod support;
@@ -61,7 +61,7 @@ async fn results_come_in_the_order_of_the_candidates() {
 
 #[tokio::test]
 async fn a_known_key_is_not_decrypted() {
-    // A wrong password would show if it were.
+    // The wrong passwords would fail if they were tried.
     let candidates = vec![candidate("a", 1, "wrong"), candidate("b", 2, "right"), candidate("c", 2, "wrong")];
     let known = |key: &PublicKey| *key == public_key(1);
     let loaded = load_all(candidates, DecryptPool::default(), None, known, |_, _| {}).await;
@@ -117,7 +117,7 @@ fn remote(origin: &str, name: &str) -> Candidate {
     Candidate::new(origin, None, Material::Remote(RemoteSecret::Aws(Box::new(spec))))
 }
 
-/// Answers by the name of the secret: so many keys.
+/// Returns as many keys as the secret's name says.
 fn fetch() -> Fetch {
     Arc::new(|secret| {
         async move {

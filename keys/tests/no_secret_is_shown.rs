@@ -1,4 +1,4 @@
-//! S7: no secret stands in what any public type says of itself, nor in any error.
+//! S7: no secret appears in the `Debug` output of a public type, or in any error.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_keys::development::{ReferenceSigner, interop_secret};

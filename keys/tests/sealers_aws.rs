@@ -17,7 +17,7 @@ use std::fs;
 
 const REGION: &str = "us-east-1";
 
-/// moto, and where it is. Its KMS looks at no credentials but wants a signature.
+/// moto and its address. Its KMS ignores credentials but requires a signature.
 struct Moto {
     /// None when another process started it.
     _process: Option<Component>,
@@ -32,7 +32,7 @@ fn moto() -> Option<Moto> {
 }
 
 impl Moto {
-    /// A client of whoever administers the keys.
+    /// A client of the key administrator.
     fn admin(&self) -> aws_sdk_kms::Client {
         let credentials = aws_sdk_kms::config::Credentials::new("admin", "admin", None, None, "test");
         let config = aws_sdk_kms::Config::builder()
@@ -110,7 +110,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
 
     let error = record_error(sealer.unwrap(&first, &OTHER_CLUSTER).await.unwrap_err());
     assert_eq!(error, UnwrapError::OtherCluster { data_key: id, wrapped: CLUSTER, cluster: OTHER_CLUSTER });
-    // A forged cluster id in clear: KMS knows better.
+    // KMS rejects a record whose plaintext cluster id was forged.
     let mut forged = first.clone();
     forged.wrapped[1..17].copy_from_slice(OTHER_CLUSTER.as_bytes());
     let error = record_error(sealer.unwrap(&forged, &OTHER_CLUSTER).await.unwrap_err());

@@ -40,7 +40,7 @@ fn vault(server: &Fake) -> VaultTransitSealer {
     VaultTransitSealer::connect(VaultTransitConfig { vault, mount: "transit".into(), key: "test".into() }).unwrap()
 }
 
-/// Answers of a Vault: a token without end, and for the rest what the test says.
+/// A fake Vault with a token that never expires; the test supplies all other responses.
 fn vault_server(answer: impl Fn(usize) -> Reply + Send + Sync + 'static) -> Fake {
     let calls = std::sync::atomic::AtomicUsize::new(0);
     Fake::start(move |_, request| {
@@ -159,7 +159,7 @@ async fn a_kms_that_fails_opens_the_circuit() {
     assert_eq!(server.requests().len(), 5, "nothing was sent");
 }
 
-/// The clock is paused: whenever everybody waits it jumps to the next deadline.
+/// The clock is paused: whenever all tasks wait, it jumps to the next deadline.
 #[tokio::test(start_paused = true)]
 async fn a_kms_that_says_nothing_costs_bounded_time() {
     if !in_child("a_kms_that_says_nothing_costs_bounded_time", &KEYS) {

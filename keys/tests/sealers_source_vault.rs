@@ -1,4 +1,4 @@
-//! Keys in a real KV engine (OpenBao): everything below a folder, one secret by path, and what is in the way.
+//! Keys in a real KV engine (OpenBao): everything below a folder, one secret by path, and the errors.
 #![cfg(feature = "vault")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -224,7 +224,7 @@ async fn a_revoked_token_is_replaced_by_a_new_login() {
     let sealer = connect(&bao, app_role(&bao, "1h"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     bao.run(&["token", "revoke", "-mode=path", "auth/approle"]);
-    // For some seconds after a login a refusal is believed.
+    // For some seconds after a login, a denial does not trigger a new one.
     let opens = async || sealer.unwrap(&data_key, &CLUSTER).await.map(drop);
     until("it logs in again", opens, Result::is_ok).await.unwrap();
 }
@@ -234,7 +234,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
     let Some(bao) = Bao::start() else { return };
     let periodic = bao.field("token", &["token", "create", "-policy=signer", "-period=20s", "-orphan"]);
     let sealer = connect(&bao, token(&bao, &periodic), "signer");
-    // Two thirds of a life pass before each renewal: after the second it lives longer than it could have.
+    // Each renewal comes after two thirds of the TTL, so after the second the token has outlived its first lease.
     let renewals = async || bao.last_renewal(&[&periodic]);
     let first = until("it is renewed", renewals, |renewed: &Option<u64>| renewed.is_some()).await.unwrap();
     until("it is renewed again", renewals, |renewed| renewed.is_some_and(|renewed| renewed > first)).await;
@@ -245,7 +245,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
 async fn a_token_at_the_end_of_its_longest_life_is_replaced() {
     let Some(bao) = Bao::start() else { return };
     let sealer = connect(&bao, app_role(&bao, "3s"), "signer");
-    // So short a life may be over before it is used, on a machine that is busy.
+    // On a busy machine, so short a TTL may expire before the token is used.
     let generates = async || sealer.generate(&CLUSTER).await.map(|(data_key, _)| data_key);
     let data_key = until("a data key", generates, Result::is_ok).await.unwrap();
     let tokens = async || bao.tokens_ever_made();
@@ -334,7 +334,7 @@ fn root() -> zeroize::Zeroizing<String> {
 #[tokio::test]
 async fn a_service_account_logs_in() {
     let Some(bao) = Bao::start() else { return };
-    // What the API server of Kubernetes says of the pod's token.
+    // The Kubernetes API server's review of the pod's token.
     let reviewer = Fake::start(|_, request| {
         let good = request.path == "/apis/authentication.k8s.io/v1/tokenreviews" && request.body.contains("eyJ");
         let status = r#"{"authenticated":true,"audiences":["vault"],"user":{"username":"system:serviceaccount:staking:signer","uid":"u-1",
@@ -358,7 +358,7 @@ async fn a_service_account_logs_in() {
     assert!(error.to_string().starts_with("vault:auth/kubernetes/login for auth/kubernetes was refused"), "{error}");
 }
 
-/// As Kubernetes mints them, but for the signature: the reviewer looks at that.
+/// A token as Kubernetes issues it, except for the signature, which only the reviewer checks.
 fn service_account_token() -> String {
     use base64::Engine as _;
     let part = |json: &str| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json);
@@ -403,7 +403,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
     }
 }
 
-// The looks at Vault block their thread, and the renewal must go on meanwhile.
+// The test's checks of Vault block their thread, and renewal must continue meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
     let Some(bao) = Bao::start() else { return };

@@ -4,10 +4,11 @@
 //! 0..8 magic "CNSGNbak" | 8..12 version u32 | 12 log2 of scrypt's N | 13..16 zero | 16..32 salt | 32..48 key check
 //! 48..52 plain bytes of a chunk u32 | 52..56 zero | 56..88 SHA-256 of 0..56 | chunks: ciphertext, tag (16)
 //! ```
-//! Integers are little-endian. The passphrase becomes 64 bytes by scrypt (r 8, p 1): the key of AES-256-GCM, and what the
-//! key check is the hash of, so that a wrong passphrase is told from damage. Associated data of every chunk: the header.
-//! Nonce: zeros, number of the chunk (u32 big-endian), 1 for the last chunk and 0 for the others, so that no chunk can be
-//! left out, repeated, moved, or taken for the end. The salt is random, so no two files share a key.
+//! Integers are little-endian. scrypt (r 8, p 1) stretches the passphrase to 64 bytes: the AES-256-GCM key, and 32
+//! bytes whose hash is the key check, which distinguishes a wrong passphrase from damage. The header is the associated
+//! data of every chunk. The nonce is zeros, the chunk number (u32 big-endian), and 1 for the last chunk or 0 for the
+//! others, so no chunk can be dropped, repeated, moved, or mistaken for the end. The salt is random, so no two files
+//! share a key.
 
 use crate::secret_file::{SecretFile, SecretVariant, Variants};
 use aes_gcm::aead::{AeadInOut, KeyInit};
@@ -19,7 +20,7 @@ use std::fmt;
 use std::ops::Range;
 use zeroize::Zeroizing;
 
-/// Version of the file. Readers: 1 reads 1. Writers: 1 writes 1.
+/// The only file format version that is read and written.
 const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"CNSGNbak";
 const HEADER: usize = 88;
@@ -29,10 +30,10 @@ const CHUNK_SIZE: Range<usize> = 48..52;
 const HASHED: usize = 56;
 const TAG: usize = 16;
 
-/// Bytes per chunk: small enough that damage is named by place, large enough that tags cost nothing.
+/// Bytes per chunk: small enough to locate damage, large enough that the tags are negligible.
 const CHUNK: usize = 64 * 1024;
 
-/// The cost for whoever tries passphrases, and once per file for us: 128 MiB and about 0.4 s on one core.
+/// The cost of each passphrase guess, which we pay once per file: 128 MiB and about 0.4 s on one core.
 //= OWASP Password Storage Cheat Sheet: scrypt with N=2^17, r=8, p=1
 const LOG_N: u8 = 17;
 const R: u32 = 8;
@@ -40,7 +41,7 @@ const P: u32 = 1;
 /// A header that asks for more (1 GiB of memory) was not written by us.
 const LOG_N_MAX: u8 = 20;
 
-/// Under this, scrypt alone is no protection for a backup in the wrong hands: use four words at least.
+/// Below this length, scrypt alone does not protect a stolen backup: use at least four words.
 const PASSPHRASE_BYTES_MIN: usize = 16;
 /// Nobody types more, and anything longer is another kind of file.
 const PASSPHRASE_BYTES_MAX: usize = 1024;
@@ -55,7 +56,7 @@ pub struct BackupPassphrase {
 }
 
 impl BackupPassphrase {
-    /// Takes a passphrase file: what was typed into it, or all bytes but a line end if that is not one line of text.
+    /// Uses the line that was typed into the file or, if it is not one line of text, all bytes except a line end.
     pub fn new(file: &SecretFile) -> Result<Self, Error> {
         let bytes = file.bytes();
         let saved = bytes.strip_suffix(b"\r\n").or_else(|| bytes.strip_suffix(b"\n")).unwrap_or(bytes);
@@ -78,7 +79,7 @@ impl BackupPassphrase {
 
 #[cfg(test)]
 impl BackupPassphrase {
-    /// Exactly these bytes, as earlier versions took them from a file.
+    /// Uses exactly these bytes, as earlier versions did.
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
         let mut variants = Variants::default();
         variants.add(SecretVariant::Plain, bytes);
@@ -92,7 +93,7 @@ impl fmt::Debug for BackupPassphrase {
     }
 }
 
-/// Encrypts the content of a backup. Takes half a second and 128 MiB: for a blocking thread.
+/// Encrypts the content of a backup. Takes half a second and 128 MiB, so call it on a blocking thread.
 pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, Error> {
     encrypt_at_cost(passphrase, plain, LOG_N)
 }
@@ -101,7 +102,7 @@ pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n
     let salt = crate::random::random::<16>()?;
     let keys = Keys::derive(passphrase.variants.first(), &salt, log_n)?;
     let header = header(log_n, &salt, &keys.check);
-    // A backup of nothing still has an end to authenticate.
+    // An empty backup still needs a last chunk to authenticate.
     let parts = plain.len().div_ceil(CHUNK).max(1);
     let mut file = Vec::with_capacity(HEADER + plain.len() + parts * TAG);
     file.extend_from_slice(&header);
@@ -118,8 +119,8 @@ pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n
     Ok(file)
 }
 
-/// Opens the file of a backup: all of its content, and the reading of the passphrase that held. Takes half a second for
-/// each reading that is tried: for a blocking thread.
+/// Decrypts a backup, and returns its content and the passphrase variant that matched. Takes half a second for each
+/// variant tried, so call it on a blocking thread.
 pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, SecretVariant), Error> {
     let (header, body) = split(file)?;
     let (keys, variant) = Keys::find(passphrase, header)?;
@@ -129,7 +130,7 @@ pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<
         let last = part + 1 == parts;
         match keys.open(header, chunk, part, last)? {
             Some(opened) => plain.extend_from_slice(&opened),
-            // The same chunk with the other mark tells a cut, or an addition, from damage.
+            // Retrying with the last-chunk flag flipped distinguishes truncation or trailing bytes from damage.
             None => return Err(keys.blame(header, chunk, part, parts)?),
         }
     }
@@ -140,7 +141,7 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
     if file.get(..8) != Some(MAGIC.as_slice()) {
         bail!("this is no backup of consigner: the file does not begin as one");
     }
-    // The version before anything else: a later one may have another header.
+    // Check the version first: a later one may have a different header.
     let version = u32::from_le_bytes(*file[8..].first_chunk().context(DAMAGED_HEADER)?);
     if version != VERSION {
         bail!(
@@ -172,7 +173,7 @@ const fn chunk_bytes() -> [u8; 4] {
     (CHUNK as u32).to_le_bytes()
 }
 
-/// What a passphrase becomes; the cipher erases itself.
+/// The keys derived from a passphrase; the cipher erases itself.
 struct Keys {
     cipher: Aes256Gcm,
     check: [u8; 16],
@@ -203,7 +204,7 @@ impl Keys {
         Ok(Self { cipher: Aes256Gcm::new(key), check })
     }
 
-    /// The plain bytes of one chunk, or nothing if it is not this chunk of this file.
+    /// Decrypts one chunk; `None` if it is not this chunk of this file.
     fn open(
         &self,
         header: &[u8; HEADER],

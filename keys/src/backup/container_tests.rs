@@ -5,7 +5,7 @@ use crate::secret_file::{SecretFile, SecretVariant};
 use consigner_base::error::Error;
 use proptest::prelude::*;
 
-/// Cheap, because nobody attacks a test.
+/// A low cost keeps the tests fast.
 const LOG_N: u8 = 1;
 const PART: usize = 64 * 1024 + 16;
 const HEADER: usize = 88;
@@ -85,7 +85,7 @@ fn every_cut_is_noticed() {
     let mut longer = file.clone();
     longer.push(0);
     assert!(decrypt(&good(), &longer).is_err());
-    // Behind a last part of full length, what follows is a part of its own.
+    // Bytes after a full-length last chunk form a chunk of their own.
     let (_, full) = self::file(131_072);
     let longer = [full.as_slice(), &[0; 20]].concat();
     assert_eq!(decrypt(&good(), &longer).unwrap_err(), Error::new("bytes follow the end of the backup, after part 2"));

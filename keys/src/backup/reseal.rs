@@ -7,24 +7,24 @@ use consigner_rules::primitives::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The sealers of a cluster. A passphrase is stretched with the cluster's id, so either cluster has its own.
+/// A cluster and its sealers. Passphrases are salted with the cluster id, so the two clusters cannot share sealers.
 pub struct ClusterSealers<'a> {
-    /// What opens and wraps for it.
+    /// The cluster's sealers.
     pub sealers: &'a Sealers,
-    /// Which cluster.
+    /// The cluster id.
     pub cluster: ClusterId,
 }
 
-/// What the new cluster holds.
+/// The data keys and sealed keys of the new cluster.
 #[derive(Debug, Default)]
 pub struct Resealed {
-    /// One, or none without keys.
+    /// One data key, or none if there are no keys.
     pub data_keys: Vec<DataKey>,
-    /// As many as came, in their order.
+    /// All keys, in their original order.
     pub keys: Vec<SealedKey>,
 }
 
-/// Opens every key as the old cluster's and seals it for the new one: all of them, or none.
+/// Unseals every key of the old cluster and seals it for the new one. Fails if any key fails.
 pub async fn reseal_for(
     old: ClusterSealers<'_>,
     new: ClusterSealers<'_>,
@@ -49,7 +49,7 @@ pub async fn reseal_for(
     Ok(Resealed { data_keys: vec![record], keys })
 }
 
-/// Opens only the data keys in use: the master key of an unused one may be gone for good.
+/// Unwraps only the data keys in use: the master key of an unused one may no longer exist.
 async fn open_all(
     old: &ClusterSealers<'_>,
     data_keys: &[DataKey],

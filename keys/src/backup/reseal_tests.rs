@@ -47,7 +47,7 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
     for (secret, sealed) in secrets().iter().zip(&resealed.keys) {
         assert_eq!(unseal(&data_key, &NEW, sealed).unwrap().to_bytes(), secret.to_bytes());
     }
-    // Associated data of the old cluster: neither its data key nor its keys open for the new one, nor the other way.
+    // The associated data names the cluster, so neither cluster opens the other's data keys or keys.
     let foreign = new.in_use().unwrap(&record, &NEW).await.unwrap_err();
     assert!(matches!(foreign, SealerError::Record(UnwrapError::OtherCluster { .. })), "{foreign}");
     let open = new.in_use().unwrap(&record, &OLD).await.unwrap();

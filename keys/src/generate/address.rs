@@ -14,13 +14,13 @@ pub enum AddressError {
     /// Not 40 digits after `0x`.
     #[error("an address is 0x and 40 hexadecimal digits")]
     Form,
-    /// Upper and lower case do not fit the digits.
+    /// The letter case does not match the checksum.
     #[error("the checksum of the address does not match (EIP-55); if every digit is right, it reads {expected}")]
     Checksum {
-        /// The same digits with a right checksum.
+        /// The same digits with the correct checksum.
         expected: Address,
     },
-    /// Nobody has it.
+    /// The zero address, which has no owner.
     #[error("the zero address belongs to nobody")]
     Zero,
 }
@@ -29,7 +29,7 @@ impl Address {
     /// Length in bytes.
     pub const LENGTH: usize = 20;
 
-    /// Whether a text of this address carries a checksum; one in lower case does not, and deserves a question.
+    /// Whether the text carries a checksum. A lower-case address does not, so the user should confirm it.
     #[must_use]
     pub fn is_checksummed(text: &str) -> bool {
         text.parse::<Self>().is_ok_and(|address| text == address.to_string())

@@ -24,16 +24,16 @@ const AMOUNT_GWEI_MAX_COMPOUNDING: u64 = 2048 * GWEI_PER_ETH;
 //= consensus-specs phase0: DOMAIN_DEPOSIT
 const DOMAIN_DEPOSIT: [u8; 4] = [3, 0, 0, 0];
 
-/// The version of the deposit command line tool whose file format this is: the launchpad refused older ones for a time,
-/// and tools built on it may still do.
+/// The deposit CLI version whose file format this is. The launchpad refused older ones for a time, and tools built on
+/// it may still do so.
 const DEPOSIT_CLI_VERSION: &str = "2.7.0";
 
-/// Who receives what the validator earns and its stake.
+/// The recipient of a validator's rewards and stake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WithdrawalCredentials {
     /// 0x00: the withdrawal key of the mnemonic; nothing is paid out before it is changed to an address.
     Bls,
-    /// 0x01: an address; what is above 32 ETH is paid out by itself.
+    /// 0x01: an address; the balance above 32 ETH is paid out automatically.
     Execution(Address),
     /// 0x02: an address; the balance grows up to 2048 ETH.
     Compounding(Address),
@@ -63,7 +63,7 @@ impl WithdrawalCredentials {
         }
     }
 
-    /// Gwei that one deposit may have at most.
+    /// The largest deposit, in Gwei.
     const fn amount_gwei_max(&self) -> u64 {
         match self {
             Self::Bls | Self::Execution(_) => AMOUNT_GWEI_MAX,
@@ -72,10 +72,10 @@ impl WithdrawalCredentials {
     }
 }
 
-/// What all deposits of a run have in common.
+/// The settings that all deposits of a run share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DepositTerms {
-    /// Who receives the stake.
+    /// The recipient of the stake.
     pub credentials: WithdrawalCredentials,
     /// Gwei of each deposit; [`AMOUNT_GWEI_DEFAULT`] for a full validator.
     pub amount_gwei: u64,
@@ -146,11 +146,11 @@ impl DepositMessage {
 pub struct DepositData {
     /// The validator.
     pub public_key: PublicKey,
-    /// Who receives the stake.
+    /// The recipient of the stake.
     pub withdrawal_credentials: [u8; 32],
     /// Gwei of the deposit.
     pub amount_gwei: u64,
-    /// Proof that whoever deposits has the key.
+    /// Proof that the depositor has the key.
     pub signature: Signature,
     /// Root of the message that was signed.
     pub message_root: Root,
@@ -171,7 +171,7 @@ impl DepositData {
         let message = DepositMessage { public_key: secret.public_key(), credentials, amount_gwei };
         let signing_root = message.signing_root(terms.genesis_fork_version);
         let signature = sign_hashed(secret, &hash_to_curve(&signing_root));
-        // The contract takes a deposit with a wrong signature and keeps the stake.
+        // The contract accepts a deposit with an invalid signature, and the stake is lost.
         if !verify(&message.public_key, &signing_root, &signature) {
             return Err(unreliable());
         }
@@ -210,8 +210,8 @@ pub fn deposit_data_json(deposits: &[DepositData]) -> String {
     Value::Array(deposits.iter().map(DepositData::to_json).collect()).to_string()
 }
 
-/// A leaf or node of an SSZ tree. The rules have trees for everything that is asked to be signed; a deposit that is
-/// made here needs five nodes of fixed places.
+/// A leaf or node of an SSZ tree. The rules crate hashes all signing requests; a deposit generated here needs only five
+/// nodes at fixed positions.
 type Chunk = [u8; 32];
 
 const ZERO: Chunk = [0; 32];

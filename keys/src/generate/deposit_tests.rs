@@ -3,8 +3,8 @@
 use super::{DepositMessage, Version};
 use consigner_rules::{PublicKey, Root, Signature};
 
-/// A published deposit of Holesky, made by another tool and taken by the launchpad: ChorusOne/eth-staking-smith
-/// issue 42.
+/// A published Holesky deposit, made by another tool and accepted by the launchpad: ChorusOne/eth-staking-smith issue
+/// 42.
 #[test]
 fn a_published_deposit_has_the_same_roots() {
     let message = DepositMessage {

@@ -19,11 +19,11 @@ const SEED_BYTES: usize = 64;
 pub struct Mnemonic(bip39::Mnemonic);
 
 impl Mnemonic {
-    /// A new one of 24 English words from the system's randomness.
+    /// Generates 24 English words from the system's randomness.
     pub fn generate() -> Result<Self, Error> {
         let mut entropy = Zeroizing::new([0_u8; ENTROPY_BYTES]);
         getrandom::fill(entropy.as_mut_slice()).context("the operating system gives no random bytes")?;
-        // The length is one that BIP-39 knows, so nothing else can be wrong.
+        // The entropy has a valid BIP-39 length, so this cannot fail.
         bip39::Mnemonic::from_entropy(entropy.as_slice()).map(Self).map_err(|error| refusal(&error))
     }
 
@@ -32,8 +32,8 @@ impl Mnemonic {
     pub fn parse(text: &str) -> Result<Self, Error> {
         let lower = Zeroizing::new(normalize(text).to_lowercase());
         let words = written_words(&lower)?;
-        // Word lists share words, so a mnemonic may be one of several languages; its seed depends on the words alone.
-        // The refusal that says most is the one of the language that knows the most words.
+        // Word lists overlap, so a mnemonic may be valid in several languages; its seed depends on the words alone. The
+        // most useful error comes from the language that recognises the most words.
         let mut nearest = bip39::Error::UnknownWord(0);
         for is_cut in [false, true] {
             for language in Language::ALL {
@@ -52,7 +52,7 @@ impl Mnemonic {
     /// The words, separated by spaces.
     #[must_use]
     pub fn words(&self) -> Zeroizing<String> {
-        // Reserved at once: a growing text would leave copies behind.
+        // Allocated up front: growing the string would leave copies behind.
         let bytes = self.0.words().map(|word| word.len() + 1).sum();
         let mut words = Zeroizing::new(String::with_capacity(bytes));
         for word in self.0.words() {
@@ -96,13 +96,13 @@ impl fmt::Debug for Seed {
 
 //= BIP-39: "the mnemonic sentence (in UTF-8 NFKD)", "the string "mnemonic" + passphrase (again in UTF-8 NFKD)"
 fn normalize(text: &str) -> Zeroizing<String> {
-    // As in `Password`: NFKD makes at most 11 bytes of one, so no copy is left behind.
+    // As in `Password`: NFKD expands a byte to at most 11, so the string never grows and leaves no copy.
     let mut normal = Zeroizing::new(String::with_capacity(text.len() * 11));
     normal.extend(text.nfkd());
     normal
 }
 
-/// The words in their order: that of their numbers if they have any, as a card with two columns is not read by lines.
+/// The words in order. Numbered words are sorted by number, as a card with two columns is not read line by line.
 fn written_words(text: &str) -> Result<Vec<&str>, Error> {
     let mut words = Vec::new();
     let mut number = None;
@@ -144,7 +144,7 @@ fn refusal(error: &bip39::Error) -> Error {
         bip39::Error::InvalidChecksum => {
             "the checksum of the mnemonic does not match: a word is wrong, or two are exchanged".to_owned()
         }
-        // Neither a length nor a language is guessed here.
+        // Unreachable: the entropy length is fixed, and the language is always given.
         bip39::Error::BadEntropyBitCount(_) | bip39::Error::AmbiguousLanguages(_) => {
             return unreliable();
         }

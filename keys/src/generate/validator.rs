@@ -10,7 +10,7 @@ use std::fmt;
 //= EIP-2334: "m / purpose / coin_type / account / use", purpose 12381 (BLS 12-381), coin type 3600 (Ethereum)
 const PURPOSE: u32 = 12381;
 const COIN_TYPE: u32 = 3600;
-/// Use 0 is the withdrawal key of the account; the signing key lies below it.
+/// Use 0 is the account's withdrawal key; the signing key is its child.
 const WITHDRAWAL: u32 = 0;
 const SIGNING: u32 = 0;
 

@@ -1,4 +1,4 @@
-//! The keyring: keeps unsealed keys in locked memory and signs for whoever brings a permit.
+//! The keyring: keeps unsealed keys in locked memory and signs in exchange for a permit.
 //!
 //! There is no other way to a signature, and no way to read a secret back.
 
@@ -24,10 +24,10 @@ use std::sync::Arc;
 use std::thread;
 use tokio::sync::oneshot;
 
-/// Permits that wait for a signing thread at most, by default.
+/// The default limit of permits waiting for a signing thread.
 ///
-/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once; at 205 us each, two
-/// cores work 0.8 s on a full queue, so later requests are refused.
+/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once. At 205 us each, two
+/// cores need 0.8 s for a full queue, so later requests are refused.
 pub const QUEUE_DEFAULT: usize = 8192;
 
 /// How a keyring is built.
@@ -35,9 +35,9 @@ pub const QUEUE_DEFAULT: usize = 8192;
 pub struct KeyringOptions {
     /// Signing threads; by default one per core, since signing is computation only.
     pub threads: usize,
-    /// Permits that wait for a signing thread at most; beyond, [`SignError::Overloaded`].
+    /// The limit of permits waiting for a signing thread; more fail with [`SignError::Overloaded`].
     pub queue: usize,
-    /// Signing roots whose curve points are remembered.
+    /// How many signing roots have their curve points cached.
     pub hashed_roots: usize,
 }
 
@@ -54,7 +54,7 @@ pub enum SignError {
     /// The key is not held here, or was removed while the call was under way.
     #[error("this node does not hold the key")]
     UnknownKey,
-    /// The unsealed secret is not the public key's: it never signs; the log has an ERROR with the key.
+    /// The unsealed secret does not match the public key. It never signs, and an error is logged with the key.
     #[error("the unsealed secret does not belong to the public key; import the key again")]
     Mismatch,
     /// The queue is full.
@@ -72,21 +72,21 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// Starts the signing threads. Dropping the keyring ends them after the signature at hand.
+    /// Starts the signing threads. Dropping the keyring ends them after their current signature.
     pub fn new(options: &KeyringOptions) -> io::Result<Self> {
         let roots = RootCache::new(options.hashed_roots);
         Ok(Self { keys: Arc::new(KeyStore::new()), pool: Pool::start(options.threads, options.queue, roots)? })
     }
 
-    /// Signs what the permit allows, with the permit's key: the one way to a signature.
+    /// Signs the permit's root with the permit's key. This is the only way to get a signature.
     ///
-    /// Waits for a signing thread without blocking. Dropping the future withdraws the work. The future keeps
-    /// [`Self::remove`] of its key waiting, so poll it or drop it.
+    /// Waits for a signing thread without blocking. Dropping the future cancels the work. [`Self::remove`] of the key
+    /// waits for the future, so poll it or drop it.
     pub async fn sign(&self, permit: SignPermit) -> Result<Signature, SignError> {
         self.sign_with(permit, SignPriority::default()).await
     }
 
-    /// [`Self::sign`], before what waits and is less urgent.
+    /// As [`Self::sign`], but ahead of less urgent permits in the queue.
     pub async fn sign_with(&self, permit: SignPermit, urgency: SignPriority) -> Result<Signature, SignError> {
         let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
         let (reply, answer) = oneshot::channel();
@@ -100,7 +100,7 @@ impl Keyring {
         answer.unwrap_or(Err(SignError::Stopped))
     }
 
-    /// Opens a sealed key and holds it. Its public key is compared before its first signature, not here: 113 us saved.
+    /// Unseals a key and stores it. Its public key is checked before its first signature, which saves 113 us here.
     ///
     /// Returns whether it was stored: an existing key is replaced only if its secret proved wrong.
     pub fn insert(&self, sealed: &SealedKey, data_key: &PlainDataKey, cluster_id: &ClusterId) -> Result<bool, Error> {
@@ -118,17 +118,17 @@ impl Keyring {
         self.keys.is_usable(public_key)
     }
 
-    /// Removes a key; whether it was held. Returns when every signing call that held it has ended.
+    /// Removes a key and returns whether it was held, once every signing call that used it has ended.
     ///
-    /// No signature of the key is handed out afterwards: calls under way end with [`SignError::UnknownKey`], and the
-    /// secret is erased. The key is gone from the first poll on, also if this future is dropped while it waits.
+    /// No signature of the key is returned afterwards: calls in flight end with [`SignError::UnknownKey`], and the
+    /// secret is erased. The key is gone from the first poll on, even if this future is dropped while it waits.
     pub async fn remove(&self, public_key: &PublicKey) -> bool {
         let Some(key) = self.keys.unlink(public_key) else { return false };
         self.keys.released(key).await;
         true
     }
 
-    /// A use of a key as a signing call has one, for tests of removals.
+    /// Holds a key as a signing call does, for tests of removal.
     #[cfg(test)]
     pub(crate) fn use_of(&self, public_key: &PublicKey) -> Option<impl Sized + use<>> {
         self.keys.hold(public_key)
@@ -164,13 +164,13 @@ impl Keyring {
         self.pool.queued()
     }
 
-    /// Whether all secrets so far lie in locked memory; if not, the log says how to fix that.
+    /// Whether all secrets so far are in locked memory; if not, the log says how to fix that.
     #[must_use]
     pub fn is_memory_locked(&self) -> bool {
         self.keys.is_memory_locked()
     }
 
-    /// Refuses new permits; those that wait already are signed. For a graceful stop.
+    /// Refuses new permits but signs those already queued, for a graceful stop.
     pub fn stop(&self) {
         self.pool.close();
     }

@@ -13,12 +13,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
 
-/// What is signed first when permits wait.
+/// The priority of a queued permit. The variants index the queues, so they must stay in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SignPriority {
-    /// Before everything else. For the few: others wait while there are any.
+    /// Before everything else. Use it sparingly: all others wait while there are any.
     High,
-    /// Before what is not urgent.
+    /// The default.
     #[default]
     Middle,
     /// When nothing else waits.
@@ -105,7 +105,7 @@ impl Pool {
         self.queue.lock().waiting.len()
     }
 
-    /// No new work; what waits is still done.
+    /// Refuses new jobs; queued ones still run.
     pub(super) fn close(&self) {
         self.queue.lock().open = false;
         self.queue.filled.notify_all();
@@ -115,7 +115,7 @@ impl Pool {
 impl Drop for Pool {
     fn drop(&mut self) {
         self.close();
-        // Nobody can be waiting for these: a caller of `sign` borrows the keyring.
+        // No caller can be waiting for these: `sign` borrows the keyring.
         let abandoned = std::mem::take(&mut self.queue.lock().waiting);
         drop(abandoned);
         for thread in self.threads.drain(..) {
@@ -129,13 +129,13 @@ impl Drop for Pool {
 impl Queue {
     fn serve(&self, roots: &RootCache) {
         while let Some(work) = self.next() {
-            // Nobody waits any more, or the key is gone: the dropped reply says so.
+            // The caller has left, or the key is gone; dropping the reply reports that.
             if work.reply.is_closed() || work.hold.is_removed() {
                 continue;
             }
             let SignJob { permit, hold, reply } = work;
             let answer = sign(&permit, &hold, roots);
-            // Before the caller is told, who holds the key as well: the secret is out of use here.
+            // Release the key before replying; the caller has its own guard.
             drop(hold);
             // The caller may have left meanwhile; its signature is dropped.
             let _ = reply.send(answer);

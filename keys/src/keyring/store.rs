@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 type Map = HashMap<PublicKey, Arc<Key>>;
 
-/// A read takes tens of nanoseconds beside a signature of 200 us and a single insertion never copies the map, which
-/// an import of 10,000 keys, one command each, would pay for with a copy-on-write map.
+/// A plain `RwLock`: a read takes tens of nanoseconds against 200 us for a signature, and a copy-on-write map would be
+/// copied for each key of an import of 10,000.
 pub(super) struct KeyStore {
     map: RwLock<Map>,
     arena: Arena,
@@ -20,7 +20,7 @@ pub(super) struct KeyStore {
     ended: Notify,
 }
 
-/// One secret and what is known about it.
+/// One secret and its state.
 pub(super) struct Key {
     secret: Slot,
     guards: AtomicU32,
@@ -32,7 +32,7 @@ const UNCHECKED: u8 = 0;
 const MATCHES: u8 = 1;
 const MISMATCH: u8 = 2;
 
-/// A use of a key, counted: a removal waits until it ends.
+/// A counted use of a key; a removal waits until it ends.
 pub(super) struct KeyGuard {
     key: Arc<Key>,
     keys: Arc<KeyStore>,
@@ -61,7 +61,7 @@ impl KeyStore {
         is_needed
     }
 
-    /// Takes the key out, so that nobody can start a use of it, and marks it for those under way.
+    /// Removes the key from the map, so that no new use can start, and marks it as removed for those in flight.
     pub(super) fn unlink(&self, public_key: &PublicKey) -> Option<Arc<Key>> {
         let key = self.write().remove(public_key)?;
         key.removed.store(true, Ordering::SeqCst);
@@ -72,7 +72,7 @@ impl KeyStore {
     pub(super) async fn released(&self, key: Arc<Key>) {
         loop {
             let mut ended = pin!(self.ended.notified());
-            // Registered before the count is read: the last guard either shows in the count or wakes this wait.
+            // Register before reading the count: the last guard either shows in the count or wakes this wait.
             ended.as_mut().enable();
             if key.guards.load(Ordering::SeqCst) == 0 {
                 return;
@@ -131,7 +131,7 @@ impl Key {
         self.match_state.load(Ordering::Acquire) == MISMATCH
     }
 
-    /// Derives the public key at the first use and compares; two threads at once merely do it twice.
+    /// Derives and compares the public key on first use; two racing threads merely do it twice.
     fn check(&self, secret: &SecretKey, public_key: &PublicKey) -> bool {
         match self.match_state.load(Ordering::Acquire) {
             UNCHECKED => {}
@@ -160,7 +160,7 @@ impl KeyGuard {
         self.key.removed.load(Ordering::SeqCst)
     }
 
-    /// The secret on the stack, if it is the public key's.
+    /// A stack copy of the secret, if it matches the public key.
     pub(super) fn secret_of(&self, public_key: &PublicKey) -> Option<SecretKey> {
         let secret = SecretKey::from_scalar(&self.key.secret.read());
         self.key.check(&secret, public_key).then_some(secret)

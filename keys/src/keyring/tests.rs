@@ -1,4 +1,4 @@
-//! The keyring: right signatures, refusals, removal under way, overload, withdrawal.
+//! Tests the keyring: signatures, refusals, removal during signing, overload and cancellation.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
@@ -132,7 +132,7 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
     let mut call = pin!(keyring.sign(permit(name, root(1))));
     assert!(poll(call.as_mut()).is_pending());
     drop(frozen);
-    // The thread has let go of the key, so the signature lies ready; only the caller holds the key still.
+    // The thread has released the key, so the signature is ready; only the caller still holds the key.
     wait_until(|| keyring.pool.roots.knows(&root(1)) && keyring.keys.guards(&name) == 1);
 
     let mut removal = pin!(keyring.remove(&name));

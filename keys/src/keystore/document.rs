@@ -35,7 +35,7 @@ impl<'v> Field<'v> {
         if value.is_object() { Ok(root) } else { Err(root.is_not("an object")) }
     }
 
-    /// A member that must be there.
+    /// A required member.
     pub(super) fn field(&self, name: &str) -> Result<Self, KeystoreError> {
         self.optional(name).ok_or_else(|| KeystoreError::Structure(format!("{} is missing", self.path_of(name))))
     }
@@ -52,12 +52,12 @@ impl<'v> Field<'v> {
         if field.value.is_object() { Ok(field) } else { Err(field.is_not("an object")) }
     }
 
-    /// A text.
+    /// A string.
     pub(super) fn text(&self) -> Result<&'v str, KeystoreError> {
         self.value.as_str().ok_or_else(|| self.is_not("a text"))
     }
 
-    /// A number without sign and fraction.
+    /// An unsigned integer.
     pub(super) fn number(&self) -> Result<u64, KeystoreError> {
         self.value.as_u64().ok_or_else(|| self.is_not("a whole number"))
     }
@@ -73,28 +73,28 @@ impl<'v> Field<'v> {
         self.bytes()?.try_into().map_err(|_| self.is_not(expected))
     }
 
-    /// Whether the value is one that this program supports.
+    /// Fails unless the value is the supported one.
     pub(super) fn must_be(&self, supported: &'static str) -> Result<(), KeystoreError> {
         if self.text()? == supported { Ok(()) } else { Err(self.unsupported(supported)) }
     }
 
-    /// The refusal of a function or parameter.
+    /// The error for an unsupported function or parameter.
     pub(super) fn unsupported(&self, supported: &'static str) -> KeystoreError {
         KeystoreError::Other(format!("{} \"{}\" is not supported; supported: {supported}", self.path, self.shown()))
     }
 
-    /// The refusal of a value's form.
+    /// The error for a value of the wrong form.
     pub(super) fn is_not(&self, expected: &'static str) -> KeystoreError {
         let field = if self.path.is_empty() { "the keystore" } else { &self.path };
         KeystoreError::Structure(format!("{field} is not {expected}"))
     }
 
-    /// The refusal of a cost parameter.
+    /// The error for a cost parameter out of bounds.
     pub(super) fn out_of_bounds(&self, found: u64, bound: &str) -> KeystoreError {
         KeystoreError::out_of_bounds(&self.path, found, bound)
     }
 
-    /// The value as far as it fits into a message: names of functions and numbers, never a message or salt.
+    /// The value, truncated for an error. Only for function names and numbers, never for a message or salt.
     pub(super) fn shown(&self) -> String {
         let text = self.value.as_str().map_or_else(|| self.value.to_string(), str::to_owned);
         text.chars().take(SHOWN_CHARS_MAX).collect()
@@ -105,5 +105,5 @@ impl<'v> Field<'v> {
     }
 }
 
-/// Characters of a foreign value that an error repeats; the longest name of EIP-2335 has 11.
+/// How many characters of an untrusted value an error quotes; the longest name in EIP-2335 has 11.
 const SHOWN_CHARS_MAX: usize = 40;

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-/// Bytes of memory that one decryption may take; four times what EIP-2335's own parameters take. More is no keystore
-/// of any client but an attempt to exhaust the machine.
+/// The memory limit of one decryption: four times what EIP-2335's own parameters take. No client writes keystores that
+/// need more, so those are attempts to exhaust the machine.
 pub const KDF_MEMORY_BYTES_MAX: u64 = 1 << 30;
 /// Rounds of PBKDF2 that are accepted: 64 times EIP-2335's own, about 3 s.
 pub const PBKDF2_ROUNDS_MAX: u64 = 1 << 24;
@@ -86,7 +86,7 @@ impl Kdf {
         json!({"function": function, "params": params, "message": ""})
     }
 
-    /// Derives the key material; the caller has the memory and the time.
+    /// Derives the key material; the caller must budget the memory and the time.
     pub(super) fn derive(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; DERIVED_BYTES]>, KeystoreError> {
         let mut derived = Zeroizing::new([0_u8; DERIVED_BYTES]);
         match *self {

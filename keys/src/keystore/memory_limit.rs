@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 /// Kept free beside key derivations, for the requests that a node serves meanwhile.
 pub const SPARE_BYTES: u64 = 32 << 20;
 
-/// The memory limit that leaves this process the least.
+/// The tightest memory limit of this process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemoryLimit {
     /// The limit in bytes.
     pub limit: u64,
-    /// Bytes that count against it, without the file cache that the kernel gives back.
+    /// Bytes that count against it, excluding reclaimable file cache.
     pub in_use: u64,
-    /// The file that has the limit.
+    /// The file that states the limit.
     pub source: PathBuf,
 }
 
@@ -28,28 +28,27 @@ pub struct MemoryLimit {
     (needed + memory_limit.in_use + 2 * SPARE_BYTES).div_ceil(64 << 20) * 64
 )]
 pub struct InsufficientMemory {
-    /// Bytes that it takes.
+    /// Bytes that the derivation needs.
     pub needed: u64,
-    /// What there is.
+    /// The limit and its current use.
     pub memory_limit: MemoryLimit,
 }
 
-/// What one version of cgroups calls things.
+/// The file names of one cgroup version.
 struct CgroupFiles {
     limits: &'static [&'static str],
     usage: &'static str,
-    /// Of the fields of `memory.stat` that count the groups below, too.
+    /// The prefix of the `memory.stat` fields that include child groups.
     prefix: &'static str,
 }
 
 const V1: CgroupFiles =
     CgroupFiles { limits: &["memory.limit_in_bytes"], usage: "memory.usage_in_bytes", prefix: "total_" };
-/// Above `memory.high` a process is not killed but stalled, which costs duties all the same.
+/// Above `memory.high` a process is stalled rather than killed, which also costs duties.
 const V2: CgroupFiles = CgroupFiles { limits: &["memory.max", "memory.high"], usage: "memory.current", prefix: "" };
 
 impl MemoryLimit {
-    /// Looks at the cgroup of this process (v1 and v2), the groups above it, and the machine; `None` if none of them
-    /// can be read.
+    /// Checks the cgroup of this process (v1 and v2), its ancestors, and the machine; `None` if none can be read.
     #[must_use]
     pub fn now() -> Option<Self> {
         Self::read_from(Path::new("/proc"))
@@ -79,7 +78,7 @@ impl MemoryLimit {
     }
 }
 
-/// If a line of `mountinfo` is a hierarchy that may limit memory: where it is mounted, and this process's group in it.
+/// For a `mountinfo` line of a hierarchy that may limit memory, returns its mount point and this process's group.
 fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static CgroupFiles)> {
     let (place, system) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
@@ -105,7 +104,7 @@ fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
     let cache = ["active_file", "inactive_file"].map(|name| field(&stat, &format!("{}{name}", names.prefix)));
     let in_use = usage.saturating_sub(cache.into_iter().flatten().sum());
     let own = names.limits.iter().filter_map(|name| Some((number(name)?, *name)));
-    // Version 1 also tells the limit of groups that a container does not see.
+    // Version 1 also reports the limit of groups that a container cannot see.
     let above = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
     own.chain(above).map(|(limit, name)| MemoryLimit { limit, in_use, source: group.join(name) }).collect()
 }

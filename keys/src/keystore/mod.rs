@@ -34,13 +34,13 @@ use std::fmt;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// Bytes of a keystore that are read at most. Those of all clients have less than 1 KiB; a long description fits.
+/// The size limit of a keystore. All clients write less than 1 KiB; a long description fits too.
 pub const KEYSTORE_BYTES_MAX: usize = 64 << 10;
 
-/// Bytes of a Prysm wallet that are read at most: 230 bytes of hexadecimal for each key, so about 70,000 keys.
+/// The size limit of a Prysm wallet: about 70,000 keys at 230 bytes of hexadecimal each.
 pub(crate) const WALLET_BYTES_MAX: usize = 16 << 20;
 
-/// What a keystore holds, decrypted.
+/// The decrypted content of a keystore.
 pub(crate) type Payload = Zeroizing<Vec<u8>>;
 
 const SECRET_BYTES: usize = 32;
@@ -49,7 +49,7 @@ const SALT_BYTES: usize = 32;
 const IV_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
 
-/// A keystore whose form was checked; it is still encrypted.
+/// A well-formed keystore that is still encrypted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keystore {
     kdf: Kdf,
@@ -69,7 +69,7 @@ impl Keystore {
         Self::parse_up_to(json, KEYSTORE_BYTES_MAX)
     }
 
-    /// Reads a keystore with a limit of the caller's.
+    /// Reads a keystore of at most `bytes_max` bytes.
     pub(crate) fn parse_up_to(json: &[u8], bytes_max: usize) -> Result<Self, KeystoreError> {
         let document = document::read(json, bytes_max)?;
         let root = Field::root(&document)?;
@@ -124,8 +124,8 @@ impl Keystore {
         })
     }
 
-    /// Opens the keystore: up to a second of computation, and [`Self::memory_bytes`] of memory. Use a
-    /// [`DecryptPool`] wherever something else has to go on.
+    /// Decrypts the keystore: up to a second of computation, and [`Self::memory_bytes`] of memory. Use a
+    /// [`DecryptPool`] where that must not block other work.
     pub fn decrypt(&self, password: &Password) -> Result<SecretKey, KeystoreError> {
         self.open(password).map(|(secret, _)| secret)
     }
@@ -148,7 +148,7 @@ impl Keystore {
         }
     }
 
-    /// Opens a keystore that may hold anything.
+    /// Decrypts a keystore with any payload.
     pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<(Payload, SecretVariant), KeystoreError> {
         for (variant, bytes) in password.variants().iter() {
             let key = self.kdf.derive(bytes, &self.salt)?;
@@ -162,20 +162,20 @@ impl Keystore {
         Err(KeystoreError::WrongPassword)
     }
 
-    /// The validator that a keystore names, also if the rest of it cannot be used.
+    /// The validator that a keystore names, even if the rest of it is unusable.
     #[must_use]
     pub fn named_in(json: &[u8]) -> Option<PublicKey> {
         let document = document::read(json, KEYSTORE_BYTES_MAX).ok()?;
         read_public_key(&Field::root(&document).ok()?).ok()?
     }
 
-    /// The validator that the keystore names; a claim until it is decrypted.
+    /// The validator that the keystore names; unverified until it is decrypted.
     #[must_use]
     pub const fn public_key(&self) -> Option<PublicKey> {
         self.public_key
     }
 
-    /// The EIP-2334 path of the key, as the keystore says it.
+    /// The EIP-2334 path that the keystore states.
     #[must_use]
     pub fn path(&self) -> Option<&str> {
         self.path.as_deref()
@@ -229,7 +229,7 @@ const WEB3_SECRET_STORAGE_VERSION: u64 = 3;
 
 fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
     let version = root.field("version")?;
-    // Some scripts write it as a text.
+    // Some scripts write it as a string.
     match version.number().or_else(|error| version.shown().parse().map_err(|_| error)) {
         Ok(VERSION) => Ok(()),
         Ok(WEB3_SECRET_STORAGE_VERSION) => Err(KeystoreError::other(
@@ -242,7 +242,7 @@ fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
     }
 }
 
-/// An empty text is what some tools write for "not given".
+/// Some tools write an empty string for an absent field.
 fn read_text(root: &Field<'_>, name: &str) -> Result<Option<String>, KeystoreError> {
     let text = root.optional(name).map(|field| field.text().map(str::to_owned)).transpose()?;
     Ok(text.filter(|text| !text.is_empty()))

@@ -1,4 +1,4 @@
-//! Passwords as EIP-2335 wants them, and as editors and older tools have changed them.
+//! Passwords normalised as in EIP-2335, with the variants that editors and older tools produce.
 
 use crate::secret_file::{SecretFile, SecretVariant, Variants, first_line};
 use consigner_base::text::NotText;
@@ -8,10 +8,10 @@ use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::canonical_combining_class;
 use zeroize::Zeroizing;
 
-/// Bytes of UTF-8 that NFKD makes at most of one byte of UTF-8: Unicode Technical Report 36 gives a factor of 11.
+/// The largest factor by which NFKD expands UTF-8, from Unicode Technical Report 36.
 const NFKD_GROWTH_MAX: usize = 11;
 
-/// Windows-1252 from 0x80 to 0x9f; the rest of it is the start of Unicode.
+/// Windows-1252 from 0x80 to 0x9f; all other bytes equal their Unicode code points.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 /// A password with its variants: one for plain ASCII, never more than seven. The first encrypts. Clones share one piece
@@ -19,7 +19,7 @@ const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}
 #[derive(Clone)]
 pub struct Password(Arc<Variants>);
 
-/// What of a file with several lines is tried first.
+/// Which lines of a multi-line file are tried first.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lines {
     All,
@@ -34,11 +34,11 @@ impl Password {
         Self::of(file.text().unwrap_or_default(), file.bytes(), Lines::All)
     }
 
-    /// The password in a file. What is neither UTF-8 nor UTF-16 is tried as Windows-1252.
+    /// Reads the password of a file. Bytes that are neither UTF-8 nor UTF-16 are tried as Windows-1252.
     pub(crate) fn of_file(file: &SecretFile, lines: Lines) -> Result<Self, NotText> {
         let saved = file.bytes();
         match (file.text(), std::str::from_utf8(saved)) {
-            // EIP-2335 strips the zeros that make it no text.
+            // Zero bytes make a file count as binary, but EIP-2335 strips them.
             (Ok(text), _) | (Err(_), Ok(text)) => Ok(Self::of(text, saved, lines)),
             (Err(why), Err(_)) if saved.contains(&0) => Err(why),
             (Err(_), Err(_)) => Ok(Self::of(&from_windows_1252(saved), saved, lines)),
@@ -91,9 +91,9 @@ fn normalised(text: &str) -> Zeroizing<String> {
     printable(text.nfkd(), text)
 }
 
-/// The characters that were made of `source`, without control codes.
+/// Collects the characters derived from `source`, without control codes.
 fn printable(characters: impl Iterator<Item = char>, source: &str) -> Zeroizing<String> {
-    // Reserved at once: a growing text would leave copies behind.
+    // Allocated up front: growing the string would leave copies behind.
     let mut text = Zeroizing::new(String::with_capacity(source.len() * NFKD_GROWTH_MAX));
     text.extend(characters.filter(|character| !character.is_control()));
     text

@@ -19,9 +19,9 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Memory is counted in MiB; semaphores count in 32 bits.
 const MEMORY_UNIT_BYTES: u64 = 1 << 20;
-/// The allocator gives freed memory back to the system after a tenth of a second at the earliest.
+/// The allocator returns freed memory to the system after a tenth of a second at the earliest.
 const RELEASE_PAUSE: Duration = Duration::from_millis(150);
-/// How often that is waited for before a keystore is refused.
+/// How many such pauses precede the refusal of a keystore.
 const RELEASE_PAUSES_MAX: u32 = 8;
 
 /// Runs a bounded number of decryptions at once; clones share the bound.
@@ -31,11 +31,11 @@ pub struct DecryptPool {
     threads_max: usize,
     memory: Arc<Semaphore>,
     memory_units_max: u32,
-    /// Looks at the memory limit of the process.
+    /// Reads the memory limit of the process.
     memory_limit: Arc<dyn Fn() -> Option<MemoryLimit> + Send + Sync>,
     /// Bytes that the running decryptions take.
     running: watch::Sender<u64>,
-    /// Held while looking at the limit; counts the pauses since the last decryption began.
+    /// Locked while checking the limit; counts the pauses since the last decryption started.
     pauses: Arc<Mutex<u32>>,
 }
 
@@ -55,7 +55,7 @@ impl DecryptPool {
     /// A pool of at most `threads` decryptions that together take at most `memory_bytes_max`, and no more than the
     /// memory limit of the process leaves.
     ///
-    /// Less memory than 1 MiB counts as 1 MiB; keystores that need more than the bound are refused one by one.
+    /// A bound below 1 MiB counts as 1 MiB. A keystore that needs more than the bound is refused.
     #[must_use]
     pub fn new(threads: NonZeroUsize, memory_bytes_max: u64) -> Self {
         let threads = threads.get().min(Semaphore::MAX_PERMITS);
@@ -71,17 +71,17 @@ impl DecryptPool {
         }
     }
 
-    /// Decryptions that run at once at most.
+    /// The maximum number of concurrent decryptions.
     #[must_use]
     pub const fn threads(&self) -> usize {
         self.threads_max
     }
 
-    /// Opens a keystore as soon as there is a thread and memory for it; in the order of the calls. Also returns which
+    /// Decrypts a keystore as soon as a thread and memory are free, in the order of the calls. Also returns which
     /// variant of the password opened it.
     ///
-    /// A caller that goes away while it waits leaves no trace; one that goes away later does not stop the work, which
-    /// keeps its share of the bound until it is done.
+    /// Cancelling a call that still waits has no side effects. Cancelling it later does not stop the work, which keeps
+    /// its share of the bound until it is done.
     pub async fn decrypt(
         &self,
         keystore: Keystore,
@@ -90,7 +90,7 @@ impl DecryptPool {
         self.run(keystore, move |keystore| keystore.open(&password)).await
     }
 
-    /// Opens a keystore that may hold anything.
+    /// Decrypts a keystore with any payload.
     pub(crate) async fn decrypt_payload(
         &self,
         keystore: Keystore,
@@ -114,11 +114,11 @@ impl DecryptPool {
             drop((running, share));
             result
         });
-        // The runtime that should have done the work is going down.
+        // The runtime is shutting down.
         done.await.map_err(stopped)?
     }
 
-    /// Waits for a thread first, so that memory is never held idle by somebody who waits for a thread.
+    /// Acquires the thread first, so that no memory is reserved while waiting for one.
     async fn admit(&self, bytes: u64) -> Result<[OwnedSemaphorePermit; 2], KeystoreError> {
         let units = bytes.div_ceil(MEMORY_UNIT_BYTES);
         let units = u32::try_from(units).ok().filter(|units| *units <= self.memory_units_max);
@@ -140,7 +140,8 @@ impl DecryptPool {
             let mut pauses = self.pauses.lock().await;
             let mut ended = self.running.subscribe();
             loop {
-                // Those that run may not have touched their memory yet, so they count in full beside what is in use.
+                // Running decryptions may not have touched their memory yet, so they count in full on top of current
+                // use.
                 let running = *ended.borrow_and_update();
                 match (self.memory_limit)()
                     .map_or(Ok(()), |memory_limit| memory_limit.admits(bytes, running + SPARE_BYTES))
@@ -165,8 +166,8 @@ fn stopped<E>(_: E) -> KeystoreError {
     KeystoreError::other("decryption was stopped before it was done")
 }
 
-/// What the last decryption freed counts as in use until the allocator releases it, which it does when it next frees a
-/// large block. This one is never touched, so it takes no memory.
+/// Memory freed by the last decryption counts as in use until the allocator releases it, which it does when it next
+/// frees a large block. This block is never touched, so it takes no memory.
 async fn release_freed_memory() {
     tokio::time::sleep(RELEASE_PAUSE).await;
     drop(std::hint::black_box(Vec::<u8>::with_capacity(64 << 20)));

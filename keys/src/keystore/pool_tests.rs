@@ -25,7 +25,7 @@ fn pool(threads: usize, mebibytes: u64) -> DecryptPool {
     DecryptPool::new(NonZeroUsize::new(threads).unwrap(), mebibytes << 20)
 }
 
-/// Work that says when it starts and ends when it is told to.
+/// Jobs that report when they start, and end on demand.
 struct Gate {
     started: mpsc::UnboundedReceiver<usize>,
     running: Arc<AtomicUsize>,
@@ -57,7 +57,7 @@ impl Gate {
         Self { started, running, release, ends }
     }
 
-    /// Ends all work; what has ended already does not listen.
+    /// Releases all jobs; those that have ended ignore it.
     fn release_all(&self) {
         for release in &self.release {
             let _ = release.send(());

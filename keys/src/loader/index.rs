@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// Pause before the second attempt to open a data key; each further pause is twice as long.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
-/// A data key whose first attempt takes longer is not expected to open in a moment.
+/// After a first attempt has taken this long, the data key no longer counts as about to open.
 const FIRST_ATTEMPT_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -23,14 +23,14 @@ pub(super) struct DataKeyIndex {
     failed: HashMap<PublicKey, Error>,
     /// Removed keys whose signing calls have not all ended.
     pub(super) releasing: usize,
-    /// By kind; none is forgotten, so that its gauge does not stay at the last failure.
+    /// By kind. Entries are never removed, so that a gauge is not stuck at its last failure.
     sealers: BTreeMap<String, Probe>,
 }
 
 /// The result of a sealer's last probe.
 #[derive(Default)]
 struct Probe {
-    /// What is wrong apart from its data keys.
+    /// A failure that is not specific to one data key.
     fault: Option<String>,
     failed: bool,
 }
@@ -38,16 +38,16 @@ struct Probe {
 struct DataKeyEntry {
     record: DataKey,
     open: Option<Arc<PlainDataKey>>,
-    /// Whether the state holds it; one that was made here may be on its way there.
+    /// Whether the replicated state has it; a locally generated one may not be committed yet.
     in_state: bool,
     waiting: HashMap<PublicKey, Arc<SealedKey>>,
-    /// When to try to open it; `None` during an attempt, and once that is pointless.
+    /// When to try to open it; `None` during an attempt, and when retrying is pointless.
     next_attempt: Option<Instant>,
     failures: u32,
     /// Why the last attempt failed.
     error: Option<String>,
     arrived: Instant,
-    /// Why it did not open again at the last probe.
+    /// Why the last probe could not unwrap it.
     probe_error: Option<String>,
 }
 
@@ -78,7 +78,8 @@ impl DataKeyIndex {
         }
     }
 
-    /// Keeps what is open, and what was made here and is on its way into the state; nothing waits afterwards.
+    /// Keeps the entries of unchanged data keys, and of local ones that are not committed yet. Waiting keys are
+    /// dropped.
     pub(super) fn replace_data_keys(&mut self, records: Vec<DataKey>) {
         let mut before = std::mem::take(&mut self.data_keys);
         self.failed.clear();
@@ -157,13 +158,13 @@ impl DataKeyIndex {
         self.data_keys.iter().filter(|(_, entry)| drains(entry)).map(|(id, _)| *id).collect()
     }
 
-    /// Data keys to open now; they count as under way from here on.
+    /// Returns the data keys to open now, and marks them as in flight.
     pub(super) fn due(&mut self, now: Instant) -> Vec<DataKey> {
         let closed = self.data_keys.values_mut().filter(|entry| entry.open.is_none());
         closed.filter_map(|entry| entry.next_attempt.take_if(|at| *at <= now).map(|_| entry.record.clone())).collect()
     }
 
-    /// When [`Self::due`] has something again, if nothing else happens.
+    /// When the next attempt is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.data_keys.values().filter(|entry| entry.open.is_none()).filter_map(|entry| entry.next_attempt).min()
     }
@@ -183,7 +184,7 @@ impl DataKeyIndex {
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        // Nobody waits for a data key that has failed once: that may take for ever.
+        // Do not wait for a data key that has already failed: it may never open.
         let can_open = |entry: &DataKeyEntry| entry.open.is_some() || entry.error.is_none();
         self.releasing == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }

@@ -56,9 +56,9 @@ pub struct KeyLoaderStatus {
     pub failed_keys: usize,
     /// One of the failures, as an example.
     pub failure: Option<String>,
-    /// Whether keys wait that should be open in a moment.
+    /// Whether some waiting keys are about to open.
     pub is_opening: bool,
-    /// By kind, every sealer that is set up or has wrapped a data key, and why it failed when it was last tried.
+    /// Every sealer that is configured or has wrapped a data key, by kind, with its latest error.
     pub sealers: BTreeMap<String, Option<String>>,
 }
 
@@ -69,13 +69,13 @@ pub struct DataKeyStatus {
     pub id: [u8; 16],
     /// The kind of the sealer that wrapped it.
     pub sealer: String,
-    /// Whether it is wrapped under the sealer's current master key, as far as this node is configured to know.
+    /// Whether it is wrapped under the sealer's current master key, as far as this node knows.
     pub current: bool,
     /// Whether it is open here.
     pub open: bool,
     /// Keys that wait for it.
     pub waiting_keys: usize,
-    /// Why the last attempt to open it failed. If it is open all the same, it would not be after a restart.
+    /// Why the last attempt to unwrap it failed. If it is open nonetheless, it would not open after a restart.
     pub error: Option<String>,
 }
 
@@ -122,9 +122,9 @@ impl KeyLoader {
         Arc::new(Self { keyring, sealers, cluster_id, index: Mutex::default(), changed })
     }
 
-    /// The whole state was replaced (start, snapshot): holds exactly these keys from here on.
+    /// Holds exactly these keys from now on; called when the whole state is replaced (start, snapshot).
     ///
-    /// A key that is held already is not opened again: the same public key has the same secret.
+    /// Keys already in the keyring are not unsealed again: the same public key has the same secret.
     pub fn replace(self: &Arc<Self>, data_keys: Vec<DataKey>, keys: Vec<Arc<SealedKey>>) {
         let mut index = self.index();
         let wanted: HashSet<PublicKey> = keys.iter().map(|sealed| sealed.public_key).collect();
@@ -143,7 +143,7 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    /// A key was imported, or lies under another data key now.
+    /// Loads a key that was imported, or resealed under another data key.
     pub fn add(&self, sealed: &SealedKey, data_key: &DataKey) {
         let mut index = self.index();
         index.forget(&sealed.public_key);
@@ -153,7 +153,7 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    /// A key was deleted: no signature of it is handed out from here on.
+    /// Removes a deleted key; none of its signatures is returned from now on.
     pub fn remove(self: &Arc<Self>, public_key: &PublicKey) {
         let mut index = self.index();
         index.forget(public_key);
@@ -162,21 +162,21 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    /// A data key was added to the state; [`Self::run`] opens it before anybody needs it.
+    /// Registers a new data key of the state; [`Self::run`] opens it before it is needed.
     pub fn add_data_key(&self, data_key: &DataKey) {
         self.index().add_data_key(data_key, true);
         self.changed.send_replace(());
     }
 
-    /// A data key was removed from the state; it is erased here.
+    /// Erases a data key that was removed from the state.
     pub fn remove_data_key(&self, id: &[u8; 16]) {
         self.index().remove_data_key(id);
         self.changed.send_replace(());
     }
 
-    /// Returns once every key is held that can be opened now, and every signing call of removed keys has ended.
+    /// Returns once every key that can be opened now is loaded, and all signing calls of removed keys have ended.
     ///
-    /// Keys whose data key did not open at the last attempt are not waited for: [`Self::status`] names them.
+    /// It does not wait for keys whose data key failed to open; [`Self::status`] reports those.
     pub async fn settled(&self) {
         let mut changed = self.changed.subscribe();
         while !self.index().is_settled() {
@@ -186,8 +186,8 @@ impl KeyLoader {
         }
     }
 
-    /// Makes a data key by the sealer of a kind, or by the one in use, and keeps it open. It is not
-    /// reported until the state has it.
+    /// Generates a data key with the sealer of this kind, or the one in use, and keeps it open. The status omits it
+    /// until the state has it.
     pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, KeyLoaderError> {
         let sealer = match kind {
             None => self.sealers.in_use(),
@@ -200,7 +200,7 @@ impl KeyLoader {
         Ok(record)
     }
 
-    /// Forgets a data key that was made here and did not get into the state.
+    /// Forgets a locally generated data key that was never committed.
     pub fn discard_data_key(&self, id: &[u8; 16]) {
         self.index().discard_data_key(id);
     }
@@ -211,7 +211,7 @@ impl KeyLoader {
             return Ok(());
         }
         let open = self.unwrap(data_key).await?;
-        // Not brought back if it was removed from the state meanwhile.
+        // Has no effect if the data key was removed from the state meanwhile.
         self.index().opened(&data_key.id, Arc::new(open));
         // Keys may have been waiting for it.
         self.changed.send_replace(());
@@ -223,7 +223,7 @@ impl KeyLoader {
         seal(&*self.open(data_key)?, &self.cluster_id, secret).map_err(KeyLoaderError::Seal)
     }
 
-    /// Seals keys under another data key. Computes for about 120 us per key: for a blocking thread.
+    /// Reseals keys under another data key. Takes about 120 us per key, so call it on a blocking thread.
     pub fn reseal(&self, keys: &[Arc<SealedKey>], to: &[u8; 16]) -> Result<Vec<SealedKey>, KeyLoaderError> {
         let to = self.open(to)?;
         keys.iter()
@@ -249,7 +249,7 @@ impl KeyLoader {
         &self.keyring
     }
 
-    /// What is open and what waits.
+    /// Reports which keys are open and which are waiting.
     #[must_use]
     pub fn status(&self) -> KeyLoaderStatus {
         let current =
@@ -261,8 +261,8 @@ impl KeyLoader {
         status
     }
 
-    /// Why this node should get no requests: its keys are about to open, or most of them do not. Fewer closed keys are
-    /// no reason, as they may be closed on every node.
+    /// Why this node should get no requests: its keys are about to open, or most of them are closed. A minority of
+    /// closed keys does not count, as they may be closed on every node.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
@@ -311,7 +311,7 @@ impl KeyLoader {
         }
     }
 
-    /// The first poll makes the key unusable; the rest waits for signing calls under way, whose result is dropped.
+    /// The first poll makes the key unusable; the rest waits for signing calls in flight, whose results are dropped.
     fn release(self: &Arc<Self>, index: &mut DataKeyIndex, public_key: &PublicKey) {
         let keyring = Arc::clone(&self.keyring);
         let public_key = *public_key;

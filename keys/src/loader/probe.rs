@@ -22,8 +22,8 @@ impl KeyLoader {
         join_all(self.sealers.iter().map(watch)).await;
     }
 
-    /// Reads a sealer's files again and has it unwrap every open data key that it wrapped; [`Self::status`] tells the
-    /// result. Closed data keys are left to [`Self::run`].
+    /// Rereads a sealer's files and has it unwrap its open data keys again; [`Self::status`] reports the result. Closed
+    /// data keys are left to [`Self::run`].
     pub async fn probe_sealer(&self, sealer: &Arc<dyn Sealer>) {
         let kind = sealer.kind();
         let open = self.index().open_of(kind);
@@ -51,21 +51,22 @@ impl KeyLoader {
         }
     }
 
-    /// What the last probe found wrong with the sealer in use, apart from its data keys.
+    /// The last probe's error for the sealer in use, unless it is specific to a data key.
     #[must_use]
     pub fn sealer_error(&self) -> Option<String> {
         self.index().fault(self.sealers.in_use().kind())
     }
 
-    /// Has the sealer unwrap a data key, even if it is open here: the right to make one is not the right to open it.
+    /// Unwraps a data key even if it is open here: permission to generate one does not imply permission to unwrap it.
     pub async fn probe_data_key(&self, record: &DataKey) -> Result<(), KeyLoaderError> {
         self.unwrap(record).await.map(drop)
     }
 
-    /// A master key that wraps nothing yet is tried on a data key that is thrown away.
+    /// Tests a master key that wraps nothing yet with a throwaway data key.
     async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
         if self.status().data_keys.iter().any(|known| known.sealer == sealer.kind() && known.current) {
-            // Members compare their master keys, and an alias may move. A start does not depend on this call.
+            // Members compare their master keys, and an alias may move. A restart does not need this call, so ignore
+            // errors.
             let _known_as_before = sealer.refresh(&self.cluster_id).await;
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Custody against a sealer that fails when told to.
+//! Tests the key loader against a sealer that fails on demand.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
@@ -18,7 +18,7 @@ const CLUSTER: ClusterId = ClusterId([7; 16]);
 /// Far longer than anything here takes, on any machine.
 const LONG: Duration = Duration::from_secs(60);
 
-/// A local sealer that can be switched off, and counts.
+/// A local sealer that can be switched off, and counts its calls.
 struct Switched {
     inner: LocalSealer,
     down: watch::Sender<bool>,
@@ -152,7 +152,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     node.add_data_key(&second);
     node.add(&more[0], &second);
     until(&node, "the failure is noted", |status| status.data_keys.iter().any(|key| key.error.is_some())).await;
-    // Who waits for an acknowledgement is not held up by a service that may be away for hours.
+    // A caller waiting for an acknowledgement is not blocked by a service that may be down for hours.
     settled(&node).await;
     let trouble = node.status().trouble().unwrap();
     assert!(trouble.contains(&hex::encode(second.id)) && trouble.contains("local"), "{trouble}");
@@ -235,7 +235,7 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     assert!(matches!(node.generate_data_key(Some("aws-kms")).await, Err(KeyLoaderError::NoSealer { .. })));
 }
 
-/// Why the sealer failed, once a whole trial has begun and ended.
+/// The sealer's error after a complete probe.
 async fn after_a_probe(loader: &KeyLoader) -> Option<String> {
     tokio::time::sleep(probe::PROBE_INTERVAL * 2).await;
     loader.status().sealers["local"].clone()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Keys opened before the lock is let go: about a millisecond, for which `apply` may have to wait.
+/// Keys unsealed per hold of the lock: about a millisecond, during which `apply` may have to wait.
 const KEYS_PER_LOCK: usize = 256;
 
 /// Longest pause: access that was restored is noticed within half a minute.
@@ -21,7 +21,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const REFUSED_RETRY_MAX: Duration = Duration::from_secs(300);
 
 impl KeyLoader {
-    /// Opens what waits, for ever; each data key by itself, so that a slow sealer does not hold up another one.
+    /// Opens waiting keys for ever. Data keys are unwrapped concurrently, so a slow sealer does not delay another.
     pub async fn run(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         let mut in_flight = FuturesUnordered::new();
@@ -64,7 +64,7 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    /// Brings the keys that wait for open data keys into the keyring.
+    /// Loads the waiting keys whose data key is open into the keyring.
     async fn drain(&self) {
         loop {
             let ids = self.index().to_drain();

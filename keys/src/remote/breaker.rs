@@ -3,12 +3,11 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Failures in a row after which the service is left alone: more than one call with all its attempts can produce, so
-/// that a single hiccup never opens the circuit.
+/// Consecutive failures that open the circuit: more than the attempts of one call, so a single hiccup never opens it.
 pub(super) const FAILURES_MAX: u32 = 5;
 /// The first pause; doubled by each failed probe.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(5);
-/// The longest pause: what an operator waits at most after the service is back.
+/// The longest pause, and so the longest wait after the service has recovered.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) struct Breaker {
@@ -44,7 +43,7 @@ impl Breaker {
         Ok(())
     }
 
-    /// How an admitted call ended; a refusal counts as `healthy`.
+    /// Records the result of an admitted call; a refusal counts as `healthy`.
     pub(super) fn record(&mut self, now: Instant, healthy: bool) {
         if healthy {
             self.failures = 0;
@@ -57,7 +56,7 @@ impl Breaker {
                 let pause = (open.pause * 2).min(PAUSE_MAX);
                 self.open = Some(Open { pause, until: now + pause, probing: false });
             }
-            // A call that was under way when the circuit opened says nothing new.
+            // A call that was in flight when the circuit opened adds no information.
             Some(_) => {}
             None if self.failures >= FAILURES_MAX => {
                 self.open = Some(Open { pause: PAUSE_MIN, until: now + PAUSE_MIN, probing: false });

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// What went wrong with a call.
+/// The kind of a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// No connection, no TLS, or it broke before the answer was whole.
+    /// The connection or TLS failed, or broke before the response was complete.
     #[error("is not reachable")]
     Unreachable,
     /// No answer in time.
@@ -94,13 +94,13 @@ pub struct CallError {
     pub call: String,
     /// The key or secret that was asked for.
     pub key: String,
-    /// What went wrong.
+    /// The kind of failure.
     pub failure: Failure,
-    /// What the operator can do; may be empty.
+    /// A hint for the operator; may be empty.
     pub hint: String,
     /// How long the service asks us to wait.
     pub retry_after: Option<Duration>,
-    /// What the client library or the service says.
+    /// The message of the client library or the service.
     pub cause: Option<String>,
 }
 

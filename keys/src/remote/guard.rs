@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
-/// One attempt, connecting and logging in included. KMS and Vault answer within tens of milliseconds.
+/// The deadline of one attempt, including connection and login. KMS and Vault answer within tens of milliseconds.
 #[cfg(any(test, feature = "aws", feature = "vault"))]
 pub(crate) const ATTEMPT_DEADLINE: Duration = Duration::from_secs(5);
 /// Attempts of one call, the first included; throttled ones do not count.
@@ -35,7 +35,7 @@ pub(crate) struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// This call, failed.
+    /// Builds the error of this call.
     pub(crate) fn failed(&self, failure: Failure, hint: impl Into<String>, cause: Option<String>) -> CallError {
         let call = self.name.to_owned();
         let key = self.key.to_owned();
@@ -43,7 +43,7 @@ impl Call<'_> {
     }
 }
 
-/// What the calls to a service are for, which decides how long they wait.
+/// The purpose of the calls to a service, which decides how long they wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
     /// The caller waits for one answer, and retries later by itself.
@@ -56,7 +56,7 @@ pub(crate) enum Workload {
 /// Guards all calls to one service.
 pub(crate) struct Guard {
     service: &'static str,
-    /// For the hint of a call without answer.
+    /// Named in the hint for a timeout.
     endpoint: String,
     deadline: Duration,
     workload: Workload,
@@ -65,7 +65,7 @@ pub(crate) struct Guard {
 
 struct GuardState {
     breaker: Breaker,
-    /// What opened the circuit, for the error of calls that are not made.
+    /// The failure that opened the circuit, quoted in the errors of refused calls.
     last_failure: String,
     /// The end of the pause that the service asked for.
     paused_until: Option<Instant>,
@@ -73,7 +73,7 @@ struct GuardState {
     stalled_since: Option<Instant>,
     /// Whether the service was ever reached. A wrong address is not worth waiting for.
     was_reached: bool,
-    /// Whether it ever throttled: the log says so once, the metrics count.
+    /// Whether it ever throttled; only the first time is logged.
     has_throttled: bool,
 }
 
@@ -129,7 +129,7 @@ impl Guard {
         if !error.failure.is_retryable() && !matches!(error.failure, Failure::CircuitOpen(_)) {
             false
         } else if self.workload == Workload::Bulk && is_held_back {
-            // Counted for all calls together, or each of thousands would wait in its turn.
+            // Measured across all calls, or each of thousands would wait in turn.
             state.was_reached && is_within(state.stalled_since.unwrap_or_else(Instant::now), BULK_WAIT_MAX)
         } else if state.breaker.is_open() {
             false
@@ -217,7 +217,7 @@ impl Guard {
     }
 }
 
-/// The pause that an error asks for, as far as it is obeyed.
+/// The pause that the service asks for, capped at [`RETRY_AFTER_MAX`].
 fn requested_pause(error: &CallError) -> Option<Duration> {
     error.retry_after.map(|pause| pause.min(RETRY_AFTER_MAX))
 }
@@ -228,10 +228,10 @@ pub(crate) fn retry_after(header: &str) -> Option<Duration> {
     header.trim().parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
-/// A random part of a duration.
+/// A random duration up to `limit`.
 fn full_jitter(limit: Duration) -> Duration {
     let mut random = [0_u8; 4];
-    // Without randomness the full pause is a fine pause.
+    // Without randomness, use the full pause.
     let share =
         getrandom::fill(&mut random).map_or(1.0, |()| f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX));
     limit.mul_f64(share)

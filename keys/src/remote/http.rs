@@ -34,7 +34,7 @@ impl RequestError {
     }
 }
 
-/// A response whose status is no success.
+/// A response with an unsuccessful status.
 pub(crate) struct Refusal {
     pub(super) status: u16,
     retry_after: Option<Duration>,
@@ -43,7 +43,7 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// What the status means at every service.
+    /// The meaning of the status that all services share.
     pub(super) const fn failure(&self) -> Failure {
         match self.status {
             401 => Failure::Unauthenticated,
@@ -83,7 +83,7 @@ pub(super) async fn send<T: DeserializeOwned>(
             return Err(RequestError::new(Failure::Malformed, &cause));
         }
         if length > body.capacity() {
-            // A vector that grows by itself leaves unwiped copies behind.
+            // Letting the vector reallocate would leave unwiped copies behind.
             let mut larger = Zeroizing::new(Vec::with_capacity(length * 2));
             larger.extend_from_slice(&body);
             body = larger;

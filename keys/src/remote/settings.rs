@@ -9,9 +9,9 @@ use zeroize::Zeroizing;
 /// How AWS is reached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AwsConfig {
-    /// If not the chain's (`AWS_REGION`, profile, instance).
+    /// Overrides the region of the default chain (`AWS_REGION`, profile, instance).
     pub region: Option<String>,
-    /// Another endpoint than the region's.
+    /// Overrides the region's endpoint.
     pub endpoint: Option<String>,
     /// Profile of the shared configuration files, if not `AWS_PROFILE` or `default`.
     pub profile: Option<String>,
@@ -22,9 +22,9 @@ pub struct AwsConfig {
 pub struct VaultConfig {
     /// `https://host:port`, without a path. `http://` sends the token in clear; that is for this machine only.
     pub address: String,
-    /// Namespace of everything, the login included.
+    /// The namespace of all requests, including the login.
     pub namespace: Option<String>,
-    /// CAs of the server, PEM: these and no others; the system's without it.
+    /// A PEM file with the only CAs to trust; the system's CAs if `None`.
     pub ca: Option<PathBuf>,
     /// How to log in.
     pub auth: VaultAuth,
@@ -33,12 +33,12 @@ pub struct VaultConfig {
 /// How to log in to Vault.
 #[derive(Clone)]
 pub enum VaultAuth {
-    /// A token that somebody else made.
+    /// An existing token.
     Token {
-        /// Its file; the variable `VAULT_TOKEN` without it.
+        /// Its file; the variable `VAULT_TOKEN` if `None`.
         file: Option<PathBuf>,
     },
-    /// A token at hand.
+    /// A token that is already in memory.
     TokenText(Zeroizing<String>),
     /// `AppRole`.
     AppRole {
@@ -97,16 +97,16 @@ impl fmt::Debug for VaultAuth {
     }
 }
 
-/// An Azure Key Vault. What is `None` comes from Azure's standard variables.
+/// An Azure Key Vault. Fields that are `None` come from Azure's standard environment variables.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AzureVault {
     /// The first label of its host name.
     pub name: String,
-    /// Another address than `https://NAME.vault.azure.net`.
+    /// Overrides `https://NAME.vault.azure.net`.
     pub endpoint: Option<String>,
-    /// Another address of the login.
+    /// Overrides the address of the login.
     pub authority: Option<String>,
-    /// Other CAs than the system's.
+    /// CAs to trust instead of the system's.
     pub ca: Option<PathBuf>,
     /// How to log in.
     pub auth_mode: AzureAuthMode,
@@ -171,7 +171,7 @@ pub enum ClientSecret {
 pub struct GcpProject {
     /// Its id or number.
     pub id: String,
-    /// Another address than `https://secretmanager.googleapis.com`.
+    /// Overrides `https://secretmanager.googleapis.com`.
     pub endpoint: Option<String>,
 }
 

@@ -48,12 +48,12 @@ pub struct AwsKmsSealer {
     home: Arc<Connection<Client>>,
     /// KMS in the other regions that data keys name.
     other_regions: Mutex<HashMap<String, Arc<Connection<Client>>>>,
-    /// The ARN behind `key_id`, as far as KMS told: an alias can be moved at any time.
+    /// The ARN that KMS last reported for `key_id`; an alias can be moved at any time.
     current: Mutex<Option<String>>,
 }
 
 impl AwsKmsSealer {
-    /// Sets up the client; makes no call to KMS, so a node starts while KMS is away.
+    /// Sets up the client without calling KMS, so that a node starts while KMS is down.
     pub async fn connect(config: AwsKmsConfig) -> Result<Self, SealerError> {
         if config.key_id.trim().is_empty() {
             let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";
@@ -169,7 +169,7 @@ impl Sealer for AwsKmsSealer {
 
     fn master(&self) -> String {
         let current = self.current();
-        // Nodes that use replicas of one key name it alike.
+        // Nodes that use replicas of one key report the same name.
         let key_id = KeyArn::of_any_region(&self.key_id);
         match current.as_ref() {
             Some(arn) if *arn != self.key_id => format!("{key_id} ({})", KeyArn::of_any_region(arn)),
@@ -228,10 +228,10 @@ fn connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
     Arc::new(Connection::new((AWS_KMS_SEALER, "AWS KMS"), aws, region, Client::new, Workload::Single, None))
 }
 
-/// A data key, or `None` if the blob is not of this key and context.
+/// A data key, or `None` if the ciphertext does not belong to this key and context.
 type Decrypted = Result<Option<Zeroizing<[u8; 32]>>, CallError>;
 
-/// The plaintext, if it is a data key; whatever it is, it is erased.
+/// Returns the plaintext if it has the length of a data key. The original is erased either way.
 fn secret_of(plaintext: Blob) -> Option<Zeroizing<[u8; 32]>> {
     let bytes = Zeroizing::new(plaintext.into_inner());
     <[u8; 32]>::try_from(bytes.as_slice()).ok().map(Zeroizing::new)

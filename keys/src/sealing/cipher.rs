@@ -36,7 +36,7 @@ impl Cipher {
         Ok((nonce, ciphertext))
     }
 
-    /// The secret, or nothing if key, nonce, context and ciphertext do not belong together.
+    /// Returns the secret, or `None` if key, nonce, context and ciphertext do not belong together.
     pub(super) fn decrypt(
         &self,
         nonce: &[u8; NONCE_BYTES],

@@ -15,7 +15,7 @@ const FOREIGN_MODE_BITS: u32 = 0o077;
 /// Why a key file cannot be used. Never holds its content.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    /// The cause tells a starting node whether trying again may help.
+    /// The file cannot be read; the cause tells a starting node whether a retry may help.
     #[error("cannot read the key file {}", .0.display())]
     Read(PathBuf, #[source] io::Error),
     /// Stretching a passphrase would get the process killed.
@@ -50,7 +50,7 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
     Ok(key)
 }
 
-/// The content of a file that nobody but its owner may read, cut one byte after `bytes_max`.
+/// Reads a file that only its owner may access, truncated one byte after `bytes_max`.
 pub(super) fn read_private_file(path: &Path, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
     let failed = |cause| KeyFileError::Read(path.to_owned(), cause);
     let (file, metadata) = crate::file::open(path).map_err(failed)?;

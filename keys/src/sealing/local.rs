@@ -40,17 +40,17 @@ pub struct LocalSealer {
 
 struct MasterFile {
     path: PathBuf,
-    /// The one that wraps.
+    /// The key that wraps.
     key: MasterKey,
     passphrase: Option<DerivedKeys>,
 }
 
-/// What is kept of a passphrase.
+/// The state kept for a passphrase.
 struct DerivedKeys {
     cluster_id: ClusterId,
     digest: Slot,
     is_plain: bool,
-    /// The keys of its other variants, made when a data key fits no known one.
+    /// The keys of its other variants, derived when no known key fits a data key.
     others: Vec<OnceLock<MasterKey>>,
 }
 
@@ -88,7 +88,7 @@ impl LocalSealer {
         Self { current: Arc::new(file), previous: Vec::new() }
     }
 
-    /// What an operator should know of a passphrase file that holds more than was typed into it.
+    /// A warning if the passphrase file holds more than the typed line.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         (!self.current.is_plain()).then(|| {
@@ -150,7 +150,8 @@ impl LocalSealer {
         std::iter::once(&self.current).chain(&self.previous)
     }
 
-    /// A file's own key comes before another file's variant, so that `rewrap` moves from a marked file to a plain one.
+    /// Every file's own key comes before any variant, so that `rewrap` moves from a file with a byte-order mark to a
+    /// plain one.
     fn master_key(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) -> Option<(&Arc<MasterFile>, &MasterKey)> {
         let own = self.files().map(|file| (file, &file.key));
         let others = self.files().flat_map(|file| file.other_keys().map(move |key| (file, key)));
@@ -244,7 +245,8 @@ impl Sealer for LocalSealer {
         self.fingerprint()
     }
 
-    /// Another node may hold the same passphrase in other bytes, so whether members agree shows in what they open.
+    /// Another node may have saved the same passphrase as different bytes, so members are compared by what they can
+    /// open.
     fn master_id(&self) -> Option<String> {
         self.current.is_plain().then(|| self.fingerprint())
     }
@@ -309,7 +311,7 @@ impl Wrapped {
     }
 }
 
-/// One-way and short: eight bytes of a hash of 32 random ones tell nothing about them.
+/// One-way and short: eight bytes of a hash of 32 random bytes reveal nothing about them.
 fn fingerprint(key: &[u8; 32]) -> [u8; FINGERPRINT_BYTES] {
     let mut hash: [u8; 32] =
         Sha256::new().chain_update(b"consigner key file fingerprint").chain_update(key).finalize().into();

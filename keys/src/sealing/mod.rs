@@ -1,4 +1,4 @@
-//! Sealed keys: the only form in which a validator key rests on disk or travels between nodes.
+//! Sealed keys: the only form in which a validator key is stored on disk or sent between nodes.
 //!
 //! ```text
 //! key file (or KMS, Vault) --wraps--> data key --seals--> validator keys
@@ -41,7 +41,7 @@ pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitConfig, VaultTransitSe
 /// Layout of associated data and ciphertext that this version writes and the only one that it reads.
 pub const SEALED_KEY_FORMAT: u8 = 1;
 
-/// Keys that one opened data key seals at most.
+/// The most keys that one opened data key may seal.
 //= NIST SP 800-38D section 8.3: at most 2^32 invocations per key with random nonces of 96 bits.
 // Counted per opening, so 2^20 leaves room for 4,096 openings (restarts times nodes) of one data key.
 pub const SEALS_PER_DATA_KEY_MAX: u64 = 1 << 20;
@@ -62,7 +62,7 @@ impl PlainDataKey {
         Self { id, cluster_id, secret: Arena::new().store(secret), seals: AtomicU64::new(0) }
     }
 
-    /// Its name in the replicated state.
+    /// Its id in the replicated state.
     #[must_use]
     pub const fn id(&self) -> &[u8; 16] {
         &self.id
@@ -98,7 +98,7 @@ pub fn seal(data_key: &PlainDataKey, cluster_id: &ClusterId, secret: &SecretKey)
     seal_as(secret.public_key(), data_key, secret)
 }
 
-/// Seals under a given name; tests use it to make the record that [`seal`] never makes.
+/// Seals under a given public key; tests use it for a mismatched record, which [`seal`] never makes.
 fn seal_as(public_key: PublicKey, data_key: &PlainDataKey, secret: &SecretKey) -> Result<SealedKey, Error> {
     let format = SEALED_KEY_FORMAT;
     let context = sealed_key_context(format, &data_key.cluster_id, &public_key, &data_key.id);
@@ -111,7 +111,7 @@ pub fn unseal(data_key: &PlainDataKey, cluster_id: &ClusterId, sealed: &SealedKe
     unseal_with(&data_key.cipher(), data_key, cluster_id, sealed)
 }
 
-/// [`unseal`] with the data key's cipher at hand.
+/// [`unseal`] with an already expanded cipher.
 pub(crate) fn unseal_with(
     cipher: &Cipher,
     data_key: &PlainDataKey,

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// The cost for whoever tries passphrases, and once per start for us: 128 MiB and about 0.4 s on one core.
+/// The cost of each passphrase guess, which we pay once per start: 128 MiB and about 0.4 s on one core.
 //= OWASP Password Storage Cheat Sheet: scrypt with N=2^17, r=8, p=1
 const LOG_N: u8 = 17;
 const R: u32 = 8;
@@ -19,18 +19,18 @@ const P: u32 = 1;
 /// Bytes of memory that stretching a passphrase takes.
 pub const PASSPHRASE_MEMORY_BYTES: u64 = (128 * R as u64) << LOG_N;
 
-/// Under this, scrypt alone is no protection for a backup in the wrong hands: use four words at least.
+/// Below this length, scrypt alone does not protect a stolen backup: use at least four words.
 const PASSPHRASE_BYTES_MIN: usize = 16;
 /// Nobody types more, and anything longer is another kind of file.
 const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 
-/// A passphrase file. Its master key is made of the bytes as saved, whatever an editor added: a node of an earlier
-/// version knows no other reading, and must open what this one wraps. The other readings only open.
+/// A passphrase file. Its master key derives from the bytes as saved, including whatever an editor added: a node of an
+/// earlier version knows no other variant, and must open what this one wraps. The other variants only unwrap.
 pub(super) struct Passphrase {
     pub(super) variants: Variants,
-    /// Whether the bytes are one line of text, and nothing else; random bytes count, too.
+    /// Whether the file is exactly one line of text, or is not text at all.
     pub(super) is_plain: bool,
 }
 
@@ -48,13 +48,13 @@ impl Passphrase {
         Ok(Self { variants: file.passphrases(None, saved), is_plain })
     }
 
-    /// Tells whether the passphrase has changed, without the cost of stretching it. As secret as the passphrase.
+    /// Detects a changed passphrase without the cost of stretching it. As secret as the passphrase.
     pub(super) fn digest(&self) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(Sha256::digest(self.variants.first()).into())
     }
 }
 
-/// The key of one reading. Takes half a second and 128 MiB: not for the threads of an asynchronous runtime.
+/// Derives the key of one variant. Takes half a second and 128 MiB, so call it on a blocking thread.
 pub(super) fn key_of(variant: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
     stretch(variant, cluster_id, LOG_N)
 }

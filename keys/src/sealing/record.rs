@@ -1,9 +1,9 @@
-//! What the wrapped data keys of all sealers have in common, and why one does not open.
+//! The format and the errors that the wrapped data keys of all sealers share.
 
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 
-/// Why a wrapped data key does not open here, whatever one waits for.
+/// Why a wrapped data key does not open here. Retrying does not help.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnwrapError {
     /// Another kind of sealer wrapped it.
@@ -11,12 +11,12 @@ pub enum UnwrapError {
     OtherSealer {
         /// Id of the data key.
         data_key: [u8; 16],
-        /// Who wrapped it.
+        /// The sealer that wrapped it.
         sealer: String,
-        /// Who was asked to open it.
+        /// The sealer that was asked to open it.
         own: &'static str,
     },
-    /// Cut or padded.
+    /// Truncated or padded.
     #[error("data key {} has {got} wrapped bytes, a length that its format does not have", hex::encode(data_key))]
     Length {
         /// Id of the data key.
@@ -29,9 +29,9 @@ pub enum UnwrapError {
     Format {
         /// Id of the data key.
         data_key: [u8; 16],
-        /// What the record says.
+        /// The format of the record.
         format: u8,
-        /// What this version reads.
+        /// The format that this version reads.
         own: u8,
     },
     /// This node has another key file or passphrase than the one that wrapped it.
@@ -55,7 +55,7 @@ pub enum UnwrapError {
         data_key: [u8; 16],
         /// The cluster in the record.
         wrapped: ClusterId,
-        /// The cluster that asked.
+        /// The expected cluster.
         cluster: ClusterId,
     },
     /// Damaged, or another data key's record.
@@ -72,7 +72,7 @@ pub(super) fn body<'a>(data_key: &'a DataKey, own: &'static str, version: u8) ->
     if data_key.sealer != own {
         return Err(UnwrapError::OtherSealer { data_key: id, sealer: data_key.sealer.clone(), own });
     }
-    // The version before the length: a later one may well have another.
+    // Check the version before the length: a later version may have a different one.
     match data_key.wrapped.split_first() {
         None => Err(malformed(data_key)),
         Some((format, body)) if *format == version => Ok(body),

@@ -1,4 +1,4 @@
-//! What every sealer can do: wrap new data keys and unwrap existing ones.
+//! The interface of all sealers: wrap new data keys and unwrap existing ones.
 //!
 //! All configured sealers unwrap; only the one in use wraps. A wrapped data key is bound to its cluster and its own id.
 
@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 
-/// Wraps and opens data keys under a master key that lies elsewhere.
+/// Wraps and opens data keys under a master key that is stored elsewhere.
 pub trait Sealer: Send + Sync {
     /// `local`, `aws-kms` or `vault-transit`, as in [`DataKey::sealer`].
     fn kind(&self) -> &'static str;
@@ -25,8 +25,8 @@ pub trait Sealer: Send + Sync {
         Some(self.master())
     }
 
-    /// Whether the files that a start reads, or only the one that opens a data key, still hold what they held at this
-    /// start. Blocks on the file system.
+    /// Checks that the files read at the start are unchanged, or only the file that opens the given data key. Blocks on
+    /// the file system.
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
         Ok(())
     }
@@ -58,13 +58,13 @@ pub enum SealerError {
     /// The record does not open here: damaged, another cluster's, another master key's, another sealer's.
     #[error(transparent)]
     Record(#[from] UnwrapError),
-    /// No new data key without randomness.
+    /// The system gave no randomness for a new data key.
     #[error("cannot make a data key: {0}")]
     NewDataKey(Error),
     /// The sealer cannot be set up with these settings.
     #[error("the sealer cannot be set up: {0}")]
     Config(Error),
-    /// A service did not do what it was asked.
+    /// A call to the service failed.
     #[error(transparent)]
     Call(#[from] CallError),
 }

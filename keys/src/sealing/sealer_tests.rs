@@ -120,7 +120,7 @@ fn a_record_of_another_kind_is_not_the_local_sealers() {
     assert_eq!(error, expected);
 }
 
-/// A sealer that is somewhere else.
+/// A stand-in for a remote sealer.
 struct Away(&'static str);
 
 impl Sealer for Away {

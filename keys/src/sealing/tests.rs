@@ -19,17 +19,17 @@ pub(crate) fn assert_fails<T>(result: Result<T, impl fmt::Display>, words: &str)
     assert!(error.contains(words), "{words}: {error}");
 }
 
-/// What is said of a sealed key whose tag does not match.
+/// The error text for a sealed key whose tag does not match.
 pub(crate) fn altered(public_key: PublicKey) -> String {
     format!("the sealed key of {public_key} was altered")
 }
 
-/// An open data key of [`CLUSTER`], by the real way.
+/// An open data key of [`CLUSTER`], made by a real sealer.
 pub(crate) fn data_key() -> PlainDataKey {
     sealer().1.new_data_key(&CLUSTER).unwrap().1
 }
 
-/// A sealed key whose record names another validator than its secret's: authentic, and wrong.
+/// An authentic sealed key whose record names a different validator than its secret.
 pub(crate) fn sealed_under_a_foreign_name(
     public_key: PublicKey,
     data_key: &PlainDataKey,

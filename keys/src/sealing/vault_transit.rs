@@ -32,7 +32,7 @@ pub const VAULT_TRANSIT_SEALER: &str = "vault-transit";
 
 const ENCRYPT: &str = "vault:transit/encrypt";
 const DECRYPT: &str = "vault:transit/decrypt";
-/// What the server says of a ciphertext that is not of this key and these associated data.
+/// Vault's messages for a ciphertext that does not belong to this key and associated data.
 const FOREIGN: &[&str] = &["message authentication failed", "invalid ciphertext", "could not decode", "too short"];
 
 const BINDING_BYTES: usize = ClusterId::LENGTH + 16;
@@ -58,8 +58,8 @@ pub struct VaultTransitSealer {
 }
 
 impl VaultTransitSealer {
-    /// Sets up the client and starts to log in; waits for no answer, so a node starts while Vault is away. Must be
-    /// called on a runtime.
+    /// Sets up the client and starts the login without waiting for it, so that a node starts while Vault is down. Must
+    /// be called on a runtime.
     pub fn connect(config: VaultTransitConfig) -> Result<Self, SealerError> {
         let path = format!("{}/{}", config.mount.trim_matches('/'), config.key);
         let Some(path) = KeyPath::parse(&path).filter(|path| path.key == config.key) else {
@@ -105,8 +105,8 @@ impl VaultTransitSealer {
         Ok(ciphertext)
     }
 
-    /// Encrypting under a missing key would create it, so Vault denies that like a missing right. Decrypting tells
-    /// the two apart.
+    /// Encrypting under a missing key would create it, so Vault denies that like a missing permission. Decrypting
+    /// distinguishes the two.
     async fn explain(&self, denied: CallError) -> CallError {
         let KeyPath { mount, key } = &self.path;
         match self.decrypt(&self.path, "vault:v1:", &[0; BINDING_BYTES]).await {
@@ -132,7 +132,7 @@ impl VaultTransitSealer {
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
     }
 
-    /// The plaintext in base64, or nothing if this is no ciphertext of this key and binding.
+    /// The plaintext in base64, or `None` if the ciphertext does not belong to this key and binding.
     async fn decrypt(
         &self,
         path: &KeyPath,
@@ -169,7 +169,7 @@ impl Sealer for VaultTransitSealer {
     }
 
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
-        // The current token may be renewed for ever without them, but the next login needs them.
+        // The current token may be renewed for ever without these files, but the next login needs them.
         self.session.config().auth.files().iter().try_for_each(|path| {
             let has_content = std::fs::File::open(path).and_then(|file| match file.metadata()?.len() {
                 0 => Err(std::io::Error::other("it is empty")),
@@ -270,14 +270,14 @@ impl<'a> Wrapped<'a> {
     }
 }
 
-/// What a data key is bound to.
+/// The bytes that bind a data key to its cluster and id.
 fn binding(cluster_id: &ClusterId, data_key: &[u8; 16]) -> [u8; BINDING_BYTES] {
     let mut binding = [0_u8; BINDING_BYTES];
     cipher::concatenate(&mut binding, &[cluster_id.as_bytes(), data_key]);
     binding
 }
 
-/// The data key, if the plaintext is one of this binding.
+/// The data key, if the plaintext carries this binding.
 fn secret_of(plaintext: &str, binding: &[u8; BINDING_BYTES]) -> Option<Zeroizing<[u8; 32]>> {
     let plaintext = Zeroizing::new(STANDARD.decode(plaintext).ok()?);
     let secret = plaintext.strip_prefix(binding.as_slice())?;

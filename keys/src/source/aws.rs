@@ -39,7 +39,7 @@ const CONCURRENCY: usize = 4;
 pub struct AwsSecretsSource {
     /// How AWS is reached.
     pub aws: AwsConfig,
-    /// Beginnings of names; empty: any name.
+    /// Name prefixes; if empty, any name matches.
     pub prefixes: Vec<String>,
     /// Tags that a secret must have, all of them.
     pub tags: Vec<(String, String)>,
@@ -76,8 +76,8 @@ impl AwsSecretsSource {
         let filter = |name: FilterNameStringType, values: Vec<String>| {
             (!values.is_empty()).then(|| Filter::builder().key(name).set_values(Some(values)).build())
         };
-        // The values of a filter are alternatives. A secret needs all tags, so any of them may narrow the list; it needs
-        // only one prefix, so those go all or not at all.
+        // The values of a filter are alternatives. A secret needs all tags, so any subset may narrow the list; it needs
+        // only one prefix, so send either all prefixes or none.
         let some =
             |values: Vec<String>| values.into_iter().filter(|value| fits(value)).take(FILTER_VALUES_MAX).collect();
         let (keys, values) = self.tags.iter().cloned().unzip();
@@ -93,7 +93,7 @@ impl AwsSecretsSource {
     }
 }
 
-/// Whether the server takes a text as the value of a filter. It takes `!` too, but as a negation.
+/// Whether the server accepts a text as a filter value. It also accepts `!`, but as a negation.
 fn fits(value: &str) -> bool {
     (1..=FILTER_VALUE_BYTES_MAX).contains(&value.len())
         && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" :_@/+=.-".contains(&byte))
@@ -141,7 +141,7 @@ impl Manager {
     async fn fetch_all(&self, names: Vec<String>) -> Vec<Candidate> {
         let mut fetched = match self.batch(&names).await {
             Ok(fetched) => fetched,
-            // Without the right to fetch many at once, one by one.
+            // Without permission for batches, fetch one by one.
             Err(error) if error.failure == Failure::Denied && names.len() > 1 => HashMap::new(),
             Err(error) if names.len() > 1 => {
                 return names
@@ -161,7 +161,7 @@ impl Manager {
         candidates
     }
 
-    /// What the service says of each secret; it may leave some out.
+    /// The result for each secret; the service may omit some.
     async fn batch(&self, names: &[String]) -> Result<HashMap<String, Vec<Candidate>>, CallError> {
         let key = format!("{} secrets from {}", names.len(), names.first().map_or("", String::as_str));
         let call = Call { name: BATCH, key: &key };

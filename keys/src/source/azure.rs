@@ -27,7 +27,7 @@ const HINTS: Hints<'_> = Hints {
 };
 
 impl AzureVaultSource {
-    /// Whether all that a login needs is there. Calls nobody.
+    /// Checks that the settings for a login are complete. Makes no request.
     pub fn check(&self) -> Result<(), Error> {
         azure::service(&self.vault, &request::variable).map(drop)
     }
@@ -40,7 +40,7 @@ impl AzureVaultSource {
     }
 }
 
-/// A kept client of one vault.
+/// A reusable client of one vault.
 pub(super) struct Client {
     session: Session,
     name: String,
@@ -98,7 +98,7 @@ impl Client {
         let link = next.as_deref().map(Url::parse).transpose();
         match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))? {
             Some(link) if link.origin() == url.origin() => url = link,
-            // Behind a gateway the vault names its own host. No other than the configured one gets the token.
+            // Behind a gateway the vault names its own host, but only the configured host may get the token.
             Some(link) => url.set_query(link.query()),
             None => {}
         }
@@ -114,7 +114,7 @@ impl Store for Client {
         let url = http::join(self.session.address(), &["secrets", name], &[VERSION]);
         let secret: Secret = self.session.get(Call { name: "keyvault:GetSecret", key: name }, &url, &HINTS).await?;
         let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
-        // The vault hands out such a secret and Web3Signer takes it: a date must not stop a validator.
+        // The vault returns an expired secret and Web3Signer accepts it: a date must not stop a validator.
         let time = |field: &str| number(&secret.attributes[field]);
         let now = consigner_base::time::now_secs();
         if (time("exp").is_some_and(|end| end <= now) || time("nbf").is_some_and(|start| now < start))

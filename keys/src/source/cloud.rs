@@ -46,7 +46,7 @@ pub(super) fn keys_in(name: &str, value: &[u8]) -> Vec<Candidate> {
     }
 }
 
-/// The last segment of the path that names a secret in a list, no longer than shows that it is too long.
+/// The last segment of a listed secret's path, truncated so that an overlong name is still too long.
 pub(super) fn last_segment(path: &str) -> String {
     path.trim_end_matches('/').rsplit('/').next().unwrap_or_default().chars().take(256).collect()
 }

@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "validator_definitions.yml";
 
-/// Bytes that are read at most: a definition has about 500, so tens of thousands of validators.
+/// The size limit: tens of thousands of validators at about 500 bytes per definition.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// What Lighthouse says of its keystores; nothing where it has no such file.
+/// Lighthouse's definitions of its keystores; empty if there is no such file.
 #[derive(Default)]
 pub(super) struct Definitions {
     path: PathBuf,
@@ -65,7 +65,7 @@ impl Definitions {
         let keystore = fields.optional("voting_keystore_path").map(|path| short_path(&self.beside(path)));
         for name in public_key.as_ref().map(by_key).into_iter().chain(keystore) {
             let index = self.by_name.entry(name).or_insert(self.definitions.len());
-            // Of several definitions of one validator, the one that disables it counts.
+            // If a validator has several definitions, one that disables it wins.
             if !is_enabled {
                 *index = self.definitions.len();
             }
@@ -96,7 +96,7 @@ impl Definitions {
             return Ok(Some(FoundPassword { password: Password::new(password), warnings }));
         }
         let path = fields.optional("voting_keystore_password_path").map(|path| self.beside(path));
-        // It may have stayed on another machine.
+        // The password file may have been left on another machine.
         path.filter(|path| path.is_file()).map(|path| passwords::read(&path, loose, Lines::All)).transpose()
     }
 

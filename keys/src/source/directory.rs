@@ -29,10 +29,9 @@ impl DirectorySource {
 
     /// Reads all keystores and passwords; decrypts nothing. Blocks on the file system.
     ///
-    /// A keystore or password that cannot be used becomes a failed candidate; so does one that other users can read,
-    /// unless `loose` lets it pass, one with which another signer runs, and one that Lighthouse has disabled, unless it
-    /// is named itself. Documents that are evidently something else (a JSON list, an EIP-3076 interchange) are passed
-    /// over.
+    /// These become failed candidates: an unusable keystore or password; one that other users can read, unless `loose`
+    /// allows it; one that another signer has locked; and one that Lighthouse has disabled, unless the source is that
+    /// very file. Documents that are clearly something else (a JSON list, an EIP-3076 interchange) are skipped.
     pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let files = layout::find(&self.keystores)?;
         let roots = distinct(files.iter().flat_map(roots));
@@ -64,8 +63,8 @@ impl DirectorySource {
     }
 }
 
-/// The directories beside which a client has its passwords and definitions. A keystore that is named itself may lie in
-/// the folder of its key, one level deeper.
+/// The directories next to which a client keeps its passwords and definitions. A keystore that is named directly may be
+/// one level deeper, in the folder of its key.
 fn roots(file: &KeystoreFile) -> impl Iterator<Item = &Path> {
     let above = layout::key_folder(&file.root).and_then(|_| file.root.parent());
     std::iter::once(file.root.as_path()).chain(above)
@@ -100,7 +99,7 @@ struct Scan {
 }
 
 impl Scan {
-    /// A candidate, or nothing if the file is evidently no keystore.
+    /// Reads one candidate; `None` if the file is clearly not a keystore.
     fn read_one(&mut self, file: &KeystoreFile) -> Option<Candidate> {
         let origin = file.path.display().to_string();
         let named = file.name.parse::<PublicKey>().ok();
@@ -148,7 +147,7 @@ impl Scan {
         Ok(Some(keystore))
     }
 
-    /// The password of a keystore that may be used.
+    /// Checks that the keystore is neither disabled nor locked, and finds its password.
     fn password(
         &self,
         file: &KeystoreFile,

@@ -46,13 +46,13 @@ pub enum SourceError {
     InUse {
         /// Its lock.
         lock: PathBuf,
-        /// What else may help.
+        /// An extra hint for the operator.
         hint: &'static str,
     },
     /// The keystore is malformed or does not decrypt.
     #[error(transparent)]
     Keystore(#[from] KeystoreError),
-    /// A key service did not hand out the secret.
+    /// A key service did not return the secret.
     #[error("{error}")]
     Remote {
         /// The failed call.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 #[cfg(feature = "services")]
 use {consigner_base::error::Error, std::collections::HashMap, std::hash::Hash};
 
-/// A function that fetches; its clients are dropped with its last clone. It must be called on a runtime.
+/// Returns a fetch function, whose clients are dropped with its last clone. It must be called on a runtime.
 #[must_use]
 pub fn fetcher() -> Fetch {
     let clients = Arc::new(Clients::default());

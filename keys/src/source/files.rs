@@ -12,7 +12,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// What an operator should fix although the key is usable.
+/// A problem that an operator should fix, although the key is usable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Warning {
     /// Other users can read or change a file with a secret.
@@ -45,7 +45,7 @@ const GROUP_BITS: u32 = 0o070;
 /// The group may read.
 const GROUP_READ: u32 = 0o040;
 
-/// What becomes of a file with a key or a password that other users can read.
+/// How to treat a key or password file that other users can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LoosePermissions {
     /// It is not used; the error names it.
@@ -66,7 +66,7 @@ impl LoosePermissions {
     }
 }
 
-/// Who reads files: a user and the groups that it is in.
+/// The user that reads files, and its groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileUser {
     /// Effective user.
@@ -84,10 +84,10 @@ impl FileUser {
         Self { uid: geteuid().as_raw(), groups }
     }
 
-    /// The permission bits of a secret file that serve somebody else than its reader.
+    /// The permission bits of a secret file that grant more than this reader needs.
     ///
-    /// The owner needs no bit of the group. Who is not the owner may need to read by the group: so Kubernetes mounts
-    /// secrets for a pod with `fsGroup` (owner root, mode 0440). Nobody needs a bit of the others.
+    /// The owner needs no group bit. Another user may need the group's read bit: Kubernetes mounts secrets that way for
+    /// a pod with `fsGroup` (owner root, mode 0440). The bits for others are never needed.
     #[must_use]
     pub fn foreign_bits(&self, mode: u32, owner: u32, group: u32) -> u32 {
         let by_group = owner != self.uid && self.uid != 0 && self.groups.contains(&group);

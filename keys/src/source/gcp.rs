@@ -1,4 +1,4 @@
-//! Keys in GCP Secret Manager: the latest version of all secrets that a filter lets through, or of one by name.
+//! Keys in GCP Secret Manager: the latest version of all secrets that match a filter, or of one by name.
 
 use super::Candidate;
 use super::cloud::{self, Store};
@@ -27,7 +27,7 @@ const ACCESS_HINTS: Hints<'_> = Hints {
 };
 
 impl GcpSecretsSource {
-    /// Whether the credentials can be used, as far as that shows without a call.
+    /// Checks the credentials as far as possible without a request.
     pub fn check(&self) -> Result<(), Error> {
         gcp::service(&self.project, &request::variable).map(drop)
     }
@@ -40,7 +40,7 @@ impl GcpSecretsSource {
     }
 }
 
-/// A kept client of one project.
+/// A reusable client of one project.
 pub(super) struct Client {
     session: Session,
     project: String,

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// Bytes of one key configuration file at most, as in Web3Signer: 2 KiB for each of its documents.
+/// The size limit of a key configuration file, as in Web3Signer: 2 KiB for each of its documents.
 pub(super) const FILE_BYTES_MAX: u64 = 100 << 20;
-/// Documents of one file at most.
+/// The most documents in one file.
 const DOCUMENTS_MAX: usize = 50_000;
-/// Values and names of one file at most: the longest kind of document has about 35.
+/// The most YAML nodes in one file: the longest kind of document has about 35.
 const NODES_MAX: usize = 50 * DOCUMENTS_MAX;
 
 /// Fields that are read; others are ignored, as Web3Signer does.
@@ -127,7 +127,7 @@ impl KeyDocument {
         }
     }
 
-    /// The refusal of a field; never repeats its value.
+    /// The error for a field; it never quotes the value.
     pub(super) fn wrong(&self, field: &'static str, problem: &str) -> SourceError {
         SourceError::Invalid(format!("{field}: {problem}"))
     }
@@ -153,7 +153,7 @@ impl<'de> Deserialize<'de> for KeyDocument {
                 while let Some(name) = access.next_key::<String>()? {
                     match FIELDS.iter().find(|field| **field == name) {
                         Some(field) => {
-                            // Nothing stands for a null; it counts as absent.
+                            // `None` is a YAML null, which counts as absent.
                             let value = access.next_value::<Option<String>>()?.unwrap_or_default();
                             fields.insert(*field, Zeroizing::new(value));
                         }

@@ -18,18 +18,18 @@ use std::path::{Path, PathBuf};
 /// Keystores that one directory may have; twice what the largest operators are known to run in one place.
 pub const KEYSTORES_MAX: usize = 200_000;
 
-/// What [`find`] takes, for the error of an empty directory.
+/// The patterns that [`find`] accepts, for the error about an empty directory.
 pub(super) const LOOKED_FOR: &str = "*.json, <public key>/*.json, both also below validators, keystores, keys and \
                                      validator_keys, and Prysm's all-accounts.keystore.json";
 
 /// Folders of a client's data directory that hold its keystores.
 const FOLDERS: &[&str] = &["validators", "keystores", "keys", "validator_keys"];
-/// Where Prysm's wallet has its one file, below the wallet, below `direct`, or right there.
+/// Where Prysm's wallet file may be, relative to the wallet, its `direct` folder, or its `accounts` folder.
 const WALLET_PLACES: &[&str] = &["", "accounts", "direct/accounts", "imported/accounts"];
 const WALLET_FILE: &str = "all-accounts.keystore.json";
-/// Nimbus's note of a key that lies with another signer, and Lighthouse's cache: they look like keystores.
+/// Files that only look like keystores: Nimbus's reference to a remote key, and Lighthouse's cache.
 const OTHER_FILES: &[&str] = &["remote_keystore.json", "validator_key_cache.json"];
-/// What the deposit CLI writes beside its keystores.
+/// The name prefix of the file that the deposit CLI writes beside its keystores.
 const DEPOSIT_DATA_PREFIX: &str = "deposit_data";
 
 /// A file that should be a keystore.
@@ -37,7 +37,7 @@ const DEPOSIT_DATA_PREFIX: &str = "deposit_data";
 pub(super) struct KeystoreFile {
     /// The file.
     pub(super) path: PathBuf,
-    /// What password files are named after: the folder of the key, or the file without `.json`.
+    /// The base name of its password file: the folder of the key, or the file name without `.json`.
     pub(super) name: String,
     /// The directory beside which clients have their folder of passwords.
     pub(super) root: PathBuf,
@@ -71,8 +71,8 @@ pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     Ok(keystores)
 }
 
-/// False only for what is plainly another JSON file. A keystore that is damaged or half written must not let in the keys
-/// of a folder beside it, which may be retired.
+/// False only for a file that is clearly other JSON. A damaged or half-written keystore must not cause a fallback to
+/// the folders beside it, whose keys may be retired.
 fn may_be_keystore(file: &KeystoreFile) -> bool {
     if file.path.parent() != Some(&file.root) {
         return true;
@@ -112,7 +112,7 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     Ok(files)
 }
 
-/// Anything that ends in `.json` and is no directory: a damaged link must become an error, not be passed over.
+/// Anything that ends in `.json` and is not a directory: a broken link must become an error, not be skipped.
 fn is_candidate(path: &Path) -> bool {
     let other = OTHER_FILES.iter().any(|other| is_named(path, other)) || name(path).starts_with(DEPOSIT_DATA_PREFIX);
     path.extension() == Some(OsStr::new("json")) && !other && !path.is_dir()

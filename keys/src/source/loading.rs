@@ -16,14 +16,14 @@ const GROUPS_PER_THREAD: usize = 2;
 /// The minimum in flight: remote secrets wait for the network, not for a thread.
 const GROUPS_MIN: usize = 8;
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Progress {
     /// Candidates that are done.
     pub done: usize,
     /// Candidates in all; grows when a wallet or a remote secret turns out to hold several keys.
     pub total: usize,
-    /// Secrets so far; these took the time.
+    /// Secrets loaded so far; they account for the elapsed time.
     pub secrets: usize,
     /// Since the start of the run.
     pub elapsed: Duration,
@@ -36,7 +36,7 @@ impl Progress {
         self.secrets as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 
-    /// Estimated time until the end, if every candidate left takes as long as the secrets took so far; nothing before
+    /// The estimated time left, assuming each remaining candidate takes as long as a secret has so far; `None` before
     /// the first secret.
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
@@ -58,9 +58,8 @@ pub struct Loading {
 }
 
 impl Loading {
-    /// Starts a run. Results come in the order of the candidates, except that candidates that claim the same public key
-    /// come together: they are tried one after the other until one of them opens. `known` is asked when a candidate's
-    /// turn comes.
+    /// Starts a run. Results come in the order of the candidates, except that those that claim the same public key come
+    /// together and are tried in turn until one opens. `known` is called just before a candidate is loaded.
     #[must_use]
     pub fn new(
         candidates: Vec<Candidate>,
@@ -84,7 +83,7 @@ impl Loading {
         }
     }
 
-    /// The next result, or nothing at the end. A call that is dropped loses no result.
+    /// The next result, or `None` at the end. Cancel-safe.
     pub async fn next(&mut self) -> Option<Loaded> {
         while self.ready.is_empty() {
             let (candidates, results) = self.results.next().await?;
@@ -96,7 +95,7 @@ impl Loading {
         Some(loaded)
     }
 
-    /// How far the run is.
+    /// The progress of the run.
     #[must_use]
     pub fn progress(&self) -> Progress {
         Progress { elapsed: self.started.elapsed(), ..self.progress }
@@ -114,7 +113,7 @@ impl Loading {
     }
 }
 
-/// Groups the candidates that name the same public key, in the order of their first.
+/// Groups the candidates that name the same public key, in order of first appearance.
 fn group(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
     let mut groups: Vec<Vec<Candidate>> = Vec::with_capacity(candidates.len());
     let mut indices: HashMap<PublicKey, usize> = HashMap::new();

@@ -15,10 +15,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Lodestar's library itself takes a lock for abandoned that was not touched for so long.
+/// Lodestar's library treats a lock as abandoned when it has not been touched for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
-/// Refuses a keystore with which another signer runs: both would sign.
+/// Refuses a keystore that another signer is using: both would sign.
 pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     if is_locked(keystore) {
         return Err(SourceError::InUse { lock: keystore.to_owned(), hint: "" });
@@ -34,7 +34,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     };
     let held = |hint| Err(SourceError::InUse { lock: path.clone(), hint });
     if metadata.is_dir() {
-        // A time that lies ahead comes from the clock of another machine.
+        // A time in the future comes from another machine's clock.
         let age = metadata.modified().map_err(unreadable)?.elapsed().unwrap_or_default();
         return if age < ABANDONED_AFTER { held("") } else { Ok(()) };
     }
@@ -42,7 +42,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
         // The process may run on another machine or in a container: whether its id exists here says nothing.
         return held("; if it was killed and runs nowhere, delete the lock");
     }
-    // Shared and let go at once, so that two imports do not take each other for a signer.
+    // A shared lock, released at once, so that two imports do not mistake each other for a signer.
     match File::open(&path).map_err(unreadable)?.try_lock_shared() {
         Ok(()) => Ok(()),
         Err(TryLockError::WouldBlock) => held(""),
@@ -50,7 +50,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     }
 }
 
-/// Whether another process has locked the file itself. Not every file system has such locks: then nobody has one.
+/// Whether another process has locked the file itself; false on file systems without such locks.
 fn is_locked(keystore: &Path) -> bool {
     let Ok(file) = File::open(keystore) else { return false };
     let locked = fcntl_lock(&file, FlockOperation::NonBlockingLockShared);

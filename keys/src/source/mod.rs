@@ -56,17 +56,17 @@ pub use web3signer::KeyConfigSource;
 /// One key, or one file of keys, that a source offers.
 #[derive(Debug)]
 pub struct Candidate {
-    /// The file or the name of the secret, for people.
+    /// The file or the name of the secret, for display.
     pub origin: String,
-    /// The validator, if that is known without decrypting. A claim until the secret is at hand.
+    /// The validator, if known without decrypting. Unverified until the secret is loaded.
     pub public_key: Option<PublicKey>,
-    /// What the source holds.
+    /// The key material.
     pub material: Material,
-    /// What an operator should repair although the key is usable, such as a password file that everybody can read.
+    /// Problems to fix although the key is usable, such as a world-readable password file.
     pub warnings: Vec<Warning>,
 }
 
-/// What a source holds for a candidate.
+/// The key material of a candidate.
 #[derive(Debug)]
 pub enum Material {
     /// An EIP-2335 keystore with its password.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Azure has 25 secrets to a page, and pages may be empty.
 const PAGES_MAX: usize = 20_000;
-/// For all pages together.
+/// The deadline for all pages together.
 const DEADLINE: Duration = Duration::from_secs(30 * 60);
 
 pub(super) struct Page {

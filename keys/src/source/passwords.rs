@@ -9,7 +9,7 @@ use crate::secret_file::{SecretFile, first_line};
 use consigner_rules::PublicKey;
 use std::path::{Path, PathBuf};
 
-/// Bytes of a password file that are read at most. Clients generate 44 to 48 characters.
+/// The size limit of a password file. Clients generate 44 to 48 characters.
 pub(super) const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Where the passwords of keystores are.
@@ -27,7 +27,7 @@ pub enum Passwords {
 
 /// [`Passwords`] resolved: the one password, or the directories to search.
 pub(super) enum PasswordFinder {
-    /// Every keystore has the same.
+    /// One password for all keystores.
     One(FoundPassword),
     /// One file for each keystore, in any of these directories.
     Each(Vec<PathBuf>, LoosePermissions),
@@ -38,7 +38,7 @@ pub(super) enum PasswordFinder {
 pub(super) struct FoundPassword {
     /// The password.
     pub(super) password: Password,
-    /// What an operator should repair.
+    /// Problems that an operator should fix.
     pub(super) warnings: Vec<Warning>,
 }
 

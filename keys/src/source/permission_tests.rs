@@ -42,7 +42,7 @@ fn whose_bits_count() {
     ] {
         assert_eq!(reader.foreign_bits(mode, owner, group), foreign, "{mode:o} {owner}:{group}");
     }
-    // Root reads by no group.
+    // Root needs no group bit.
     assert_eq!(FileUser { uid: 0, groups: vec![0] }.foreign_bits(0o440, 1000, 0), 0o040);
 }
 
@@ -88,7 +88,7 @@ fn definitions_that_others_can_read_are_refused_only_for_the_passwords_in_them()
     );
     let candidates = source.read_with(LoosePermissions::Warn).unwrap();
     assert!(candidates.iter().all(|candidate| refused(candidate).is_none()));
-    // Said once.
+    // Reported once.
     assert_eq!(candidates.iter().map(|candidate| candidate.warnings.len()).collect::<Vec<_>>(), [0, 1, 0]);
 }
 

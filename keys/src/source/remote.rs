@@ -4,7 +4,7 @@ use crate::remote::{AzureVault, GcpProject, SecretText};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where a secret lies that has to be fetched.
+/// The location of a secret that has to be fetched.
 #[derive(Debug, Clone)]
 pub enum RemoteSecret {
     /// In a vault.
@@ -36,7 +36,7 @@ pub struct AzureVaultSource {
     pub tags: Vec<(String, String)>,
 }
 
-/// All secrets of a project in GCP Secret Manager that a filter lets through.
+/// All secrets of a GCP Secret Manager project that match a filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GcpSecretsSource {
     /// The project.
@@ -58,7 +58,7 @@ pub struct VaultSecretSpec {
     pub key_name: String,
     /// Deadline of one call; 10 s unless given.
     pub timeout: Duration,
-    /// Whether the server speaks TLS. Web3Signer's code takes false unless given.
+    /// Whether the server speaks TLS; false unless given, as in Web3Signer's code.
     pub tls_enabled: bool,
     /// Servers to trust by the fingerprint of their certificate (lines `host:port fingerprint`); the system's
     /// authorities if not given.
@@ -70,7 +70,7 @@ pub struct VaultSecretSpec {
 /// How to authenticate towards a vault.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum VaultSecretAuth {
-    /// A token that stands in the file.
+    /// A token written in the file.
     Token(SecretText),
     /// The service account of a Kubernetes pod.
     Kubernetes {
@@ -90,9 +90,9 @@ pub struct AwsSecretSpec {
     pub region: String,
     /// Name or ARN of the secret.
     pub secret_name: String,
-    /// Credentials that stand in the file; the standard chain if not given (`authenticationMode: ENVIRONMENT`).
+    /// Credentials written in the file; the standard chain if not given (`authenticationMode: ENVIRONMENT`).
     pub credentials: Option<AwsSecretCredentials>,
-    /// Another endpoint than the region's.
+    /// Overrides the region's endpoint.
     pub endpoint_override: Option<String>,
 }
 

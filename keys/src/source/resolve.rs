@@ -20,13 +20,13 @@ pub struct Loaded {
     pub origin: String,
     /// The validator; only the source's claim unless the outcome is a secret.
     pub public_key: Option<PublicKey>,
-    /// What an operator should fix.
+    /// Problems that an operator should fix.
     pub warnings: Vec<Warning>,
     /// The secret, or why there is none.
     pub outcome: Outcome,
 }
 
-/// What became of a candidate.
+/// The outcome of loading a candidate.
 #[derive(Debug)]
 pub enum Outcome {
     /// The secret of `Loaded::public_key`.
@@ -114,7 +114,7 @@ impl Resolver {
         let Candidate { origin, mut public_key, mut warnings, material } = candidate;
         let is_known = public_key.is_some_and(|public_key| (self.is_known)(&public_key));
         let outcome = match (material, opened) {
-            // It is disabled there because it moved here.
+            // The other client has it disabled because it moved to this cluster.
             (Material::Failed(SourceError::Disabled(_)), _) if is_known => Outcome::Known,
             (Material::Failed(error), _) => Outcome::Failed(error),
             (Material::Wallet { .. } | Material::Remote(_), _) => {

@@ -1,4 +1,4 @@
-//! What the key services share: secrets with one raw key per line, as Web3Signer reads them.
+//! Parses the secrets of all key services: one raw key per line, as Web3Signer reads them.
 
 use super::Candidate;
 use super::error::SourceError;
@@ -8,7 +8,7 @@ use consigner_base::error::Error;
 /// Keeps a mistyped filter from fetching all secrets of a company.
 pub(super) const SECRETS_MAX: usize = 100_000;
 
-/// One candidate for each line that is not blank; a line that is no key becomes one that says so.
+/// One candidate for each line that is not blank; a line that is not a key becomes a failed one.
 pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
     let lines: Vec<(usize, &str)> =
         text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty()).collect();

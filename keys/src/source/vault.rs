@@ -26,7 +26,7 @@ const LIST: &str = "vault:kv/metadata";
 const READ: &str = "vault:kv/data";
 const MOUNT: &str = "vault:sys/internal/ui/mounts";
 
-/// Folders inside folders.
+/// The deepest nesting of folders.
 const DEPTH_MAX: usize = 8;
 /// Requests under way at once.
 const CONCURRENCY: usize = 4;
@@ -48,8 +48,8 @@ pub struct VaultKvSource {
 }
 
 impl VaultKvSource {
-    /// Lists and reads, folders inside folders too. Of each secret the field `value`, and every field if there is none
-    /// of that name. Must be called on a runtime.
+    /// Lists and reads recursively. Takes the field `value` of each secret, or every field if it has none of that name.
+    /// Must be called on a runtime.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         let mount = self.mount.trim_matches('/');
         let path = self.path.trim_matches('/');
@@ -111,7 +111,7 @@ impl Engine<'_> {
         }
     }
 
-    /// In an engine of another kind the paths of version 2 are missing or forbidden, which would mislead.
+    /// With another kind of engine, the paths of version 2 are missing or forbidden; report that instead.
     async fn explain(&self, error: CallError) -> SourceError {
         if matches!(error.failure, Failure::NotFound | Failure::Denied)
             && let Err(other_engine) = self.check_version().await
@@ -121,8 +121,8 @@ impl Engine<'_> {
         error.into()
     }
 
-    /// Refuses an engine that is known not to be KV version 2. Asks as Vault's own command does, which any token with
-    /// a right inside the mount may.
+    /// Refuses an engine that is known not to be KV version 2. Uses the same request as Vault's CLI, which is allowed
+    /// for any token with a capability inside the mount.
     async fn check_version(&self) -> Result<(), SourceError> {
         let mount = self.mount;
         // vaultrs has no request for this path, but a KV version 1 read is a plain GET of any path.
@@ -143,7 +143,7 @@ impl Engine<'_> {
         Err(SourceError::Invalid(problem))
     }
 
-    /// The fields of a secret; nothing if its latest version was deleted.
+    /// The fields of a secret; `None` if its latest version was deleted.
     async fn fields(&self, path: &str) -> Result<Option<Fields>, CallError> {
         #[derive(Deserialize)]
         struct Secret {
@@ -185,7 +185,7 @@ impl Engine<'_> {
     }
 }
 
-/// The text fields of a secret, erased when dropped; a field that is no text is there without one.
+/// The fields of a secret, erased when dropped; `None` for a field that is not a string.
 struct Fields(BTreeMap<String, Option<SecretText>>);
 
 impl Fields {

@@ -21,7 +21,7 @@ struct Accounts<'p> {
 /// The keys in the order of the wallet, each checked against its public key.
 pub(super) fn read(origin: &str, payload: &[u8]) -> Result<Vec<Candidate>, SourceError> {
     let accounts: Accounts<'_> = serde_json::from_slice(payload).map_err(|error| {
-        // Only the position: what serde says repeats parts of the text.
+        // Only the position: serde's message quotes parts of the text.
         let position = format!("line {} column {}", error.line(), error.column());
         unusable(&format!("not a list of private_keys and public_keys ({position})"))
     })?;

@@ -36,8 +36,8 @@ impl KeyConfigSource {
         self.read_with(LoosePermissions::Warn)
     }
 
-    /// Reads all files, and the keystores and passwords that they name; decrypts and fetches nothing. Blocks on files:
-    /// not for a thread of the runtime.
+    /// Reads all files, and the keystores and passwords that they name; decrypts and fetches nothing. Blocks on the
+    /// file system.
     pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for path in files::list(&self.directory)? {
@@ -54,7 +54,7 @@ impl KeyConfigSource {
         Ok(candidates)
     }
 
-    /// The keystores and password files that the configurations name, wherever they lie. Blocks on files.
+    /// The keystores and password files that the configurations name, wherever they are. Blocks on the file system.
     #[must_use]
     pub fn named_files(&self) -> Vec<PathBuf> {
         let documents =
@@ -76,7 +76,7 @@ impl KeyConfigSource {
                 let reason = "the file is empty or holds only comments; write its key configuration, or remove it";
                 return Err(SourceError::invalid(reason));
             }
-            // A file that only says where keys lie is no secret.
+            // A file that only refers to keys is not a secret.
             let secret = documents.iter().any(KeyDocument::holds_secret);
             let open = if secret { loose.check(path, content.loose_mode)? } else { None };
             Ok((documents, open))
@@ -182,7 +182,7 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
         let problem = "a program saved it as a rounded number; take the key from the original, and put it in quotes";
         document.wrong("privateKey", problem)
     };
-    // Up to 64 digits are hexadecimal; a key that is so short in decimal is one in a million millions.
+    // Up to 64 digits are hexadecimal; only one key in 10^12 is that short in decimal.
     if text.len() <= 64 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         let is_float = text.contains(['.', '+']) && text.parse::<f64>().is_ok();
         return if is_float { Err(rounded()) } else { Ok(text.parse()?) };
@@ -199,7 +199,7 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
             return Err(BadSecret::TooLarge.into());
         }
     }
-    // What went through a float ends in zeros, in one of the two notations, and would pass for another validator.
+    // A number that went through a float ends in zeros, in decimal or in binary, and would pass for another validator.
     if text.ends_with("0000000000000000") || bytes.ends_with(&[0; 8]) {
         return Err(rounded());
     }

@@ -50,7 +50,7 @@ pub fn is_login(request: &Request) -> bool {
     request.path.split('?').next().unwrap().ends_with("/token")
 }
 
-/// The answer of a service in good health. `account` is the public key of the service account.
+/// The response of a healthy service. `account` is the public key of the service account.
 pub fn answer(request: &Request, account: &[u8]) -> Reply {
     let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
     let query = pairs(query);

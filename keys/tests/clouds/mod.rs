@@ -1,5 +1,5 @@
 //! Azure Key Vault and GCP Secret Manager as sources. The client runs in a child process whose environment points every
-//! login at the mock; the parent runs the mock and looks at what it was asked.
+//! login at the mock; the parent runs the mock and checks its requests.
 
 mod mock;
 

@@ -4,7 +4,7 @@ use super::{Component, component, free_port};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What a node needs.
+/// The policy that a node needs.
 pub const SIGNER_POLICY: &str = "path \"transit/encrypt/signer\" { capabilities = [\"update\"] }
 path \"transit/decrypt/signer\" { capabilities = [\"update\"] }";
 
@@ -33,7 +33,7 @@ impl Bao {
 
     fn start_with(tls: bool) -> Option<Self> {
         let program = component("CONSIGNER_BAO", "bao")?;
-        // It also listens on the port behind, for its cluster: nobody else may get that one.
+        // It also listens on the next port, for its cluster, so that one must be reserved too.
         let port = std::iter::repeat_with(free_port).find(|port| free_port() == port + 1).unwrap();
         let scheme = if tls { "https" } else { "http" };
         let home = tempfile::tempdir().unwrap();
@@ -43,7 +43,7 @@ impl Bao {
         Some(bao)
     }
 
-    /// A new server at the same place; it remembers nothing.
+    /// Starts a new, empty server at the same address.
     pub fn start_again(&mut self) {
         let listen = format!("-dev-listen-address=127.0.0.1:{}", self.port);
         let certificates = format!("-dev-tls-cert-dir={}", self.folder().display());
@@ -118,7 +118,7 @@ impl Bao {
         self.run(&["policy", "write", name, path.to_str().unwrap()]);
     }
 
-    /// With the key that the server printed at its start.
+    /// Unseals with the key that the server printed at its start.
     pub fn unseal(&self) {
         let process = self.process.as_ref().unwrap();
         let log = std::fs::read_to_string(process.folder.path().join("log")).unwrap();
@@ -126,20 +126,20 @@ impl Bao {
         self.run(&["operator", "unseal", key]);
     }
 
-    /// Seconds since 1970 of a token's last renewal; nothing if it was not renewed or is gone.
+    /// The Unix time of a token's last renewal; `None` if it was not renewed or is gone.
     pub fn last_renewal(&self, token: &[&str]) -> Option<u64> {
         let output = self.command(&["token", "lookup", "-format=json"]).args(token).output().unwrap();
         let answer: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
         answer["data"]["last_renewal_time"].as_u64()
     }
 
-    /// Of all tokens that live.
+    /// The accessors of all live tokens.
     pub fn accessors(&self) -> Vec<String> {
         serde_json::from_str(&self.run(&["list", "-format=json", "auth/token/accessors"])).unwrap()
     }
 
-    /// Logins by `AppRole` since the server's start: each makes an entity's token, and the audit of a development
-    /// server is the list of leases, so logins are counted by their accessors, dead ones included.
+    /// Counts the tokens issued since the server's start by the accessors seen in all calls so far, including dead
+    /// ones.
     pub fn tokens_ever_made(&self) -> usize {
         let accessors = self.accessors();
         let path = self.folder().join("accessors");
@@ -178,7 +178,7 @@ impl Bao {
         hex::encode(sha2::Sha256::digest(der)).to_uppercase()
     }
 
-    /// An authority that vouches for nobody here.
+    /// A CA that has signed none of the certificates here.
     pub fn another_authority() -> String {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut parameters = rcgen::CertificateParams::new(Vec::new()).unwrap();

@@ -1,4 +1,4 @@
-//! An HTTP server that says what a test tells it to say, also what no real server says on demand.
+//! A scripted HTTP server, also for responses that no real server gives on demand.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-/// A request as far as tests look.
+/// The parts of a request that tests check.
 #[derive(Debug, Clone)]
 pub struct Request {
     pub method: String,
@@ -16,7 +16,7 @@ pub struct Request {
     pub body: String,
 }
 
-/// What the server answers.
+/// A response.
 pub enum Reply {
     /// Status and JSON.
     Json(u16, String),
@@ -102,7 +102,7 @@ fn read(stream: &TcpStream) -> Option<Request> {
     Some(Request { method, path, headers, body: String::from_utf8_lossy(&body).into_owned() })
 }
 
-/// False if nothing was to be said.
+/// Returns false for [`Reply::Silence`].
 fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
     let (status, kind, body) = match reply {
         Reply::Json(status, body) | Reply::Later(status, body, _) => (status, "application/json", body),
@@ -110,7 +110,7 @@ fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
         Reply::Redirect(address) => (&307, "text/plain", address),
         Reply::Silence => return false,
     };
-    // The metadata service of an EC2 instance says how long its token lives; nobody else minds.
+    // EC2's metadata service states the lifetime of its token; other clients ignore the header.
     let lifetime = "x-aws-ec2-metadata-token-ttl-seconds: 600";
     let more = match reply {
         Reply::Later(_, _, seconds) => format!("retry-after: {seconds}\r\n"),

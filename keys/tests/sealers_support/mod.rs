@@ -1,5 +1,5 @@
-//! What the tests of sealers and remote sources share: servers that live as long as a test, and child processes with an
-//! environment of their own.
+//! Helpers for the tests of sealers and remote sources: servers that live as long as a test, and child processes with
+//! their own environment.
 #![allow(
     dead_code,
     clippy::unwrap_used,
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 pub const CLUSTER: ClusterId = ClusterId([0xC1; 16]);
 pub const OTHER_CLUSTER: ClusterId = ClusterId([0xC2; 16]);
 
-/// How long a machine under load may take for anything at all.
+/// The timeout of every wait, long enough for a machine under load.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Set in a child process of a test, see [`in_child`].
@@ -72,7 +72,7 @@ impl Component {
     }
 }
 
-/// An executable: the variable, `target/components`, `PATH`; says plainly when it is nowhere.
+/// Finds an executable by the variable, in `target/components` or on `PATH`; prints a notice if there is none.
 pub fn component(variable: &str, name: &str) -> Option<PathBuf> {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/components/bin").join(name);
     let paths = std::env::var_os("PATH").unwrap_or_default();
@@ -110,7 +110,7 @@ pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(name: &str, environment: &[(K,
     false
 }
 
-/// Repeats an attempt until its result satisfies; shows the last result when it never does.
+/// Repeats an attempt until its result is accepted; shows the last result on timeout.
 pub async fn until<T: std::fmt::Debug>(
     what: &str,
     mut attempt: impl AsyncFnMut() -> T,

@@ -1,4 +1,4 @@
-//! What the tests of keystores share.
+//! Helpers for the keystore tests.
 #![allow(dead_code, clippy::unwrap_used, clippy::print_stderr, reason = "tests; not every test uses all of it")]
 
 use consigner_keys::SecretKey;
@@ -19,7 +19,7 @@ pub const ERC_PASSWORD: &str = "𝔱𝔢𝔰𝔱𝔭𝔞𝔰𝔰𝔴𝔬𝔯𝔡
 /// The secret of ERC-2335's test cases.
 pub const ERC_SECRET: &str = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f";
 
-/// A folder of the official vectors, or nothing (said plainly) when there are none here.
+/// A folder of the official vectors; prints a notice and returns `None` if there are none.
 pub fn vectors(folder: &str) -> Option<PathBuf> {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors");
     let folder = std::env::var_os("CONSIGNER_VECTORS").map_or_else(beside, PathBuf::from).join(folder);
@@ -40,7 +40,7 @@ pub fn name(index: u64) -> String {
     interop_secret(index).public_key().to_string()
 }
 
-/// Whether two secrets are the same key; outside the crate that shows in their public keys alone.
+/// Whether two secrets are the same key; outside the crate only their public keys can be compared.
 pub fn same(one: &SecretKey, other: &SecretKey) -> bool {
     one.public_key() == other.public_key()
 }

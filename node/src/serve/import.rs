@@ -26,7 +26,7 @@ const RAW_KEYS_BYTES_MAX: u64 = 256 << 20;
 /// Keys proposed at one time: about 250 bytes each, so a batch is half of what one entry may hold.
 const BATCH: usize = 500;
 
-/// For one batch, an election included.
+/// The deadline of one batch, including an election.
 const BATCH_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How often followers check for the keys, and the leader retries.
@@ -48,7 +48,7 @@ pub enum ImportError {
         path: PathBuf,
         /// Line, from 1.
         line: usize,
-        /// What is wrong.
+        /// The reason.
         source: consigner_keys::BadSecret,
     },
     /// Anything else.
@@ -64,7 +64,7 @@ impl From<Error> for ImportError {
 
 type Key = (PublicKey, SecretKey);
 
-/// Brings the keys of a configuration into a cluster.
+/// Imports the keys of a configuration into a cluster.
 pub struct Importer {
     config: ImportConfig,
     cluster: Cluster,
@@ -99,7 +99,7 @@ impl Importer {
         let wanted = tokio::task::spawn_blocking(move || wanted(&config)).await;
         let wanted = wanted.context("the computation of public keys was interrupted")??;
         while !self.missing(&wanted).is_empty() {
-            // A leader is elected a moment before the cluster has its identity, and without one it takes no keys.
+            // A leader is elected just before the cluster has its identity, and accepts no keys until then.
             let initialised = self.cluster.read(|state| state.identity().is_some());
             let leads = initialised && self.cluster.leadership() == Leadership::This;
             // Keys that an earlier leader imported must count as present: a floor would silence them for an epoch.

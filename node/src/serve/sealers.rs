@@ -10,23 +10,23 @@ use consigner_keys::{LocalSealer, Sealer, Sealers};
 use consigner_rules::primitives::ClusterId;
 use std::sync::Arc;
 
-/// Why a sealer cannot be made: its configuration, never the service behind it.
+/// Why a sealer cannot be built. The cause is always its configuration, never the service behind it.
 #[derive(Debug, thiserror::Error)]
 pub enum SealersError {
     /// A file of the local sealer.
     #[error("keys.sealer.local.{key}")]
     Local {
-        /// Which key names the file.
+        /// The configuration key that names the file.
         key: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         source: KeyFileError,
     },
     /// A section of a remote sealer.
     #[error("keys.sealer.{kind}")]
     Remote {
-        /// Which section.
+        /// The section.
         kind: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         source: consigner_keys::SealerError,
     },
     /// The configuration check rules this out.

@@ -29,7 +29,7 @@ impl<'a> KeyArn<'a> {
         format!("arn:{}:kms:{region}:{}:{}", self.partition, self.account, self.resource)
     }
 
-    /// One name for all replicas of a multi-Region key; any other text as it is.
+    /// A name that all replicas of a multi-Region key share; any other text is returned unchanged.
     pub(crate) fn of_any_region(text: &'a str) -> String {
         Self::parse(text).filter(Self::is_multi_region).map_or_else(|| text.to_owned(), |arn| arn.in_region("*"))
     }

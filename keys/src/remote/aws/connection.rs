@@ -19,7 +19,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// For reading profiles and asking the instance for its region, which gets no answer outside AWS.
+/// The timeout for reading profiles and asking the instance for its region, which gets no answer outside AWS.
 const REGION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long calls wait for credentials; a `credential_process` may need seconds.
 const CREDENTIALS_DEADLINE: Duration = Duration::from_secs(20);
@@ -29,7 +29,8 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(300);
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 /// Credentials that do not expire are read again after this time, as the SDK does.
 const LIFE_DEFAULT: Duration = Duration::from_secs(900);
-/// A client, or the failure to get one, serves at least this long: thousands of secrets do not each start a process.
+/// A client, or the failure to build one, is kept at least this long, so thousands of secrets do not each start a
+/// process.
 const LIFE_MIN: Duration = Duration::from_secs(1);
 /// A denial with credentials this fresh means a missing permission.
 const TRUSTED_FOR: Duration = Duration::from_secs(5);
@@ -47,7 +48,7 @@ pub(crate) struct Connection<C> {
     build: Mutex<Option<Build<C>>>,
 }
 
-/// One attempt to get a client. It runs as a task, so a caller that gives up does not start it all over.
+/// One attempt to build a client. It runs as a task, so it survives a cancelled caller.
 #[derive(Clone)]
 struct Build<C> {
     began: Instant,
@@ -56,9 +57,9 @@ struct Build<C> {
 
 #[derive(Clone)]
 struct Built<C> {
-    /// Or why there are no credentials.
+    /// The client, or why there are no credentials.
     client: Result<C, String>,
-    /// By the wall clock, as credentials expire: a laptop may sleep.
+    /// Wall-clock time, like the expiry of credentials: a laptop may sleep.
     until: SystemTime,
 }
 
@@ -190,7 +191,7 @@ impl AwsConfig {
 
     /// Reads the environment and the shared configuration files.
     async fn load(&self) -> SdkConfig {
-        // Retries and timeout are for STS and SSO: one answer that never comes must not hold up every call.
+        // Retries and timeout are for STS and SSO: one hanging request must not block every call.
         let timeouts = TimeoutConfig::builder().operation_attempt_timeout(ATTEMPT_DEADLINE).build();
         let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
             .retry_config(RetryConfig::standard())
@@ -215,7 +216,7 @@ async fn with_credentials(config: &AwsConfig, given: Option<Credentials>) -> Res
     let provider = provider.ok_or("no provider of credentials")?;
     let credentials = provider.provide_credentials().await.map_err(|error| errors::with_causes(&error))?;
     let until = credentials.expiry().map_or_else(|| SystemTime::now() + LIFE_DEFAULT, |end| end - EXPIRY_MARGIN);
-    // The guard times and repeats calls to the service itself.
+    // The guard handles timeouts and retries for the service itself.
     let loaded =
         loaded.into_builder().retry_config(RetryConfig::disabled()).timeout_config(TimeoutConfig::builder().build());
     Ok((loaded.credentials_provider(SharedCredentialsProvider::new(credentials)).build(), until))

@@ -14,7 +14,7 @@ const NO_CREDENTIALS: &str = "no valid AWS credentials in the standard chain: en
                               (IRSA), container role, instance role";
 const HOP_LIMIT: &str = "a container on EC2 reaches the instance role only with a metadata hop limit of 2";
 
-/// What the service calls the error, such as `AccessDeniedException`.
+/// The service's error code, such as `AccessDeniedException`.
 pub(crate) fn code<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Option<&str> {
     error.as_service_error().and_then(ProvideErrorMetadata::code)
 }
@@ -34,7 +34,7 @@ where
     failed
 }
 
-/// The chain gave no credentials, for this reason.
+/// The error for a credential chain that failed.
 pub(super) fn no_credentials(call: Call<'_>, why: String) -> CallError {
     let hint = if why.contains("external process") {
         "the profile's credential_process failed; does it run as this user, and inside the service's sandbox?"
@@ -49,7 +49,7 @@ pub(super) fn no_credentials(call: Call<'_>, why: String) -> CallError {
     call.failed(Failure::Unauthenticated, hint, Some(why))
 }
 
-/// The chain has not answered.
+/// The error for a credential chain that timed out.
 pub(super) fn credentials_late(call: Call<'_>, deadline: Duration) -> CallError {
     let seconds = deadline.as_secs();
     let hint = format!("no AWS credentials within {seconds} s: credential_process, STS or SSO hangs; {HOP_LIMIT}");
@@ -88,7 +88,7 @@ fn classify<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpR
             let code = code(error).and_then(by_code);
             code.or_else(|| by_status(error)).unwrap_or(Failure::Refused)
         }
-        // What later versions of the SDK may add is treated like a request that could not be made.
+        // Variants that later SDK versions add count as a request that could not be made.
         SdkError::ConstructionFailure(_) | _ => Failure::Refused,
     }
 }
@@ -145,7 +145,7 @@ fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResp
         Some(service) => {
             format!("{}: {}", service.code().unwrap_or("no code"), service.message().unwrap_or("no message"))
         }
-        // A body that could not be read may well be quoted by the reader.
+        // The parser's error may quote the body.
         None if matches!(error, SdkError::ResponseError(_)) => "the response could not be read".to_owned(),
         None => with_causes(error),
     };
@@ -155,7 +155,7 @@ fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResp
 /// An error and its causes on one line.
 pub(super) fn with_causes(error: &dyn Error) -> String {
     let text = consigner_base::error::one_line(error);
-    // The chain and each provider in it say this before every reason.
+    // The chain and each of its providers put this prefix before every reason.
     let text = text.replace("an error occurred while loading credentials: ", "");
     let text = text.replace("the credential provider was not enabled: ", "").replace("\n  ", "; ").replace(":;", ":");
     printable(&text, CAUSE_CHARACTERS_MAX)

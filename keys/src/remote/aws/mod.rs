@@ -1,4 +1,4 @@
-//! The AWS SDK: how it is set up here, and what its errors mean. Credentials come from the standard chain only.
+//! Sets up the clients of the AWS SDK, and classifies their errors.
 
 mod arn;
 mod connection;

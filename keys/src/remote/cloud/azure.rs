@@ -11,11 +11,11 @@ use std::path::PathBuf;
 const AUTHORITY: &str = "https://login.microsoftonline.com";
 /// The Instance Metadata Service of a virtual machine.
 const METADATA_SERVICE: &str = "http://169.254.169.254";
-/// The domains of vaults, which are also what tokens are asked for: the public cloud first.
+/// The domains of vaults, the public cloud first. They are also the resources that tokens are requested for.
 pub(crate) const DOMAINS: [&str; 3] = ["vault.azure.net", "vault.azure.cn", "vault.usgovcloudapi.net"];
 const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
-/// The vault and its login. Reads the files of the login, and calls nobody.
+/// Describes the vault and its login. Reads the login's files, but makes no request.
 pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, Error> {
     let usual = format!("https://{}.{}", request::name("name of the vault", &vault.name, "-")?, DOMAINS[0]);
     let address = request::address("endpoint of the vault", vault.endpoint.as_ref().unwrap_or(&usual))?;
@@ -25,7 +25,7 @@ pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Se
     let login = match vault.auth_mode {
         AzureAuthMode::ClientSecret => identity.by_client_secret(),
         AzureAuthMode::WorkloadIdentity => identity.of_workload(),
-        // As Azure's SDKs do, and so Web3Signer: in a pod with a workload identity, that is the managed identity.
+        // As in Azure's SDKs, and therefore in Web3Signer, a pod's workload identity serves as its managed identity.
         AzureAuthMode::SystemAssignedManagedIdentity | AzureAuthMode::UserAssignedManagedIdentity
             if variables(TOKEN_FILE).is_some() =>
         {
@@ -146,7 +146,7 @@ fn missing(what: &'static str, ways: &str) -> Error {
 mod tests {
     use super::*;
 
-    /// The addresses of vault and login as text, or the refusal.
+    /// The addresses of vault and login as text, or the error.
     fn addresses(auth_mode: AzureAuthMode, endpoint: Option<&str>, variables: &[(&str, &str)]) -> String {
         let vault = AzureVault {
             name: "keys".to_owned(),

@@ -18,13 +18,13 @@ use zeroize::Zeroizing;
 const ENDPOINT: &str = "https://secretmanager.googleapis.com";
 const TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
-/// The longest life that Google allows an assertion.
+/// The longest lifetime that Google allows for an assertion.
 const ASSERTION_SECONDS: u64 = 3600;
-/// Of one request with its login.
+/// The deadline of one request, including its login.
 const DEADLINE: Duration = Duration::from_secs(15);
 const FILE: &str = "credentials file of Google Cloud";
 
-/// Secret Manager and its login. Reads the credentials, and calls nobody.
+/// Describes Secret Manager and its login. Reads the credentials, but makes no request.
 //= Google AIP-4110, "Application Default Credentials": the order of the places.
 pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<Service, Error> {
     request::name("project id", &project.id, "-.:")?;
@@ -45,7 +45,7 @@ pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<
     Ok(Service { label: "gcp-secrets", address, ca: None, login, headers, deadline: DEADLINE })
 }
 
-/// What `gcloud auth application-default login` writes.
+/// The file that `gcloud auth application-default login` writes.
 fn gcloud_file(variables: Variables<'_>) -> Option<PathBuf> {
     let below_home = || Some(Path::new(&variables("HOME")?).join(".config/gcloud"));
     let folder = variables("CLOUDSDK_CONFIG").map(PathBuf::from).or_else(below_home)?;
@@ -76,7 +76,7 @@ struct Credentials {
     private_key_id: Option<String>,
     private_key: Option<SecretText>,
     client_id: Option<String>,
-    /// gcloud's own, the same for everybody.
+    /// gcloud's own client secret, which is the same for all users.
     client_secret: Option<String>,
     refresh_token: Option<SecretText>,
 }
@@ -154,7 +154,7 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
 mod tests {
     use super::*;
 
-    /// The addresses of service and login as text, or the refusal, with this file in gcloud's place.
+    /// The addresses of service and login as text, or the error, with this content as gcloud's file.
     fn addresses(file: Option<&str>) -> String {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join(".config/gcloud");

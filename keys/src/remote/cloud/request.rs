@@ -1,4 +1,4 @@
-//! Which addresses may get a cloud's credentials, and what the cloud's refusals mean.
+//! Checks which addresses may receive cloud credentials, and classifies the clouds' errors.
 
 use crate::remote::failure::Failure;
 use crate::remote::http::{self, Refusal, RequestError};
@@ -18,7 +18,7 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// The name of the metadata server inside Google Cloud.
 pub(super) const GOOGLE_METADATA_HOST: &str = "metadata.google.internal";
 
-/// Looks up a variable of the environment.
+/// Looks up an environment variable.
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// A variable of this process; an empty one counts as absent.
@@ -50,7 +50,7 @@ fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Resul
     }
 }
 
-/// A name that becomes part of an address: letters, digits, and these `marks` after the first character.
+/// Checks a name that becomes part of a URL: only letters, digits and these `marks`, and no leading dot.
 pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str, Error> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || marks.contains(c);
     if (1..=255).contains(&text.len()) && text.chars().all(is_plain) && !text.starts_with('.') {
@@ -63,7 +63,7 @@ pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str
 pub(super) fn client(server: &Url, ca: Option<&Path>) -> Result<Client, Error> {
     let mut builder = http::client_builder().redirect(Policy::none());
     if server.scheme() == "http" {
-        // A proxy would read everything, and no CA is needed.
+        // A proxy could read plain HTTP, and no CA is needed.
         builder = builder.no_proxy().tls_certs_only([]);
     } else if let Some(file) = ca {
         builder = builder.tls_certs_only(files::authorities("CA file", file)?);
@@ -81,7 +81,7 @@ pub(super) fn secret_header(parts: &[&str]) -> Option<HeaderValue> {
     Some(value)
 }
 
-/// A value as it stands in a form.
+/// Percent-encodes a form value.
 pub(super) fn form_encoded(text: &str) -> Zeroizing<String> {
     let mut encoded = Zeroizing::new(String::with_capacity(text.len() * 3));
     for byte in text.bytes() {

@@ -19,25 +19,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A token is renewed so long before its end, or after half of its life if that is later.
+/// A token is renewed this long before it expires, or after half of its lifetime if that is later.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
 /// Also assumed for a token that states no lifetime.
 const LIFETIME_MAX: Duration = Duration::from_secs(3600);
 /// How long a refused login is not repeated, so that a wrong secret is not tried once for each key.
 const REFUSAL_KEPT: Duration = Duration::from_secs(30);
 
-/// How an access token is asked for.
+/// How to request an access token.
 pub(crate) struct Login {
     pub(super) url: Url,
     pub(super) credential: Credential,
-    /// What to look at when it is refused.
+    /// The hint for a refused login.
     pub(super) hint: String,
 }
 
-/// Makes the secret of a form. Called for each login: files are rotated, and assertions end.
+/// Makes the secret of a form. Called for each login: files are rotated, and assertions expire.
 pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, Error> + Send + Sync>;
 
-/// What a login presents.
+/// The credential that a login presents.
 pub(super) enum Credential {
     /// A form of OAuth 2: its plain fields, and the one with the secret.
     Form { fields: Vec<(&'static str, String)>, secret_field: &'static str, secret: MakeSecret },
@@ -50,7 +50,7 @@ pub(crate) struct Service {
     /// The label of its metrics.
     pub(super) label: &'static str,
     pub(super) address: Url,
-    /// Other CAs than the system's.
+    /// CAs to trust instead of the system's.
     pub(super) ca: Option<PathBuf>,
     pub(super) login: Login,
     /// Sent with every call.
@@ -59,7 +59,7 @@ pub(crate) struct Service {
     pub(super) deadline: Duration,
 }
 
-/// What an operator can do about the refusals of one call.
+/// Hints for the operator when one call is refused.
 pub(crate) struct Hints<'a> {
     pub(crate) denied: &'a str,
     pub(crate) not_found: &'a str,
@@ -85,7 +85,7 @@ struct Token {
     text: SecretText,
     header: HeaderValue,
     renew_at: Instant,
-    /// It replaces a rejected token and was never accepted itself: a third would fare no better.
+    /// Set while a replacement for a rejected token has never been accepted: a third token would fare no better.
     is_unverified: AtomicBool,
 }
 
@@ -162,7 +162,7 @@ impl Session {
         answer
     }
 
-    /// The kept token, or a new one if that is about to end or is the `rejected` one.
+    /// The cached token, or a new one if that is about to expire or is the `rejected` one.
     async fn token(&self, call: Call<'_>, rejected: Option<&Arc<Token>>) -> Result<Arc<Token>, CallError> {
         let mut state = self.state.lock().await;
         let is_good = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
@@ -186,7 +186,7 @@ impl Session {
             }
         };
         let Login { url, credential, hint } = &self.service.login;
-        // Where no metadata service answers, the way to log in is the wrong one.
+        // If no metadata service answers, the login method is probably wrong, so the hint applies.
         let is_helpful = !error.failure.is_retryable() || matches!(credential, Credential::Header { .. });
         let error = call_error(error, call, url, if is_helpful { hint } else { "" });
         Err(CallError { call: format!("login at {}: {}", url.origin().ascii_serialization(), call.name), ..error })

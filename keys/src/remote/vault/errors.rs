@@ -1,4 +1,4 @@
-//! Interprets Vault's refusals, and says what an operator can do about them.
+//! Classifies Vault's errors, and gives hints for the operator.
 
 use super::super::failure::Failure;
 use super::super::http::{Refusal, RequestError};

@@ -11,7 +11,7 @@ use std::path::Path;
 /// Refused files that are audited by name; the rest are only counted.
 const NAMED_MAX: usize = 20;
 
-/// A source was read, or could not be.
+/// Audits a successful or failed read of a source.
 pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     let SourceRead { source, offered, loose, error, .. } = read;
     let actor = Actor::node();
@@ -33,7 +33,7 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     }
 }
 
-/// The secret files that a start has opened already.
+/// Audits the secret files that were opened during the start.
 pub(super) fn of_start(audit: &Auditor, config: &Config) {
     let actor = Actor::node();
     for (key, file) in opened(config) {

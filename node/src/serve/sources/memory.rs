@@ -1,17 +1,17 @@
-//! Says beforehand which keystores a node would refuse because of its memory limit.
+//! Predicts which keystores a node would refuse because of its memory limit.
 
 use crate::config::{Config, SourceConfig};
 use consigner_keys::keystore::{KDF_MEMORY_BYTES_MAX, Kdf, MemoryLimit, SPARE_BYTES};
 use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, Material};
 
-/// What a node takes when it has just started and reads its sources.
+/// The memory of a node that has just started and reads its sources.
 const FRESH_NODE_BYTES: u64 = 48 << 20;
 
-/// What it takes once its caches have filled (`docs/DISK.md`).
+/// The memory of a node whose caches have filled.
 const BUSY_NODE_BYTES: u64 = 128 << 20;
 
-/// Each key of the configuration whose keystores do not fit into the limit of this process, with the numbers.
-/// Decrypts nothing, but blocks on files.
+/// Each configuration key whose keystores do not fit into this process's memory limit, with the numbers. Decrypts
+/// nothing, but blocks on the file system.
 #[must_use]
 pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
     let Some(memory_limit) = MemoryLimit::now() else { return Vec::new() };
@@ -45,7 +45,7 @@ fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'stat
         .collect()
 }
 
-/// The room beside a node of this size, unless one that runs takes more.
+/// The limit with at least `node_bytes` counted as in use.
 fn beside(memory_limit: &MemoryLimit, node_bytes: u64) -> MemoryLimit {
     MemoryLimit { in_use: memory_limit.in_use.max(node_bytes), ..memory_limit.clone() }
 }

@@ -94,7 +94,7 @@ impl Sources {
         }
         loop {
             self.last_run().set_running();
-            // Before the sources are read: what changes meanwhile counts as changed afterwards.
+            // Taken before the sources are read, so that a change during the run triggers another.
             let watched = self.watched().await;
             let before = fingerprint_of(&watched).await;
             let summary = self.import_new().await;

@@ -24,12 +24,12 @@ const NAMED_MAX: usize = 20;
 pub(super) struct Summary {
     imported: usize,
     held: usize,
-    /// Deleted from the cluster at some time.
+    /// Keys skipped because they were once deleted from the cluster.
     left_alone: usize,
     sources_failed: usize,
     keys_failed: usize,
     first_error: Option<String>,
-    /// Whether a failure may pass by itself.
+    /// Whether a failure was transient.
     pub(super) should_retry: bool,
     pub(super) bulk_loads: Vec<BulkLoad>,
     /// The index in `bulk_loads`, by the name of a source and by the origin of each of its keys.
@@ -77,7 +77,7 @@ impl Sources {
             tracing::warn!(origin, "{warning}");
         }
         match (outcome, public_key) {
-            // A keystore that names no validator is known only now.
+            // A keystore without a public key is identified only after decryption.
             (Outcome::Secret(_) | Outcome::Known, Some(known)) if self.is_held(&known) => {
                 summary.held += 1;
             }
