@@ -65,8 +65,9 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
     // This includes `history.json.txt` and `history.json.gz`.
     let is_expected =
         is_named || path.file_name().unwrap_or_default().to_string_lossy().to_lowercase().contains(".json");
-    // Opening a pipe would block.
-    if !is_expected && path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+    // Opening a pipe would block, and a client's own database may be larger than any history.
+    let is_other = |metadata: std::fs::Metadata| !metadata.is_file() || metadata.len() > FILE_BYTES_MAX as u64;
+    if !is_expected && path.metadata().is_ok_and(is_other) {
         return Ok(None);
     }
     let bytes = file::read(path, FILE_BYTES_MAX as u64).map_err(|error| unreadable(path, error))?;
