@@ -72,7 +72,8 @@ pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gath
         let read = blocking(move || directory.read_with(loose)).await;
         gathered.take(source, Some("keystores-bulk-loading"), read);
     }
-    remote(config, &mut gathered).await;
+    // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's recursion limit.
+    Box::pin(remote(config, &mut gathered)).await;
     gathered
 }
 
