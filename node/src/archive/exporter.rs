@@ -46,6 +46,7 @@ impl Exporter {
                 let _caller_left = request.answer.send(self.backfill_on_request(request.accept_gap).await);
             }
             if !leads(&self.cluster) {
+                failures = 0;
                 self.status.following();
                 sleep(&self.cluster, &self.requests, LEADER_POLL).await;
             } else if let Err(error) = self.export(&mut failures).await {
