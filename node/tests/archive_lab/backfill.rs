@@ -129,6 +129,31 @@ pub async fn rows_that_retention_removed_before_the_first_export_become_a_gap(po
     assert_eq!(gaps.iter().map(|gap| (gap.after, gap.upto, gap.baseline)).collect::<Vec<_>>(), [(0, since, 1)]);
 }
 
+/// The leader lacks rows that were never archived, and the only member that has them is down.
+pub async fn a_hole_in_the_leaders_outbox_waits_for_every_member(postgres: &Postgres) {
+    let short = || options(OutboxMode::Embedded(Retention { age: None, bytes: Some(1) }));
+    let outboxes = [(1, short()), (2, short()), (3, options(OutboxMode::Embedded(Retention::default())))].into();
+    let mut site = Site::start(postgres, "hole", outboxes, &[], None).await;
+    site.attest(1, 40).await;
+    until("retention", || [1, 2].into_iter().all(|id| site.cluster(id).outbox_status().since > 0)).await;
+    site.cluster(3).barrier(DEADLINE).await.unwrap();
+    site.lab.stop(1).await;
+    site.lab.outboxes.insert(1, options(OutboxMode::Archived));
+    site.lab.start(1).await;
+    site.lead(1).await;
+
+    site.lab.stop(3).await;
+    site.export(1);
+    site.troubled(1, "hole").await;
+    assert_eq!(site.sql("SELECT count(*) FROM consigner.batches"), "0");
+    assert_eq!(site.cluster(1).archive_cursor(), None);
+
+    site.lab.start(3).await;
+    site.archived(1, &[1]).await;
+    assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
+}
+
 /// A database falls back, and a row that it still has was altered: before its new head, or behind it.
 pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
     let keeping = OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) };

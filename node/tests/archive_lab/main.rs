@@ -28,6 +28,9 @@ async fn the_exporter_beside_a_real_database() {
     successor::a_cluster_that_was_replaced_stops_exporting_and_alarms(&postgres).await;
     backfill::a_backup_from_before_a_gap_needs_no_command(&postgres).await;
     backfill::rows_that_retention_removed_before_the_first_export_become_a_gap(&postgres).await;
+    backfill::a_hole_in_the_leaders_outbox_waits_for_every_member(&postgres).await;
+    trouble::two_exporters_at_once_write_each_row_once(&postgres).await;
+    trouble::the_mark_does_not_follow_a_forged_batch(&postgres).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -103,6 +103,44 @@ pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(p
     assert_eq!(site.targets(), site.newest());
 }
 
+/// Both exporters run on the leader, so neither ever learns that it should stop, like a deposed leader that is cut off.
+pub async fn two_exporters_at_once_write_each_row_once(postgres: &Postgres) {
+    let outbox = OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() };
+    let mut site = Site::start(postgres, "rivals", [(1, outbox)].into(), &[], None).await;
+    site.attest(1, 30).await;
+    site.export(1);
+    let rival = site.exporters.remove(&1);
+    site.export(1);
+    site.attest(1, 30).await;
+    site.archived(1, &[1]).await;
+    drop(rival);
+    assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
+}
+
+/// The forged batch is consistent in itself and continues the chain; only its rows are not the cluster's.
+pub async fn the_mark_does_not_follow_a_forged_batch(postgres: &Postgres) {
+    let outbox = OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() };
+    let mut site = Site::start(postgres, "forged", [(1, outbox)].into(), &[1], None).await;
+    site.attest(1, 3).await;
+    site.archived(1, &[1]).await;
+    site.exporters.clear();
+    let mut archive = site.connect(WRITER).await;
+    let lineages = archive.lineages().await.unwrap();
+    site.attest(1, 3).await;
+
+    let mark = site.cluster(1).archive_cursor().unwrap();
+    let entry = site.cluster(1).recorded_after(mark.index, 1).unwrap().remove(0);
+    let rows: Vec<_> = archive_rows(entry.index, entry.proposed_at_ms + 1, entry.changes).collect();
+    let mut head = mark;
+    rows.iter().for_each(|row| head.add(row));
+    archive.write(&lineages[0], &mark, &rows, &head, 1).await.unwrap();
+    site.export(1);
+    site.troubled(1, "conflict").await;
+    assert!(site.backfill(1, true).await.unwrap_err().contains("another content"));
+    assert_eq!(site.cluster(1).archive_cursor(), Some(mark));
+}
+
 /// A process that does nothing until this is dropped.
 struct Stopped(Pid);
 
