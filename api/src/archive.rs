@@ -13,7 +13,7 @@ use std::pin::Pin;
 /// The future of a call to the archive.
 pub type ArchiveCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, ArchiveAccessError>> + Send + 'a>>;
 
-/// The archive of a node that has one in a database.
+/// Access to a node's database archive.
 pub trait ArchiveAccess: Send + Sync {
     /// The exporter's status. Must not block.
     fn status(&self) -> ExporterStatus;
@@ -63,7 +63,7 @@ pub struct ExporterStatus {
     pub state: ExporterState,
     /// Why it does not export; `None` while it does.
     pub reason: Option<String>,
-    /// Where the database is: `HOST:PORT/NAME`.
+    /// The database, as `HOST:PORT/NAME`.
     pub database: String,
     /// Whether the connection is neither encrypted nor verified (`archive.postgres.insecure-no-tls`).
     pub insecure: bool,
@@ -92,11 +92,11 @@ pub struct ExportFailure {
     pub class: String,
     /// The details, and what to do.
     pub reason: String,
-    /// When it began, milliseconds since the Unix epoch.
+    /// The first failure, in Unix milliseconds.
     pub since_ms: u64,
-    /// When it was seen last, milliseconds since the Unix epoch.
+    /// The latest failure, in Unix milliseconds.
     pub last_ms: u64,
-    /// How often it was seen in this series.
+    /// The number of failures in this series.
     pub times: u64,
 }
 

@@ -25,13 +25,13 @@ pub enum RecordedError {
     /// The node is stopping.
     #[error(transparent)]
     Stopping(#[from] Unavailable),
-    /// Store or segments failed.
+    /// The store or a segment failed.
     #[error("the outbox cannot be read")]
     Outbox(#[from] OutboxError),
     /// A row was written by another version.
     #[error("the outbox row of log index {index} cannot be read by this version")]
     Row {
-        /// Its entry.
+        /// The row's log index.
         index: u64,
         /// The cause.
         #[source]

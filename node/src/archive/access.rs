@@ -110,12 +110,12 @@ impl DatabaseArchive {
         Ok((archive, lineages))
     }
 
-    /// Connects, and fails unless the database holds everything up to this cluster's mark.
+    /// Connects, and fails unless the database holds everything up to this cluster's cursor.
     async fn connect_complete(&self) -> Result<(Archive, ArchivedCluster), ArchiveAccessError> {
         let cluster_id = self.cluster.read(|state| state.identity().map(|identity| identity.cluster_id));
         let cluster_id =
             cluster_id.ok_or_else(|| ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned()))?;
-        // Read before the head, or a mark that moves meanwhile would make the database look behind.
+        // Read before the head, or a cursor that moves meanwhile would make the database look behind.
         let mark = self.cluster.archive_cursor();
         let (mut archive, lineages) = self.connect().await.map_err(away)?;
         let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id);
@@ -129,7 +129,7 @@ impl DatabaseArchive {
     }
 }
 
-/// Whether a database with this head can hold everything up to the mark.
+/// Whether a database with this head can hold everything up to the cursor.
 fn holds(mark: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), String> {
     let index = head.map_or(0, |head| head.index);
     if index < mark.index {

@@ -1,8 +1,9 @@
-//! Brings database and mark together: after a failover, a restore, or a leader that died between write and mark.
+//! Reconciles the database with the cursor: after a failover, a restore, or a leader that died between writing a batch
+//! and moving the cursor.
 //!
-//! The database's newest rows are compared, missing rows are copied from whichever member has them, and what no member
-//! has becomes a gap. Without a gap the rows must lead to the chain that the cluster agreed on; after a gap the mark
-//! follows the database's chain.
+//! The database's newest rows are compared, missing rows are copied from any member that has them, and the rest becomes
+//! a gap. Without a gap the rows must lead to the chain that the cluster agreed on; after a gap the cursor follows the
+//! database's chain.
 
 use super::batch::read_outbox;
 use super::recovery_plan::{RecoveryPlan, batches};
@@ -15,9 +16,9 @@ use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, ErrorKind, Gap};
 /// How many entries before the head are compared row by row; `archive verify` reads all.
 const COMPARED_ENTRIES: u64 = 1_024;
 
-/// Returns the mark at which database and cluster now agree, and what was done.
+/// Returns the cursor at which database and cluster now agree, and what was done.
 ///
-/// `accept_gap` is set if an operator asked. Then the newest rows are compared even if head and mark agree.
+/// `accept_gap` is set if an operator asked. Then the newest rows are compared even if head and cursor agree.
 pub(super) async fn backfill(
     writer: &mut Writer<'_>,
     accept_gap: Option<bool>,
@@ -57,7 +58,8 @@ pub(super) async fn backfill(
     }
     if at != mark {
         if at.index <= mark.index {
-            // A mark only moves forward. The entry that set it comes after it, so there is always one more to write.
+            // The cursor only moves forward. The entry that set it comes after it, so there is always one more to
+            // write.
             let batch = writer.read(at, cluster.applied_index()).await?;
             writer.write(&batch).await?;
             report.rows += batch.rows.len() as u64;
@@ -72,8 +74,8 @@ pub(super) async fn backfill(
     Ok((at, report))
 }
 
-/// Compares the database's newest rows with this node's own: the chain in `batches` would not show a row that was altered
-/// or deleted later.
+/// Compares the database's newest rows with this node's own: the chain in `batches` would not show a row that was
+/// altered or deleted later.
 async fn compare_newest_rows(
     writer: &mut Writer<'_>,
     head: &ArchiveCursor,
@@ -97,7 +99,7 @@ async fn compare_newest_rows(
     Ok(())
 }
 
-/// Finds out what the members have between head and mark, and fails unless the export may go on from the head.
+/// Asks the members for the rows between head and cursor, and fails unless the export may continue from the head.
 async fn plan_recovery(
     writer: &Writer<'_>,
     head: &ArchiveCursor,
@@ -134,18 +136,18 @@ fn check_plan(
     if plan.reached == *expected || !plan.lost.is_empty() {
         return Ok(());
     }
-    // An earlier backfill wrote a gap and died before it moved the mark.
+    // An earlier backfill wrote a gap and died before it moved the cursor.
     if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(mark))) {
         return Ok(());
     }
-    // A better backup has rows where the mark has a gap. So has a forged one.
+    // A backup from before a gap has more rows than the cursor counts, but so may a forged one.
     let has_more_rows = !is_ahead && plan.reached.rows > mark.rows;
     if has_more_rows && accept_gap { Ok(()) } else { Err(forked(expected, plan, has_more_rows)) }
 }
 
 /// Whether this node's own outbox leads to `chain`.
 ///
-/// A gap changes the cluster's mark, but not the chain that runs through a node's segments. That chain tells a backup
+/// A gap changes the cluster's cursor, but not the chain that runs through a node's segments. That chain tells a backup
 /// from before the gap from a forged one.
 async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
     let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else { return false };
@@ -174,7 +176,7 @@ async fn recover(
     }
     at = copy_rows(writer, at, plan.reached.index, &mut plan.answers, report).await?;
     report.unheard.extend(plan.answers.unheard());
-    // The rows were fetched a second time, and the mark must only follow those that were checked.
+    // The rows were fetched a second time, and the cursor must only follow those that were checked.
     if at == plan.reached { Ok(at) } else { Err(forked(&at, &plan, false)) }
 }
 
@@ -223,12 +225,13 @@ async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveE
     Ok(range.map(|(since, _)| since.min(cluster.applied_index())).filter(|end| *end > after))
 }
 
-/// Ends the reason of every gap, so that an interrupted backfill can be told from foreign content. Stored in the database.
+/// The suffix of every gap's reason; it distinguishes an interrupted backfill from foreign content. Stored in the
+/// database.
 fn agreed_on(mark: &ArchiveCursor) -> String {
     format!("when the cluster had agreed on log index {} with chain {}", mark.index, mark.chain)
 }
 
-/// The place of the first row that only one of the two has, or that differs.
+/// Log index and ordinal of the first row that differs, or that only one side has.
 fn first_difference(own: &[ArchiveRow], found: &[ArchiveRow]) -> Option<(u64, u32)> {
     let same = own.iter().zip(found).take_while(|(own, found)| own == found).count();
     [own.get(same), found.get(same)].into_iter().flatten().map(|row| (row.index, row.ordinal)).min()

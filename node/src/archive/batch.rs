@@ -1,4 +1,4 @@
-//! The rows that go into one transaction. An entry is never split, because the mark only counts entries.
+//! The rows that go into one transaction. An entry is never split, because the cursor only counts entries.
 
 use consigner_base::error::one_line;
 use consigner_raft::{Cluster, Recorded, RecordedError};
@@ -66,7 +66,7 @@ impl Batch {
             }
             is_read |= batch.after.index >= upto;
         }
-        // Asked again: reading may have found damage, and that must not be skipped.
+        // Checked again: reading may have found damage, which must not be skipped.
         Ok(batch.close(complete_upto(cluster, from.index)?, upto, is_read).then_some(batch))
     }
 
@@ -78,8 +78,8 @@ impl Batch {
         }
     }
 
-    /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, it also passes the entries without
-    /// rows up to there.
+    /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, extends the batch over the
+    /// trailing entries that have no rows.
     #[must_use]
     fn close(&mut self, complete_upto: Option<u64>, upto: u64, is_read: bool) -> bool {
         let Some(edge) = complete_upto.map(|end| end.min(upto)) else { return false };
@@ -155,7 +155,7 @@ mod tests {
         batch
     }
 
-    /// The index behind it, if it may be written.
+    /// The batch's last log index, if it may be written.
     fn closed(entries: &[u64], reach: Option<u64>, upto: u64, is_read: bool) -> Option<u64> {
         let mut batch = batch(entries);
         batch.close(reach, upto, is_read).then_some(batch.after.index)

@@ -1,6 +1,6 @@
-//! The exporter's loop. While this node leads: connect, backfill, then write a batch and move the mark, over and over.
+//! The exporter's loop. While this node leads: connect, backfill, then repeatedly write a batch and move the cursor.
 //!
-//! Every failure has the same remedy: drop the connection, pause, and start again from where the database stands.
+//! Every failure is handled alike: drop the connection, pause, and start again from the database's head.
 
 use super::backfill::backfill;
 use super::batch::BatchSize;

@@ -1,4 +1,4 @@
-//! Reports how the export stands: in `archive status`, in metrics and in the log.
+//! Reports the state of the export in `archive status`, metrics and the log.
 
 use consigner_api::{CursorView, ExportFailure, ExporterState, ExporterStatus};
 use consigner_base::time::now_ms;
@@ -57,7 +57,7 @@ impl SharedStatus {
 
     pub(super) fn following(&self) {
         let mut status = self.lock();
-        // Only the leader looks at the database.
+        // Only the leader reads these from the database.
         status.head = None;
         status.gaps.clear();
         status.warning = None;

@@ -1,4 +1,4 @@
-//! The exporter's connection: writes batches and gaps to the database, and moves the cluster's mark after them.
+//! The exporter's connection: writes batches and gaps to the database, and moves the cluster's cursor after them.
 
 use super::batch::{Batch, BatchSize};
 use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded};
@@ -84,7 +84,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Records that the rows between the two marks are lost. Returns how many validators' maxima stand in for them.
+    /// Records that the rows between the two cursors are lost. Returns how many validators' maxima stand in for them.
     pub(super) async fn write_gap(
         &mut self,
         before: &ArchiveCursor,
@@ -97,7 +97,7 @@ impl<'a> Writer<'a> {
         Ok(baseline.len() as u64)
     }
 
-    /// Moves the cluster's mark. Nodes may delete rows up to it, so the database must have confirmed `to` before.
+    /// Moves the cluster's cursor. Nodes may delete rows up to it, so the database must have confirmed `to` before.
     pub(super) async fn advance(&self, from: &ArchiveCursor, to: ArchiveCursor) -> Result<(), ArchiveError> {
         self.cluster.advance_archive(from.index, to).await.map_err(|error| {
             let needs_rules = matches!(error, AdvanceError::Propose(ProposeError::NeedsRules { .. }));
@@ -120,7 +120,7 @@ async fn enter(archive: &mut Archive, cluster: &Cluster, identity: &ClusterIdent
     Err(error)
 }
 
-/// Moving the mark needs newer rules than a cluster starts with.
+/// Moving the cursor needs newer rules than a cluster starts with.
 async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     let mark = ArchiveCursor::begin(&cluster.cluster_id());
     let needed = Command::AdvanceArchive { after: 0, mark }.rules_needed();

@@ -1,4 +1,4 @@
-//! A database that lost everything gets back what any node still has, and says what none has.
+//! A database that lost rows gets back those that any node still has, and records the rest as a gap.
 
 use crate::postgres::Postgres;
 use crate::site::{LOST, Site};
@@ -11,23 +11,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Of a node whose rows go to the database, or stay.
+/// Outbox options that spill after a few rows.
 fn options(mode: OutboxMode) -> OutboxOptions {
     OutboxOptions { mode, spill: SpillLimits { rows: 4, bytes: 1 << 20 }, ..OutboxOptions::default() }
 }
 
-/// Two nodes with the database, and a third one that keeps its rows for as long as this.
+/// Two nodes that export to the database, and a third that keeps its rows with this retention.
 fn two_and_one(retention: Retention) -> BTreeMap<u64, OutboxOptions> {
     let archived = || options(OutboxMode::Archived);
     [(1, archived()), (2, archived()), (3, options(OutboxMode::Embedded(retention)))].into()
 }
 
-/// What a node has, row by row.
+/// The number of rows up to log index `upto`.
 fn changes(recorded: &[Recorded], upto: u64) -> u64 {
     recorded.iter().filter(|entry| entry.index <= upto).map(|entry| entry.changes.len() as u64).sum()
 }
 
-/// The leader let go of all of it; only a node that is configured otherwise has it still.
+/// The leader has purged everything; only a node with another configuration still has the rows.
 pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     let mut site = Site::start(postgres, "given", two_and_one(Retention::default()), &[1, 2], None).await;
     site.attest(1, 20).await;
@@ -36,7 +36,7 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     let mark = site.cluster(1).archive_cursor().unwrap();
     let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
 
-    // It cannot be asked: who has the rows is not known, and nothing is written.
+    // Node 3 is down, so it is unknown who has the rows, and nothing is written.
     site.lab.stop(3).await;
     site.lose();
     site.attest(2, 1).await;
@@ -154,7 +154,7 @@ pub async fn a_hole_in_the_leaders_outbox_waits_for_every_member(postgres: &Post
     assert_eq!(site.targets(), site.newest());
 }
 
-/// A database falls back, and a row that it still has was altered: before its new head, or behind it.
+/// A database falls back, and one of its remaining rows was altered, before or after its new head.
 pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
     let keeping = OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) };
     let mut site = Site::start(postgres, "compared", [(1, keeping)].into(), &[1], None).await;
@@ -177,7 +177,7 @@ pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
     }
 }
 
-/// The leader ends between the gap and the rows behind it.
+/// The leader dies between writing the gap and the rows after it.
 pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     let retention = Retention { age: None, bytes: Some(1) };
     let mut site = Site::start(postgres, "cut_off", two_and_one(retention), &[1, 2], None).await;
@@ -193,7 +193,7 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     let kept = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
     assert!(begin > 0 && begin < mark.index && kept > 0, "{begin} {mark:?} {kept}");
 
-    // The gap is written; then the first rows hang in the database, and the node ends.
+    // The gap is written; then the first rows hang in the database, and the node stops.
     site.sql(
         "CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NEW; END';
          CREATE TRIGGER hang BEFORE INSERT ON consigner.signed_attestations FOR EACH ROW EXECUTE FUNCTION hang()",
@@ -215,12 +215,12 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     site.archived(2, &[2]).await;
     let report = site.verified(2).await;
     assert_eq!(report.gaps.iter().map(|gap| (gap.after, gap.upto)).collect::<Vec<_>>(), [(0, begin)]);
-    // Nothing is doubled, and nothing is missing behind the gap.
+    // Nothing is duplicated, and nothing is missing after the gap.
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
     let recorded = site.cluster(3).recorded_after(0, 1_000).unwrap();
     assert_eq!(report.rows, changes(&recorded, report.head.unwrap().index));
 
-    // The same again changes nothing.
+    // Repeating it changes nothing.
     let again = site.backfill(2, true).await.unwrap();
     assert_eq!((again.rows, again.gaps.len(), again.given.len()), (0, 0, 0), "{again:?}");
     site.verified(2).await;

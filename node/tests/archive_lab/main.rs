@@ -1,5 +1,5 @@
-//! The exporter beside a cluster in this process and a real Postgres: what only such a place lets a test decide. Which node
-//! leads, what each still has, when the database hangs or is full, when a node ends in the middle of a backfill.
+//! The exporter with an in-process cluster and a real Postgres. Tests control which node leads, which rows each has,
+//! when the database hangs or is full, and when a node dies during a backfill.
 #![cfg(feature = "postgres")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
@@ -16,7 +16,7 @@ mod trouble;
 
 use postgres::Postgres;
 
-/// One server for all: each has a database of its own.
+/// The cases share one server; each has its own database.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_exporter_beside_a_real_database() {
     let dir = tempfile::tempdir().unwrap();

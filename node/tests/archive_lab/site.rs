@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::task::AbortOnDropHandle;
 
-/// What empties the archive.
+/// Empties the archive.
 pub const LOST: &str = "TRUNCATE consigner.batches, consigner.gaps, consigner.baselines, consigner.signed_blocks,
     consigner.signed_attestations, consigner.signed_exits, consigner.refusals, consigner.key_events,
     consigner.policy_events, consigner.cluster_events";
@@ -49,7 +49,7 @@ impl<'p> Site<'p> {
         lab.disks = disk.into_iter().flat_map(|disk| outboxes.keys().map(move |id| (*id, disk.clone()))).collect();
         lab.outboxes = outboxes;
         lab.found().await;
-        // The mark is a command of newer rules than a cluster is born with.
+        // Moving the cursor needs newer rules than a cluster starts with.
         until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
             .await;
         postgres.archive(database);
@@ -86,7 +86,7 @@ impl<'p> Site<'p> {
         }
     }
 
-    /// So many attestations more, through this node.
+    /// Signs `count` more attestations through this node.
     pub async fn attest(&mut self, id: u64, count: u64) {
         for _ in 0..count {
             self.target += 1;
@@ -103,12 +103,12 @@ impl<'p> Site<'p> {
         self.postgres.sql(self.database, text).trim().to_owned()
     }
 
-    /// How many votes there are; one whose answer was lost may stand there twice, as a repeat.
+    /// The number of distinct attestations; one whose answer was lost may be stored twice, as a repeat.
     pub fn targets(&self) -> u64 {
         self.sql("SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations").parse().unwrap()
     }
 
-    /// Waits for what follows the exporter's next try: the longer a trouble lasts, the longer are the pauses.
+    /// Waits long enough for the exporter's next try, whose pauses grow while a failure lasts.
     pub async fn later(&self, what: &str, mut holds: impl FnMut() -> bool) {
         let began = Instant::now();
         while !holds() {
@@ -127,7 +127,7 @@ impl<'p> Site<'p> {
         self.postgres.end_sessions();
     }
 
-    /// Everything that was recorded is in the database. These nodes know, and those that keep nothing have let go of it.
+    /// Waits until everything is archived, these nodes know it, and those that keep nothing have purged it.
     pub async fn archived(&self, leader: u64, nodes: &[u64]) {
         let newest =
             format!("SELECT max(log_index) FROM consigner.signed_attestations WHERE target_epoch = {}", self.target);
@@ -143,12 +143,12 @@ impl<'p> Site<'p> {
         let Some(mark) = cluster.archive_cursor().filter(|mark| mark.index >= index) else { return false };
         let keeps = !self.lab.outboxes[&id].keep_confirmed.is_zero();
         let is_purged = cluster.recorded_since().unwrap() >= mark.index;
-        // A segment can go while it is read.
+        // A segment can be removed while it is read.
         let nothing_waits = cluster.recorded_after(mark.index, 1).is_ok_and(|rows| rows.is_empty());
         nothing_waits && (keeps || is_purged)
     }
 
-    /// What keeps the exporter of this node, or kept it last, when it is of this class.
+    /// Waits until this node's current or last failure has this class.
     pub async fn troubled(&self, id: u64, class: &str) -> ExportFailure {
         let mut found = None;
         self.later(class, || {
@@ -160,7 +160,7 @@ impl<'p> Site<'p> {
         found.unwrap()
     }
 
-    /// Asked again while an election goes on, or the database gives no answer: nothing else may hide behind that.
+    /// Retries during an election or while the database does not answer, but fails if that lasts.
     pub async fn backfill(&self, id: u64, accept_gap: bool) -> Result<BackfillReport, String> {
         let began = Instant::now();
         loop {
@@ -173,7 +173,7 @@ impl<'p> Site<'p> {
         }
     }
 
-    /// The chain holds, and ends at the cluster's mark.
+    /// Asserts that the chain is intact and ends at the cluster's cursor.
     pub async fn verified(&self, id: u64) -> VerifyReport {
         let mut archive = self.connect(READER).await;
         let lineages = archive.lineages().await.unwrap();
@@ -200,7 +200,7 @@ fn config(postgres: &Postgres, database: &str) -> PostgresConfig {
         // Few, so that there is more than one batch of everything.
         batch_rows: 5,
         flush_interval: Duration::from_millis(50),
-        // A loaded machine must be able to connect within it; a hanging database costs as much.
+        // Long enough for a loaded machine to connect; a hanging database delays the test by as much.
         deadline: Duration::from_secs(3),
     }
 }

@@ -1,4 +1,4 @@
-//! A cluster goes on although another one was restored from it and adopted in its place.
+//! A cluster keeps running although another one was restored from it and adopted in its place.
 
 use crate::postgres::{OWNER, Postgres, WRITER};
 use crate::site::Site;
@@ -21,7 +21,7 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
     let newer = ClusterId([0x2e; 16]);
     let lineage = migrate::adopt(&mut site.connect(OWNER).await, &newer).await.unwrap();
     site.attest(1, 1).await;
-    // An adopted cluster that does not write may never have begun.
+    // An adopted cluster that does not write may never have started.
     site.archived(1, &[1]).await;
 
     let before = ArchiveCursor::begin(&newer);

@@ -1,5 +1,5 @@
-//! A database whose disk is full, and one that takes a question and never answers: both are named, signing goes on even
-//! when the outbox is full, and everything resumes by itself.
+//! Database failures (a full disk, a hung query, a failed commit), a second exporter, and a forged batch. Signing
+//! continues even when the outbox is full, and the export resumes by itself once the database works again.
 
 use crate::postgres::{Postgres, WRITER};
 use crate::site::Site;
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub const GIB: u64 = 1 << 30;
 
-/// A size of the disk, bytes, of which a fifth is less than a few rows take.
+/// A disk size in bytes, of which a fifth is less than a few rows take.
 pub const TINY: u64 = 1_000;
 
 pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres) {
@@ -24,7 +24,7 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     site.attest(1, 3).await;
     site.archived(1, &[1]).await;
 
-    // As Postgres says it when a disk is full.
+    // The error that Postgres raises on a full disk.
     site.sql(
         "CREATE FUNCTION full_disk() RETURNS trigger LANGUAGE plpgsql AS
          'BEGIN RAISE EXCEPTION ''no space left on device'' USING ERRCODE = ''53100''; END';
@@ -34,17 +34,17 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     assert!(site.troubled(1, "full").await.reason.contains("disk of the archive's database is full"));
     site.attest(1, 1).await;
 
-    // Until the rows that wait take all of their share.
+    // Until the waiting rows fill the outbox's share.
     size.store(TINY, Ordering::Relaxed);
     until("a full outbox", || site.cluster(1).outbox_status().level == OutboxLevel::Full).await;
     site.attest(1, 2).await;
     until("readiness", || site.cluster(1).ready().is_ok()).await;
-    // Room in the database is all that it takes; nobody restarts anything.
+    // Space in the database is enough; nothing is restarted.
     site.sql("DROP TRIGGER full_disk ON consigner.batches");
     site.archived(1, &[1]).await;
     size.store(100 * GIB, Ordering::Relaxed);
 
-    // It takes the question, and does not answer. The stopped one holds nothing: it was at rest.
+    // The backend accepts the query and never answers. It was idle when stopped, so it holds no locks.
     let pid = site.sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'consigner archive'");
     let stopped = Stopped::new(&pid);
     site.attest(1, 1).await;
@@ -89,7 +89,7 @@ pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(p
     assert_eq!(site.sql("SELECT max(last_index) FROM consigner.batches"), mark.index.to_string());
     site.sql("DROP TRIGGER refuse ON consigner.batches");
 
-    // A leader commits a batch, and dies before it moves the mark.
+    // A leader commits a batch, and dies before it moves the cursor.
     let entry = site.cluster(1).recorded_after(mark.index, 1).unwrap().remove(0);
     let rows: Vec<_> = archive_rows(entry.index, entry.proposed_at_ms, entry.changes).collect();
     let mut head = mark;
@@ -141,7 +141,7 @@ pub async fn the_mark_does_not_follow_a_forged_batch(postgres: &Postgres) {
     assert_eq!(site.cluster(1).archive_cursor(), Some(mark));
 }
 
-/// A process that does nothing until this is dropped.
+/// A process that is suspended until this is dropped.
 struct Stopped(Pid);
 
 impl Stopped {

@@ -1,4 +1,4 @@
-//! The replicated mark: the log index up to which the archive has everything, and nodes may purge.
+//! The replicated cursor: the archive has everything up to its log index, so nodes may purge up to there.
 
 use crate::cluster::Cluster;
 use crate::proposals::propose::ProposeError;
@@ -8,50 +8,51 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Outcome};
 use std::time::Duration;
 
-/// How long moving the mark may take, an election included; a proposal that came through late is found at the next try.
+/// The timeout for moving the cursor, an election included. A proposal that commits late is noticed on the next try.
 const ADVANCE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Why the mark did not move.
+/// Why the cursor did not move.
 #[derive(Debug, thiserror::Error)]
 pub enum AdvanceError {
-    /// It is not where the caller knew it, or would not move on: another exporter was there.
+    /// The cursor is not where the caller expected, or would not move forward: another exporter moved it.
     #[error("the archive's mark stands at log index {index} already, and is not moved from another place")]
     Moved {
-        /// Where it is, 0 before anything was archived.
+        /// Its log index; 0 before anything was archived.
         index: u64,
     },
-    /// Nothing was proposed: whoever has not applied an entry cannot have archived it.
+    /// Nothing was proposed: this node cannot have archived an entry that it has not applied.
     #[error("log index {asked} is not applied here yet ({applied} is): the archive's mark is not moved beyond it")]
     NotApplied {
-        /// The index of the mark that was asked for.
+        /// The requested log index.
         asked: u64,
         /// The last applied index.
         applied: u64,
     },
-    /// Whether it moved is unknown; asking for the same again is safe.
+    /// The cursor may or may not have moved; retrying is safe.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The leader answered something else.
+    /// The leader returned an unexpected outcome.
     #[error("the cluster answered the move of the archive's mark with {0}")]
     Unexpected(String),
 }
 
 impl Cluster {
-    /// How far the archive has come, by the applied state; `None` before anything was archived.
+    /// The cursor in the applied state; `None` before anything was archived.
     #[must_use]
     pub fn archive_cursor(&self) -> Option<ArchiveCursor> {
         self.read(|state| state.archive_cursor().copied())
     }
 
-    /// The life of the cluster that rows belong to: its id. A restored cluster has another, and its log begins anew.
+    /// The id of the cluster that the rows belong to. A restored cluster has a new id and a new log.
     #[must_use]
     pub fn cluster_id(&self) -> ClusterId {
         self.peers.links.me().cluster_id
     }
 
-    /// Moves the mark on from `after`, the index of the mark that the caller knew (0 without one). All entries up to
-    /// and with the new mark must be archived, durably, before the call: every node may purge them afterwards. Comes
-    /// through where a full disk keeps everything else out, since it is what empties the outbox.
+    /// Moves the cursor to `mark`, provided it is still at log index `after` (0 if there is none).
+    ///
+    /// All entries up to and including `mark` must already be durable in the archive: every node may purge them
+    /// afterwards. The proposal is admitted even on a full disk, because it is what empties the outbox.
     pub async fn advance_archive(&self, after: u64, mark: ArchiveCursor) -> Result<(), AdvanceError> {
         let applied = self.applied_index();
         if mark.index > applied {

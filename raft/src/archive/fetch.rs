@@ -1,8 +1,8 @@
-//! Fetches outbox rows from whichever members have them: for a hole in this node's outbox, or a database that lost them.
+//! Fetches outbox rows from any members that have them, for a hole in this node's outbox or a database that lost rows.
 //!
-//! All members, this node included, are asked for the same page. An answer counts only for the range that the member has
-//! completely. Rows are equal on every node, so a member that contradicts this node is not believed; if others contradict
-//! each other, none of them is.
+//! All members, this node included, are asked for the same page. An answer counts only for the range that the member
+//! has completely. Rows are equal on every node, so a member that contradicts this node is excluded; if other members
+//! contradict each other, all of them are.
 
 use super::serve::{ROWS_MAX, read};
 use super::{MemberRows, on_disk};
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// An answer is read and sent in a fraction of this.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
-/// What each member said last. One that gave no usable answer is not asked again.
+/// Each member's latest answer. A member that gave no usable answer is not asked again.
 #[derive(Debug, Default)]
 pub struct PeerAnswers(pub(super) BTreeMap<u64, MemberRows>);
 
@@ -55,7 +55,7 @@ pub struct PeerRows {
     pub encoded: Vec<(u64, Vec<u8>)>,
 }
 
-/// What the answers to one request add up to.
+/// The combined answers to one request.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Page(PeerRows),

@@ -1,7 +1,7 @@
-//! How much of its share of the disk the outbox takes.
+//! Tracks how much of its share of the disk the outbox uses.
 //!
 //! ```text
-//! Fine --(50 % of the share)--> Half --(80 %)--> High --(100 %)--> Full --(3 points below a mark)--> ..
+//! Fine --(50 % of the share)--> Half --(80 %)--> High --(100 %)--> Full --(3 points below a threshold)--> ..
 //! ```
 //! The levels only warn. A missing archive must not cost a signature, so only the disk's own guard stops proposals.
 
@@ -13,33 +13,33 @@ use tokio::sync::Semaphore;
 /// Concurrent answers; each holds a thread for as long as the disk hangs. Further callers retry.
 const ANSWERS_MAX: usize = 2;
 
-/// Shares of the share, percent: when somebody should look, when somebody must, and when there is none left.
+/// The thresholds of the levels, in percent of the share.
 const HALF_PERCENT: u64 = 50;
 const HIGH_PERCENT: u64 = 80;
 const FULL_PERCENT: u64 = 100;
 
-/// The outbox of this node as it was last seen.
+/// The latest status of this node's outbox.
 pub(crate) struct OutboxGuard {
     pub(crate) options: OutboxOptions,
-    /// Answers to members that are being read.
+    /// Limits concurrent reads for other members.
     pub(crate) answers: Arc<Semaphore>,
     seen: Mutex<OutboxStatus>,
 }
 
 impl OutboxGuard {
-    /// Has not looked yet.
+    /// Starts with an empty status.
     pub(crate) fn new(options: OutboxOptions) -> Self {
         let answers = Arc::new(Semaphore::new(ANSWERS_MAX));
         Self { options, answers, seen: Mutex::default() }
     }
 
-    /// What the outbox may take, bytes; `None` while the disk was not looked at.
+    /// The outbox's share in bytes; `None` until the disk has been measured.
     pub(crate) fn limit(&self, disk_total: u64) -> Option<u64> {
         let limit = u128::from(disk_total) * u128::from(self.options.share_percent) / 100;
         u64::try_from(limit).ok().filter(|_| disk_total > 0)
     }
 
-    /// Takes in what was seen; its level is judged here. Answers the level before and the one now.
+    /// Stores a new status and computes its level. Returns the previous and the new level.
     pub(crate) fn saw(&self, status: OutboxStatus) -> (OutboxLevel, OutboxLevel) {
         let mut seen = self.lock();
         let before = seen.level;
@@ -48,12 +48,12 @@ impl OutboxGuard {
         (before, level)
     }
 
-    /// Takes in how the search for missing rows stands.
+    /// Stores the status of the repair.
     pub(crate) fn set_repair_status(&self, healing: Option<RepairStatus>) {
         self.lock().healing = healing;
     }
 
-    /// As it was last seen.
+    /// The latest status.
     pub(crate) fn status(&self) -> OutboxStatus {
         self.lock().clone()
     }
@@ -63,7 +63,7 @@ impl OutboxGuard {
     }
 }
 
-/// Where an outbox stands after a look, given where it stood. Without a limit yet it stands where it stood.
+/// The level that follows `before`; unchanged while there is no limit yet.
 fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
     if limit == 0 {
         return before;
@@ -72,7 +72,7 @@ fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
     let marks =
         [(OutboxLevel::Full, FULL_PERCENT), (OutboxLevel::High, HIGH_PERCENT), (OutboxLevel::Half, HALF_PERCENT)];
     let reached = marks.into_iter().find(|(level, mark)| {
-        // Left only some points below, so that one entry more or less does not write a line in the log.
+        // Hysteresis, so that one entry more or less does not produce a log line.
         let is_left_below = before >= *level;
         if is_left_below { percent > u128::from(mark - u64::from(MARGIN)) } else { percent >= u128::from(*mark) }
     });

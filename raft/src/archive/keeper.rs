@@ -13,7 +13,7 @@ use consigner_storage::{Outbox, OutboxError};
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
-/// How often the outbox is looked at: a mark moves every second or two, and rows come by some hundred a second.
+/// The cursor moves every second or two, and a few hundred rows arrive per second.
 const KEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// A status lists at most this many faults; more mean a broken disk anyway.
@@ -24,7 +24,7 @@ const FAULTS_MAX: usize = 16;
 const SETTLE: Duration = Duration::from_secs(15 * 60);
 
 impl Cluster {
-    /// Keeps the outbox for ever.
+    /// Runs the housekeeping until the node stops.
     pub(crate) async fn keep_outbox(self) {
         let mut tick = tokio::time::interval(KEEP_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -54,7 +54,7 @@ impl Cluster {
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, mark, applied);
         let before = self.outbox.status();
-        // Copies of what the archive has must not bring the disk to a stop; a few of them make no difference to it.
+        // Copies of archived rows must not fill the disk, but a few of them make no difference.
         let has_room = self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
         let keeps = has_room && !options.keep_confirmed.is_zero();
         let keep = keeps.then(|| Keep {
@@ -65,7 +65,7 @@ impl Cluster {
         let plan = TidyPlan {
             confirmed,
             keep,
-            // A segment is written before its rows go: where hardly anything fits, it is left for later.
+            // A segment is written before its rows are removed, so spilling waits while the disk is nearly full.
             spill: (!self.disk.is_starved()).then_some(options.spill),
             // Rows of entries that no durable snapshot covers are written again when the log is replayed after a crash.
             spill_upto: self.durable_index(),
@@ -96,8 +96,8 @@ impl Cluster {
     }
 }
 
-/// Up to where rows may leave: what the replicated mark, as applied here, says that the archive holds, and nothing more.
-/// Where there is no archive elsewhere the rows are the archive, whatever a mark of earlier days says.
+/// How far rows may be purged: up to the cursor as applied here, never further. Without an external archive the rows
+/// are the archive, so an old cursor is ignored.
 fn purgeable(mode: &OutboxMode, mark: Option<ArchiveCursor>, applied: u64) -> Option<ArchiveCursor> {
     match mode {
         OutboxMode::Archived => mark.filter(|mark| mark.index <= applied),
@@ -105,10 +105,10 @@ fn purgeable(mode: &OutboxMode, mark: Option<ArchiveCursor>, applied: u64) -> Op
     }
 }
 
-/// Follows the mark at a distance of at least [`SETTLE`].
+/// Trails the cursor by at least [`SETTLE`].
 struct Settled {
     index: u64,
-    /// The mark that counts next, and when it was seen.
+    /// The next cursor to settle, and when it was seen.
     next: (u64, Instant),
 }
 
@@ -130,9 +130,9 @@ impl Settled {
 #[derive(Clone, Copy)]
 struct Keep {
     age: Duration,
-    /// What they may take; `None` while the disk was not looked at.
+    /// Their size limit; `None` until the disk has been measured.
     bytes: Option<u64>,
-    /// Rows behind this log index were confirmed a moment ago, and do not leave by their age.
+    /// Rows after this log index were confirmed only recently, and do not expire by age.
     settled: u64,
 }
 
@@ -186,15 +186,15 @@ impl TidyPlan {
     /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
     fn release(&self, outbox: &Outbox, mark: &ArchiveCursor) -> Result<(), OutboxError> {
         let Some(keep) = self.keep else { return outbox.purge(mark).map(drop) };
-        // Nobody fills a hole below the mark, so keeping begins anew behind it. Not at once: a member that was away may
-        // have the only copy of what the database lost.
+        // Holes below the cursor are never repaired, so keeping restarts after them. But only once they have settled: a
+        // member that was down may have the only copy of rows that the database lost.
         if outbox.holes()?.iter().any(|(_, upto)| *upto <= keep.settled.min(mark.index)) {
             return outbox.purge(mark).map(drop);
         }
         let waiting = outbox.size_after(mark.index)?.bytes;
         let by_size = Retention { age: None, bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)) };
         outbox.retain_upto(mark.index, by_size, self.now_ms)?;
-        // Time stands still while the database is away: nobody knows yet what it comes back with.
+        // Rows do not age while the database is down: it may come back without them.
         let now_ms = outbox.oldest_after(mark.index)?.map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
         let by_age = Retention { age: Some(keep.age), bytes: None };
         outbox.retain_upto(keep.settled.min(mark.index), by_age, now_ms).map(drop)
@@ -333,7 +333,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, outbox) = forty_hours(dir.path());
         let reopen = || Outbox::open(Arc::clone(&store), &dir.path().join("archive"), ClusterId([7; 16])).unwrap();
-        // A node that kept nothing leaves no note of how far it purged the store.
+        // A node that keeps nothing does not record how far it purged the store.
         turn(&outbox, 30, None);
         turn(&outbox, 32, None);
         let outbox = reopen();

@@ -1,7 +1,7 @@
-//! The archive as a node's cluster sees it: the replicated mark, and the outbox that is kept by it.
+//! The cluster's side of the archive: the replicated cursor, and the outbox that is purged up to it.
 //!
 //! ```text
-//! apply -> outbox (rows in the store -> segments) -> exporter, on the leader -> archive -> AdvanceArchive -> mark
+//! apply -> outbox (rows in the store -> segments) -> exporter, on the leader -> archive -> AdvanceArchive -> cursor
 //!              ^-- filled from members                                                     all nodes keep it a while
 //! ```
 //! The outbox loses no row before the archive has it. Postgres and the exporter are in the crate `node`.
@@ -27,30 +27,30 @@ use std::time::Duration;
 /// How a node keeps its outbox.
 #[derive(Debug, Clone)]
 pub struct OutboxOptions {
-    /// Whether an archive elsewhere takes the rows.
+    /// Whether the rows go to an external archive.
     pub mode: OutboxMode,
-    /// The outbox's share of the file system of the data directory, percent. Waiting rows are warned of as they fill it;
-    /// confirmed rows may take half of it.
+    /// The outbox's share of the data directory's file system, in percent. Unconfirmed rows raise warnings as they fill
+    /// it; confirmed rows may use half of it.
     pub share_percent: u8,
-    /// How long rows stay after an archive elsewhere has confirmed them, in case it loses them again.
+    /// How long rows stay after an external archive has confirmed them, in case it loses them again.
     pub keep_confirmed: Duration,
-    /// From how many rows or bytes on the oldest rows in the store become a segment.
+    /// The size above which the oldest rows in the store move to a segment.
     pub spill: SpillLimits,
 }
 
-/// Where rows end.
+/// Where rows are archived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutboxMode {
-    /// In an archive elsewhere: they leave only after the replicated mark has passed them.
+    /// In an external archive: rows are removed only after the replicated cursor has passed them.
     Archived,
-    /// Here: the segments are the archive. They leave by retention alone, whatever the mark says.
+    /// On this node: the segments are the archive. Only retention removes them; the cursor is ignored.
     Embedded(Retention),
 }
 
 /// Two hours of a thousand validators. Rows in the store stay in memory and are read at every start; segments are not.
 const SPILL: SpillLimits = SpillLimits { rows: 50_000, bytes: 2 * 1024 * 1024 };
 
-/// A fifth of the file system: with the defaults of the disk's marks (80 and 95 %) there is room for the rest.
+/// With the default disk thresholds (80 and 95 %), a fifth of the file system leaves room for the rest.
 const SHARE_PERCENT: u8 = 20;
 
 impl Default for OutboxOptions {
@@ -69,30 +69,30 @@ pub enum OutboxLevel {
     Fine,
     /// Half of it is taken.
     Half,
-    /// Four fifths are.
+    /// Four fifths are taken.
     High,
     /// All of it, or more. Nothing stops before the disk itself is full.
     Full,
 }
 
-/// What a node knows about its outbox; at most some seconds old.
+/// The status of a node's outbox; at most a few seconds old.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxStatus {
-    /// Entries with a row here that no archive elsewhere has confirmed, in the store and in segments.
+    /// Entries with a row, in the store or in segments, that no external archive has confirmed.
     pub rows: u64,
-    /// What they take, bytes.
+    /// Their size in bytes.
     pub bytes: u64,
     /// Entries whose rows the archive has confirmed, and that are still kept here.
     #[serde(default)]
     pub kept_rows: u64,
-    /// What those take, bytes.
+    /// Their size in bytes.
     #[serde(default)]
     pub kept_bytes: u64,
-    /// The outbox's share of the disk, bytes; 0 while the disk was not looked at.
+    /// The outbox's share of the disk in bytes; 0 until the disk has been measured.
     pub limit_bytes: u64,
-    /// What follows from it.
+    /// How full that share is.
     pub level: OutboxLevel,
-    /// Segments.
+    /// The number of segments.
     pub segments: u64,
     /// Log index of the oldest row that is not confirmed.
     pub oldest_index: Option<u64>,
@@ -100,47 +100,47 @@ pub struct OutboxStatus {
     pub oldest_ms: Option<u64>,
     /// The log index after which no row is missing here.
     pub since: u64,
-    /// Ranges without their rows, as (after, up to and with), oldest first.
+    /// The log ranges `(after, upto]` whose rows are missing, oldest first.
     pub holes: Vec<(u64, u64)>,
-    /// Files and rows that are not what was written, for people; the first of them.
+    /// Descriptions of the first few damaged files and rows.
     pub faults: Vec<String>,
-    /// The search for rows that are missing here and that the archive does not have; `None` when nothing is.
+    /// The repair of rows that neither this node nor the archive has; `None` if none are missing.
     pub healing: Option<RepairStatus>,
 }
 
-/// A search for missing rows among the members.
+/// The status of repairing a hole with rows from other members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatus {
-    /// Rows are missing after this log index ..
+    /// The hole starts after this log index.
     pub after: u64,
-    /// .. up to and with this one.
+    /// The last log index of the hole.
     pub upto: u64,
-    /// What the other members said last, by node id, about this hole. Nobody can fill any of it once each is
+    /// The other members' latest answers about this hole, by node id. No part of it can be filled once each is
     /// `Since(index)` with an index of `upto` or more.
     pub members: BTreeMap<u64, MemberRows>,
 }
 
-/// What a member said about the rows that are missing here.
+/// A member's answer about a hole in this node's outbox.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberRows {
-    /// The first of the entries behind the hole's begin that it has all rows of are those after this log index.
+    /// Its first complete range at or after the start of the hole begins after this log index.
     Since(u64),
     /// It gave no usable answer, and why.
     Silent(String),
-    /// Its row of this log index is another one than ours: it is not believed.
+    /// Its row at this log index differs from another node's, so its rows are not used.
     Contradicts(u64),
 }
 
 impl Cluster {
-    /// What this node knows about its outbox.
+    /// The status of this node's outbox.
     #[must_use]
     pub fn outbox_status(&self) -> OutboxStatus {
         self.outbox.status()
     }
 }
 
-/// Why a turn with the outbox failed. The next one tries again; signing goes on.
+/// Why work on the outbox failed. The next turn tries again; signing continues.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OutboxTaskError {
     /// The node is stopping.
@@ -149,7 +149,7 @@ pub(crate) enum OutboxTaskError {
     /// The outbox failed.
     #[error(transparent)]
     Outbox(#[from] OutboxError),
-    /// Other members are answered.
+    /// Too many requests from other members are being answered.
     #[error("too many members ask for rows of the outbox at once")]
     Busy,
     /// A bug.

@@ -1,6 +1,6 @@
 //! Fills the holes in this node's outbox with rows from the other members, page by page.
 //!
-//! Holes below the mark are left alone, because the archive has those rows; so is what was removed on purpose.
+//! Holes below the cursor are skipped, because the archive has those rows. So are rows that were removed on purpose.
 
 use super::fetch::PeerAnswers;
 use super::{MemberRows, OutboxMode, OutboxTaskError, RepairStatus, on_disk};

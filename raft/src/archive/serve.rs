@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Rows in one answer.
 pub(super) const ROWS_MAX: u32 = 8_192;
 
-/// Bytes of rows after which an answer is full; with one row more, which holds the changes of one entry, it stays below
+/// An answer is full at this many bytes of rows. Even with one more row (the changes of one entry) it stays below
 /// [`crate::peer::wire::BODY_BYTES_MAX`].
 const BYTES_MAX: usize = 1024 * 1024;
 
@@ -23,7 +23,7 @@ impl Cluster {
     /// Answers a member. Reads off the async threads.
     pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, OutboxTaskError> {
         let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| OutboxTaskError::Busy)?;
-        // Before the rows: what is applied now has its row in the store.
+        // Read before the rows: every entry applied by now has its row in the store.
         let applied = self.applied_index();
         on_disk(self, move |outbox| {
             // Held until the disk has answered, even if the caller gives up before.
@@ -39,7 +39,7 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
     let Some((since, end)) = outbox.covered_after(asked.after)? else { return Ok(nothing(u64::MAX)) };
     let max = asked.max.min(ROWS_MAX) as usize;
     if max == 0 || since > asked.after {
-        // Asked only where its rows begin, or from where they do not: the next question begins there.
+        // The caller only asked where the rows begin, or they begin later; its next request starts there.
         return Ok(nothing(since));
     }
     let mut answer = Rows { upto: asked.upto.min(applied).min(end), ..nothing(since) };
@@ -55,7 +55,7 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
                 break 'read;
             }
             if answer.rows.len() >= max || bytes >= BYTES_MAX {
-                // The rows up to the one before are all there are; this one comes with the next question.
+                // The answer is complete up to the previous row; this one comes with the next request.
                 answer.upto = after;
                 break 'read;
             }
@@ -64,8 +64,8 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
             answer.rows.push(Row { index, content });
         }
     }
-    // Rows may have been purged or found damaged while they were read, or filled in after they should have been: the
-    // worse one counts.
+    // Rows may have been purged, found damaged or filled in during the read, so only the range that was complete both
+    // before and after it counts.
     match outbox.covered_after(asked.after)? {
         Some((since, end)) if since == asked.after => {
             answer.upto = answer.upto.min(end);

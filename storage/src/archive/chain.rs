@@ -9,7 +9,7 @@ use super::read::unsigned;
 use super::session::{Parameter, Transaction, column, fixed};
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
-/// One writer per lineage at a time. The first key is "CNSG"; other locks of this program have a second key below 0.
+/// One writer per cluster at a time. The first key is "CNSG"; this program's other locks have a negative second key.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, $1)";
 
 const HEAD: &str = "SELECT last_index, rows_after, chain_after
@@ -26,7 +26,7 @@ const ASYNCHRONOUS: &str = "SELECT count(*) FROM pg_catalog.pg_stat_replication
     WHERE current_setting('synchronous_standby_names') = ''";
 
 impl Archive {
-    /// Where this lineage's chain ends; `None` if nothing was ever written.
+    /// The end of this cluster's chain; `None` if nothing was ever written.
     pub async fn head(&mut self, lineage: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
         head(&self.begin("say where its head is").await?, lineage).await
     }
@@ -45,14 +45,14 @@ impl Archive {
         unsigned(self.begin("count its standbys").await?.value(ASYNCHRONOUS, &[]).await?)
     }
 
-    /// When any lineage last wrote, in Unix milliseconds by the database's clock; 0 if none has.
+    /// When any cluster last wrote, in Unix milliseconds by the database's clock; 0 if none has.
     pub async fn newest_ms(&mut self) -> Result<u64, ArchiveError> {
         let newest: i64 = self.begin("say when it was last written").await?.value(NEWEST, &[]).await?;
         Ok(u64::try_from(newest).unwrap_or(0))
     }
 }
 
-/// A link that is being appended: the transaction holds the lineage's lock, and the head is where the link begins.
+/// A link that is being appended: the transaction holds the cluster's lock, and the head is where the link begins.
 pub(super) struct Append<'a> {
     pub(super) transaction: Transaction<'a>,
     pub(super) lineage: i32,

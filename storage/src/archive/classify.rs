@@ -158,7 +158,7 @@ fn certificate_problem(fault: &CertificateError) -> &'static str {
 fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
     [
         (AlertDescription::CertificateRequired, "it asks for one and got none"),
-        // How TLS 1.2 says the same.
+        // The TLS 1.2 equivalent.
         (AlertDescription::HandshakeFailure, "it asks for one and got none that it knows"),
         (AlertDescription::UnknownCA, "it is of a CA that the server does not know"),
         (AlertDescription::CertificateExpired, "it has expired"),

@@ -120,7 +120,7 @@ impl<'a> TableRows<'a> {
         }
     }
 
-    /// The statement that inserts all rows; with `skip_known`, those whose place is taken are left out.
+    /// The statement that inserts all rows; with `skip_known`, rows whose key already exists are skipped.
     pub(super) fn insert(&self, skip_known: bool) -> String {
         let conflict = if skip_known { " ON CONFLICT (cluster, log_index, ordinal) DO NOTHING" } else { "" };
         format!(
@@ -145,7 +145,7 @@ impl<'a> TableRows<'a> {
         )
     }
 
-    /// The parameters of both statements: the lineage, then the columns.
+    /// The parameters of both statements: the cluster's number, then the columns.
     pub(super) fn parameters<'s>(&'s self, lineage: &'s i32) -> Vec<Parameter<'s>> {
         let mut parameters: Vec<Parameter<'s>> = vec![(lineage, Type::INT4)];
         parameters.extend(self.columns.iter().map(|column| (&column.values as _, column.array_type.clone())));

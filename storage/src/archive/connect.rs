@@ -1,4 +1,4 @@
-//! Opens the connection. Certificates and password are read anew each time, so that their rotation needs no restart.
+//! Opens the connection. Certificates and password are read again each time, so rotating them needs no restart.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -15,15 +15,15 @@ use crate::postgres::{self, ConnectFault, Target};
 /// The longest password that is read, in bytes; stops a path that points at a device.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// For reading password and certificates, beside the deadline that the servers share.
+/// Extra time for reading password and certificates, on top of the deadline that the servers share.
 const FILES_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Bits of a file's mode that let everybody on the machine read or change it. A group may read: that is how orchestrators
-/// hand secrets to a process that is not root.
+/// Forbidden mode bits: any access by others, and writing by the group. The group may read, because that is how
+/// orchestrators hand secrets to a non-root process.
 const LOOSE: u32 = 0o027;
 
 impl ArchiveDb {
-    /// Whether [`ArchiveDb::connect`] can use the URL; nothing outside is touched.
+    /// Checks that [`ArchiveDb::connect`] can use the URL, without any I/O.
     pub fn check_url(&self) -> Result<(), ArchiveError> {
         postgres::check_url(&self.url, &self.server).map_err(|fault| self.error(fault))
     }
@@ -33,7 +33,7 @@ impl ArchiveDb {
         let has_several = postgres::has_several_hosts(&self.url, &self.server);
         match self.open(has_several).await {
             Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
-            // The error of a primary that starts or stops hides a standby that would answer.
+            // The error of a primary that is starting or stopping would hide a standby that answers.
             Err(error) if has_several && error.kind != ErrorKind::Deadline => self.open(false).await.map_err(|_| error),
             opened => opened,
         }

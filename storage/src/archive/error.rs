@@ -6,9 +6,9 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ArchiveError {
-    /// What callers and alerts tell apart.
+    /// The kind, by which callers and alerts distinguish errors.
     pub kind: ErrorKind,
-    /// For people; includes the causes.
+    /// Human-readable; includes the causes.
     pub message: String,
 }
 
@@ -41,7 +41,7 @@ pub enum ErrorKind {
     Content,
     /// The exporting node lacks rows that are not archived yet.
     Hole,
-    /// The cluster did not confirm a read or a move of the mark.
+    /// The cluster did not confirm a read or a move of the cursor.
     Cluster,
     /// The cluster cannot export yet: it is not initialised, or runs older rules. Not counted as an error.
     NotReady,

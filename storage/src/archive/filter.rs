@@ -16,9 +16,9 @@ pub const SHOWN_MAX: usize = 10_000;
 pub struct RowFilter {
     /// Of this validator.
     pub public_key: Option<PublicKey>,
-    /// Attestations with their target, and exits with their epoch, in this range; and what `slots` selects.
+    /// Attestations whose target, and exits whose epoch, is in this range; in addition to what `slots` selects.
     pub epochs: Option<RangeInclusive<u64>>,
-    /// Blocks with their slot in this range; and what `epochs` selects.
+    /// Blocks whose slot is in this range; in addition to what `epochs` selects.
     pub slots: Option<RangeInclusive<u64>>,
     /// Proposed since then, in milliseconds since the Unix epoch.
     pub since_ms: Option<u64>,
@@ -51,7 +51,7 @@ impl RowFilter {
 }
 
 impl Projection {
-    /// What a client asked to have signed; `None` for an event.
+    /// The signing request; `None` for an event.
     pub fn request(&self) -> Option<&SignedColumns> {
         match self {
             Self::Signed(signed) => Some(signed),

@@ -20,7 +20,7 @@ const BASELINE: &str = "INSERT INTO consigner.baselines
     SELECT $1, $2, * FROM unnest($3::integer[], $4::numeric[], $5::numeric[], $6::numeric[], $7::bytea[])";
 
 impl Archive {
-    /// Writes that the rows of (before, after] are lost, why, and what each validator had signed at most by then.
+    /// Records that the rows of `(before, after]` are lost, with the reason and each validator's signed maxima.
     pub async fn write_gap(
         &mut self,
         lineage: &ArchivedCluster,
@@ -36,7 +36,7 @@ impl Archive {
             return Err(ArchiveError::bad_batch("the mark behind the gap does not follow from the mark before it"));
         }
         let append = Append::begin(self.begin("write a gap").await?, lineage, *before, *after).await?;
-        // Rows that are there are not lost, and a gap over them could never be verified.
+        // Stored rows are not lost, and a gap over them could never be verified.
         check_only(&append, &[]).await?;
         let values: [Parameter<'_>; 5] = [
             (&lineage.id, Type::INT4),

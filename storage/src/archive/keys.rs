@@ -1,4 +1,4 @@
-//! Which keys a cluster holds, and which ones it deleted, by its rows.
+//! Derives from the archived rows which keys a cluster holds, and which it deleted.
 
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
@@ -10,7 +10,7 @@ use super::read::unsigned;
 use super::session::{Parameter, Transaction, column, fixed};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
-/// Keys whose newest row says that they went, in this lineage or a later one.
+/// Keys whose newest row, in this cluster or a later one, is a deletion.
 const REMOVED: &str = "SELECT public_key, proposed_at_ms, log_index FROM (
         SELECT DISTINCT ON (e.validator) v.public_key, e.kind, e.proposed_at_ms,
             CASE WHEN e.cluster = $1 THEN e.log_index END AS log_index
@@ -19,15 +19,15 @@ const REMOVED: &str = "SELECT public_key, proposed_at_ms, log_index FROM (
         ORDER BY e.validator, e.cluster DESC, e.log_index DESC, e.ordinal DESC) newest
     WHERE kind = 'key_removed' ORDER BY public_key";
 
-/// The lineage that wrote last, unless this cluster was let in. Times are the database's.
+/// The cluster that wrote last, unless this one is registered. Times are the database's.
 const LAST_WRITER: &str = "SELECT c.id, c.cluster_id, (extract(epoch FROM newest.written_at) * 1000)::bigint
     FROM consigner.clusters c CROSS JOIN LATERAL (
         SELECT written_at FROM consigner.batches WHERE cluster = c.id ORDER BY last_index DESC LIMIT 1) newest
     WHERE NOT EXISTS (SELECT FROM consigner.clusters WHERE cluster_id = $1)
     ORDER BY newest.written_at DESC LIMIT 1";
 
-/// The keys of a lineage, of those in `$2` or of all. A restored cluster has keys that came without a row: those of the
-/// lineages before it, and those that it signs with.
+/// A cluster's keys, limited to `$2` if given. A restored cluster has keys that were added without a row: those of the
+/// earlier clusters, and those that it signs with.
 const HELD: &str = "SELECT v.public_key FROM consigner.validators v
     LEFT JOIN LATERAL (SELECT cluster, kind FROM consigner.key_events
         WHERE validator = v.id AND cluster <= $1 AND kind IN ('key_added', 'key_removed')
@@ -38,21 +38,22 @@ const HELD: &str = "SELECT v.public_key FROM consigner.validators v
         AND (event.kind = 'key_added' OR vote.cluster = $1 AND event.cluster IS DISTINCT FROM $1)
     ORDER BY v.public_key";
 
-/// The cluster that wrote to an archive last, as one sees it that may not write there yet.
+/// The cluster that last wrote to an archive, as reported to a cluster that may not write there yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherWriter {
     /// Its id.
     pub cluster_id: ClusterId,
     /// When it wrote last, in milliseconds since the Unix epoch.
     pub written_ms: u64,
-    /// The keys that it holds, of those that were asked about.
+    /// The keys that it holds, among those asked for.
     pub keys: Vec<PublicKey>,
 }
 
 impl Archive {
-    /// The validators whose keys were deleted in a lineage or in a later one, and did not come back. Each with the time
-    /// of its deletion (milliseconds since the Unix epoch; `None` if the proposer had no clock), and with its log index
-    /// (`None` if a later lineage deleted it, whose log is another one).
+    /// The keys that this cluster or a later one deleted, and that were not added again.
+    ///
+    /// Each comes with the time of its deletion (Unix milliseconds; `None` if the proposer had no clock) and its log
+    /// index (`None` if a later cluster deleted it, because that has another log).
     pub async fn removed_keys(
         &mut self,
         lineage: &ArchivedCluster,
@@ -61,13 +62,13 @@ impl Archive {
         transaction.query(REMOVED, &[(&lineage.id, Type::INT4)]).await?.iter().map(removed).collect()
     }
 
-    /// The keys that a lineage held when it wrote last.
+    /// The keys that a cluster held when it last wrote.
     pub async fn held_keys(&mut self, lineage: &ArchivedCluster) -> Result<Vec<PublicKey>, ArchiveError> {
         held(&self.begin_read("name the keys that were held").await?, lineage.id, None).await
     }
 
-    /// The cluster that wrote last, and which of the keys `among` it holds, or all of its keys. `None` if nobody ever
-    /// wrote, or if the cluster `own` was let in.
+    /// The cluster that wrote last, and its keys (limited to `among` if given). `None` if no cluster ever wrote, or if
+    /// `own` is registered.
     pub async fn other_writer(
         &mut self,
         own: &ClusterId,

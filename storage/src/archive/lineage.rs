@@ -1,7 +1,7 @@
-//! Which cluster's records a database holds: a lineage is the life of one cluster id.
+//! The clusters whose records a database holds, one [`ArchivedCluster`] per cluster id.
 //!
-//! The first cluster that comes enters by itself. Another one is refused until an operator says that it may write beside
-//! the first (after a restore, which gives a cluster a new id), and for ever if it belongs to another chain.
+//! The first cluster registers itself. Another one is refused until an operator adopts it (after a restore, which gives
+//! a cluster a new id), and always if it belongs to another chain.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use tokio_postgres::types::Type;
 use super::session::{Parameter, Transaction, column, fixed};
 use super::{Archive, ArchiveError, ErrorKind};
 
-/// A lineage that the archive knows.
+/// A cluster that is registered in the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchivedCluster {
     /// Its number in this database (`consigner.clusters.id`).
     pub(super) id: i32,
     /// The cluster's id.
     pub cluster_id: ClusterId,
-    /// Name of its network, for people.
+    /// The name of its network, for display.
     pub network: String,
     /// The chain's genesis validators root.
     pub genesis_validators_root: Root,
-    /// Whether an operator let it in beside other lineages.
+    /// Whether an operator adopted it beside earlier clusters.
     pub adopted: bool,
 }
 
@@ -38,14 +38,14 @@ pub(super) const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -1)";
 const ENTER: &str = "INSERT INTO consigner.clusters (cluster_id, network, genesis_validators_root, adopted)
     VALUES ($1, $2, $3, $4) RETURNING id";
 
-/// By the database's clock. `adopt` enters a lineage behind the one that it goes on for.
+/// Uses the database's clock. `adopt` gives a cluster a higher id than the one that it replaces.
 const SUCCESSOR: &str = "SELECT c.cluster_id FROM consigner.clusters c CROSS JOIN LATERAL (
         SELECT written_at FROM consigner.batches WHERE cluster = c.id ORDER BY last_index DESC LIMIT 1) newest
     WHERE c.id > $1 AND newest.written_at > clock_timestamp() - make_interval(secs => $2)
     ORDER BY c.id DESC LIMIT 1";
 
 impl Archive {
-    /// Finds this cluster's lineage, and registers it if the archive is empty.
+    /// Finds this cluster's registration, and creates it if the archive is empty.
     pub async fn enter(&mut self, identity: &ClusterIdentity) -> Result<ArchivedCluster, ArchiveError> {
         let transaction = self.begin("register this cluster").await?;
         if let Some(lineage) = admitted(&all(&transaction).await?, identity)? {
@@ -58,7 +58,7 @@ impl Archive {
         insert(transaction, identity, false).await
     }
 
-    /// All lineages, oldest first.
+    /// All registered clusters, oldest first.
     pub async fn lineages(&mut self) -> Result<Vec<ArchivedCluster>, ArchiveError> {
         all(&self.begin("list its clusters").await?).await
     }
@@ -76,7 +76,7 @@ impl Archive {
     }
 }
 
-/// Fails unless all lineages belong to the chain with this genesis validators root.
+/// Fails unless all clusters belong to the chain with this genesis validators root.
 pub fn check_network(lineages: &[ArchivedCluster], own: Root) -> Result<(), ArchiveError> {
     match lineages.iter().map(|lineage| lineage.genesis_validators_root).find(|root| *root != own) {
         None => Ok(()),
@@ -86,7 +86,7 @@ pub fn check_network(lineages: &[ArchivedCluster], own: Root) -> Result<(), Arch
     }
 }
 
-/// The cluster's lineage, `None` in an empty archive, and an error if it may not write here.
+/// The cluster's registration; `None` in an empty archive, and an error if it may not write here.
 fn admitted(known: &[ArchivedCluster], identity: &ClusterIdentity) -> Result<Option<ArchivedCluster>, ArchiveError> {
     check_network(known, identity.genesis_validators_root)?;
     let own = known.iter().find(|lineage| lineage.cluster_id == identity.cluster_id);
@@ -117,7 +117,7 @@ fn of_row(row: &Row) -> Result<ArchivedCluster, ArchiveError> {
     })
 }
 
-/// Registers a lineage, and commits.
+/// Registers a cluster, and commits.
 pub(super) async fn insert(
     transaction: Transaction<'_>,
     identity: &ClusterIdentity,

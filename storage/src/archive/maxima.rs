@@ -1,4 +1,4 @@
-//! What each validator has signed at most, by the archive: signed rows, imported history, baselines of gaps, floors.
+//! Each validator's signed maxima, from signed rows, imported history, the baselines of gaps, and floors.
 //!
 //! The result is one [`HistoryImport`] per validator, with no watermark below anything that the archive holds.
 
@@ -14,7 +14,7 @@ use super::numeric::Uint;
 use super::session::{Parameter, column, fixed};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
-/// `$1`: a lineage, or NULL for all. Two blocks at one slot are two rows.
+/// `$1`: a cluster's number, or NULL for all. Two blocks at one slot are two rows.
 const BLOCKS: &str = "SELECT v.public_key, m.slot, b.signing_root
     FROM (SELECT validator, max(slot) AS slot FROM consigner.signed_blocks
           WHERE cluster = coalesce($1, cluster) GROUP BY validator) m
@@ -29,7 +29,7 @@ const ATTESTATIONS: &str = "SELECT v.public_key, m.source, m.target, a.source_ep
         ON a.validator = m.validator AND a.target_epoch = m.target AND a.cluster = coalesce($1, a.cluster)
     LEFT JOIN consigner.validators v ON v.id = m.validator";
 
-/// Imports; keys that were added, for a floor speaks for them, too; floors.
+/// Imports, floors, and added keys, because a floor applies to those too.
 const EVENTS: &str = "SELECT content FROM consigner.key_events
         WHERE cluster = coalesce($1, cluster) AND kind IN ('history_merged', 'key_added')
     UNION ALL SELECT content FROM consigner.cluster_events
@@ -37,12 +37,12 @@ const EVENTS: &str = "SELECT content FROM consigner.key_events
 
 const BASELINES: &str = "SELECT content FROM consigner.baselines WHERE cluster = coalesce($1, cluster)";
 
-/// What is read of a lineage, or of all: `$1` as above.
+/// The queries for one cluster or all; `$1` as above.
 const OF_LINEAGE: Queries =
     Queries { blocks: BLOCKS, attestations: ATTESTATIONS, events: EVENTS, baselines: BASELINES };
 
-/// `$1`: public keys. Through the indexes, from the newest row on: a cluster never signs below what it signed, so a few
-/// rows hold the maxima of several clusters, too, whatever else there is of years.
+/// `$1`: public keys. Reads only the newest rows, through the indexes: a cluster never signs below what it has signed,
+/// so a few rows hold the maxima, even of several clusters and years of history.
 const OF_KEYS: Queries = Queries {
     blocks: "SELECT v.public_key, b.slot, b.signing_root FROM consigner.validators v CROSS JOIN LATERAL (
         SELECT slot, signing_root FROM consigner.signed_blocks WHERE validator = v.id ORDER BY slot DESC LIMIT 16) b
@@ -59,7 +59,7 @@ const OF_KEYS: Queries = Queries {
         WHERE v.public_key = ANY ($1)",
 };
 
-/// Four queries with one parameter, whose answers have the same columns.
+/// Four queries with one parameter. Every set of them returns the same columns.
 struct Queries {
     blocks: &'static str,
     attestations: &'static str,
@@ -68,16 +68,16 @@ struct Queries {
 }
 
 impl Archive {
-    /// What each validator has signed at most, by public key; of one lineage, or of all of the database. A floor after a
-    /// restore speaks for every validator that is named anywhere in what was asked for.
+    /// Each validator's signed maxima in one cluster or in all, ordered by public key. The floor of a restore applies
+    /// to every validator that the selected clusters name.
     ///
-    /// Reads every signed row: give the connection a deadline that fits.
+    /// Reads every signed row, so the connection needs a long enough deadline.
     pub async fn maxima(&mut self, lineage: Option<&ArchivedCluster>) -> Result<Vec<HistoryImport>, ArchiveError> {
         let lineage = lineage.map(|lineage| lineage.id);
         self.greatest(&OF_LINEAGE, (&lineage, Type::INT4)).await
     }
 
-    /// The same of these validators, in all lineages. Reads a few rows of each, so that a key need not wait for it long.
+    /// The signed maxima of these validators in all clusters. Reads only a few rows of each, so it is fast.
     pub async fn maxima_of(&mut self, keys: &[PublicKey]) -> Result<Vec<HistoryImport>, ArchiveError> {
         let keys: Vec<&[u8]> = keys.iter().map(|key| key.0.as_slice()).collect();
         self.greatest(&OF_KEYS, (&keys, Type::BYTEA_ARRAY)).await

@@ -1,7 +1,7 @@
-//! Brings the tables to the version of this binary, and gives the writer and the reader their rights.
+//! Migrates the tables to this binary's version, and grants the writer and the reader their rights.
 //!
-//! Forward only: nothing is ever dropped or rewritten. Everything happens in one transaction, under a lock, so that two
-//! of them are as one. The writer may read and insert, the reader may read, and neither may anything else.
+//! Forward only: nothing is ever dropped or rewritten. Everything runs in one transaction under a lock, so concurrent
+//! migrations are safe. The writer may read and insert, the reader may read, and neither may do anything else.
 
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
@@ -15,8 +15,7 @@ use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind, lineage};
 
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 
-/// A look into the catalogue, as this statement sees it: `to_regclass` may remember that a table was not there, even
-/// behind the lock.
+/// Queries the catalog directly: `to_regclass` may have cached that a table is missing, even after taking the lock.
 const THERE: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n
     ON n.oid = c.relnamespace WHERE n.nspname = 'consigner' AND c.relname = 'schema_version')";
 
@@ -32,28 +31,28 @@ const GRANTED: &str = "SELECT role, writes FROM consigner.granted ORDER BY role"
 const GRANT: &str = "INSERT INTO consigner.granted (role, writes) VALUES ($1, $2)
     ON CONFLICT (role) DO UPDATE SET writes = excluded.writes";
 
-/// Whether each role is there, and whether it could do whatever this one can, or change every table there is.
+/// Whether each role exists, and whether it has all rights of the current role or may write to every table.
 const ROLES: &str = "SELECT r.name, p.rolname IS NOT NULL, coalesce(pg_has_role(p.oid, current_user, 'MEMBER')
         OR EXISTS (SELECT FROM pg_roles w WHERE w.rolname = 'pg_write_all_data' AND pg_has_role(p.oid, w.oid, 'MEMBER')),
         false)
     FROM unnest($1::text[]) AS r (name) LEFT JOIN pg_roles p ON p.rolname = r.name";
 
-/// Beside the tables of rows.
+/// The tables other than those in [`Table::ALL`].
 const OTHER_TABLES: [&str; 5] = ["clusters", "validators", "batches", "gaps", "baselines"];
 
-/// What everybody may see who may see anything.
+/// The tables that every role with any right may read.
 const ABOUT: [&str; 2] = ["schema_version", "granted"];
 
-/// Who gets rights. A role that is not named keeps the rights that it was given before.
+/// The roles to grant rights to. A role that is not named keeps its earlier rights.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roles {
     /// The role of the nodes: may read and insert.
     pub writer: Option<String>,
-    /// The role of those who look: may read.
+    /// The read-only role.
     pub reader: Option<String>,
 }
 
-/// What a migration does.
+/// The steps of a migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
     /// The version found; 0: no tables.
@@ -62,7 +61,7 @@ pub struct Plan {
     pub needed: i32,
     /// The migrations that are missing, with their statements.
     pub steps: Vec<Migration>,
-    /// The statements that give rights.
+    /// The statements that grant rights.
     pub grants: Vec<String>,
     /// The roles that get them, and whether they may insert.
     pub roles: Vec<(String, bool)>,
@@ -80,7 +79,7 @@ impl Archive {
     }
 }
 
-/// What [`apply`] would do.
+/// Returns what [`apply`] would do.
 pub async fn plan(archive: &mut Archive, roles: &Roles) -> Result<Plan, ArchiveError> {
     planned(&archive.begin("plan a migration").await?, roles).await
 }
@@ -146,7 +145,7 @@ async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, A
     Ok(Plan { found, needed: VERSION, steps, grants, roles: named })
 }
 
-/// The version of the tables; 0: there are none. An error if they are not of this binary's making.
+/// The schema version; 0 if there are no tables. Fails if they do not match this binary's migrations.
 async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
     if !transaction.value::<bool>(THERE, &[]).await? {
         return Ok(0);
@@ -172,7 +171,7 @@ async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
     Ok(newest)
 }
 
-/// A table that was dropped took its rows along, and no migration brings them back.
+/// A dropped table has lost its rows, and no migration brings them back.
 async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError> {
     let tables = [Table::ALL.map(Table::name).as_slice(), &OTHER_TABLES].concat();
     let absent = transaction.query(ABSENT, &[(&tables, Type::TEXT_ARRAY)]).await?;
@@ -203,7 +202,7 @@ async fn check_roles(transaction: &Transaction<'_>, named: &[(String, bool)]) ->
     Ok(())
 }
 
-/// Exactly these rights: whatever the role had before is taken first.
+/// Grants exactly these rights: the role's earlier ones are revoked first.
 fn grants(role: &str, writes: bool) -> Vec<String> {
     let role = quoted(role);
     let listed =
@@ -231,7 +230,7 @@ fn grants(role: &str, writes: bool) -> Vec<String> {
     statements
 }
 
-/// A name as SQL has it.
+/// Quotes an SQL identifier.
 fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -47,11 +47,11 @@ pub use write::{BATCH_ROWS_MAX, Written};
 
 use crate::postgres::Session;
 
-/// Where the archive's database is, and how both sides prove who they are. Nothing of it is read before
-/// [`ArchiveDb::connect`], and everything is read again by each call of it.
+/// The address and credentials of the archive's database. Files and variables are read only by [`ArchiveDb::connect`],
+/// again on every call.
 #[derive(Debug, Clone)]
 pub struct ArchiveDb {
-    /// `postgres://USER@HOST:PORT/DATABASE`, without a password: it would be seen in the list of processes.
+    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process list.
     pub url: String,
     /// Where the password comes from.
     pub password: PasswordSource,
@@ -61,18 +61,18 @@ pub struct ArchiveDb {
     pub channel_binding: ChannelBinding,
     /// The time limit of each call; the server gets the same limit.
     pub deadline: Duration,
-    /// What `pg_stat_activity` shows.
+    /// The connection's name in `pg_stat_activity`.
     pub application: &'static str,
 }
 
-/// Where the password comes from, at each connect anew.
+/// The source of the password, read on every connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PasswordSource {
     /// There is none: the certificate is enough.
     None,
-    /// The content of a file, without the line's end. Nobody but its owner and group may read it.
+    /// The content of a file, without the line ending. Only its owner and group may read it.
     File(PathBuf),
-    /// The value of this variable of the environment.
+    /// The value of this environment variable.
     Env(String),
 }
 

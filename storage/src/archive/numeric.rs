@@ -1,14 +1,14 @@
-//! `numeric` as an unsigned number of 64 bits, in the binary format: exact, and without a text per value.
+//! Converts between `u64` and the binary format of `numeric`: exact, and without a string per value.
 
 use std::error::Error;
 
 use bytes::{BufMut as _, BytesMut};
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
-/// Digits of Postgres's numeric are of base ten thousand.
+/// The digits of Postgres's `numeric` are in base 10,000.
 const BASE: u64 = 10_000;
 
-/// Its sign, if not negative.
+/// The sign field of a non-negative number.
 const POSITIVE: u16 = 0;
 
 /// A slot, an epoch, an index.
@@ -59,7 +59,7 @@ impl<'a> FromSql<'a> for Uint {
             return Err("numeric: more than 64 bits, or not whole".into());
         }
         let mut value = 0_u64;
-        // Zeros at the end are left out.
+        // Trailing zeros are not sent.
         for digit in words.chain(std::iter::repeat(0)).take(places) {
             let next = value.checked_mul(BASE).and_then(|value| value.checked_add(u64::from(digit)));
             value = next.ok_or("numeric: more than 64 bits")?;

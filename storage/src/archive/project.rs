@@ -1,4 +1,4 @@
-//! A change as columns of a table, and back.
+//! Converts a change to table columns and back.
 //!
 //! A signature is stored as columns alone, so that SQL users and the verifier see the same. Every other change is also
 //! kept byte for byte, and its columns are checked against those bytes.
@@ -29,7 +29,7 @@ pub enum Table {
 }
 
 impl Table {
-    /// All of them.
+    /// All tables of rows.
     pub const ALL: [Self; 7] = [
         Self::Blocks,
         Self::Attestations,
@@ -55,7 +55,7 @@ impl Table {
     }
 }
 
-/// The columns of one row, without its place (lineage, log index, ordinal, time).
+/// The columns of one row, without cluster, log index, ordinal and time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Projection {
     /// A row of `signed_blocks`, `signed_attestations` or `signed_exits`, by its duty.
@@ -69,22 +69,22 @@ pub enum Projection {
 /// Which table of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Events {
-    /// What happened to keys and their history.
+    /// Changes to keys and their history.
     Key,
-    /// What happened to rights and limits.
+    /// Changes to rights and limits.
     Policy,
-    /// What happened to the cluster and its nodes.
+    /// Changes to the cluster and its nodes.
     Cluster,
 }
 
-/// What may leave as a signature.
+/// A signature that the cluster permitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedColumns {
     /// The validator.
     pub public_key: PublicKey,
-    /// What was recorded.
+    /// The recorded duty.
     pub duty: AgreedDuty,
-    /// What the signature covers.
+    /// The root that the signature covers.
     pub signing_root: Root,
     /// The client that asked; see [`escape`].
     pub peer: String,
@@ -92,33 +92,33 @@ pub struct SignedColumns {
     pub node: Option<u64>,
 }
 
-/// What was refused for ever.
+/// A request that was permanently refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedColumns {
-    /// What was asked, by whom.
+    /// The request and its client.
     pub asked: SignedColumns,
     /// `block`, `attestation` or `exit`.
     pub kind: String,
-    /// The numbers of the duty.
+    /// The duty's slot or epochs.
     pub marks: Marks,
-    /// Why, for people.
+    /// The reason, human-readable.
     pub reason: String,
     /// The change, encoded.
     pub content: Vec<u8>,
 }
 
-/// Anything else that happened.
+/// Any other change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventColumns {
-    /// What, in one word.
+    /// The kind of event, as one identifier.
     pub kind: String,
-    /// To which validator.
+    /// The validator concerned.
     pub public_key: Option<PublicKey>,
-    /// To which node.
+    /// The node concerned.
     pub node: Option<u64>,
-    /// To what else, for people; see [`escape`].
+    /// Any other subject, human-readable; see [`escape`].
     pub subject: String,
-    /// The numbers of histories, limits and floors.
+    /// The slot and epochs of a history, limit or floor.
     pub marks: Marks,
     /// The change, encoded.
     pub content: Vec<u8>,
@@ -136,7 +136,7 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Of imported or reduced history.
+    /// The maxima of an imported or reduced history.
     #[must_use]
     pub fn of_history(history: &HistoryImport) -> Self {
         Self {
@@ -146,23 +146,23 @@ impl Marks {
         }
     }
 
-    /// Of the floor after a restore.
+    /// The values of a restore's floor.
     #[must_use]
     pub const fn of_floor(floor: &Floor) -> Self {
         Self { slot: Some(floor.slot), source_epoch: Some(floor.source), target_epoch: Some(floor.target) }
     }
 }
 
-/// Why columns are no change.
+/// Why columns do not convert back to a change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProjectionError {
     /// The encoded change cannot be decoded.
     #[error("its content is damaged, or of a newer binary: {0}")]
     Content(String),
-    /// A column says something else than the encoded change.
+    /// A column contradicts the encoded change.
     #[error("its columns do not agree with its content")]
     Columns,
-    /// A text is not one that [`escape`] makes.
+    /// A text is not a valid output of [`escape`].
     #[error("the text of its client is not one that was written")]
     Text,
 }
@@ -223,7 +223,7 @@ impl Projection {
         Self::Event(events, EventColumns { content: codec::encode(change), ..columns })
     }
 
-    /// Where it belongs.
+    /// The table that it belongs to.
     #[must_use]
     pub const fn table(&self) -> Table {
         match self {
@@ -247,7 +247,7 @@ impl Projection {
         }
     }
 
-    /// The change that these are the columns of.
+    /// Converts the columns back to their change.
     pub fn change(&self) -> Result<Change, ProjectionError> {
         let content = match self {
             Self::Signed(signed) => return signed_change(signed),

@@ -13,19 +13,19 @@ use super::numeric::Uint;
 use super::project::{EventColumns, Events, Marks, Projection, ProjectionError, RefusedColumns, SignedColumns, Table};
 use super::session::{column, fixed};
 
-/// Columns before those of the table itself: place, time, number and key of the validator.
+/// The columns before the table's own: log index, ordinal, time, and the validator's id and key.
 const FIRST: usize = 5;
 
-/// What is wrong with a row.
+/// A defect in a stored row.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RowFault {
-    /// A column holds what no row of this program holds.
+    /// A column holds a value that this program never writes.
     #[error("a column was altered: {0}")]
     Unreadable(String),
     /// It names a validator that `consigner.validators` does not have.
     #[error("it is of validator number {0}, which is not in the table validators")]
     Validator(i32),
-    /// Content and columns.
+    /// The content is damaged, or contradicts the columns.
     #[error("it was altered: {0}")]
     Altered(#[from] ProjectionError),
 }
@@ -36,19 +36,19 @@ impl From<ArchiveError> for RowFault {
     }
 }
 
-/// A row where it lies.
+/// A stored row and its position.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) table: Table,
     pub(super) index: i64,
     pub(super) ordinal: i32,
-    /// Milliseconds, bits of an unsigned number.
+    /// Milliseconds; the bits of a `u64`.
     pub(super) proposed_at_ms: i64,
     pub(super) change: Result<Change, RowFault>,
 }
 
 impl Stored {
-    /// The row, from a question that begins with [`select`].
+    /// Parses a result row of a query that begins with [`select`].
     pub(super) fn of(table: Table, row: &Row) -> Result<Self, ArchiveError> {
         let (index, ordinal, proposed_at_ms) = (column(row, 0)?, column(row, 1)?, column(row, 2)?);
         Ok(Self { table, index, ordinal, proposed_at_ms, change: change(table, row) })
@@ -58,7 +58,7 @@ impl Stored {
         (self.index, self.ordinal)
     }
 
-    /// As it was archived.
+    /// The row as it was archived.
     pub(super) fn archived(self) -> Result<ArchiveRow, RowFault> {
         let below = |_| RowFault::Unreadable("its place is below zero".to_owned());
         let index = u64::try_from(self.index).map_err(below)?;
@@ -66,7 +66,7 @@ impl Stored {
         Ok(ArchiveRow { index, ordinal, proposed_at_ms: self.proposed_at_ms.cast_unsigned(), change: self.change? })
     }
 
-    /// As it was archived, for those who do not verify: what is wrong is an error that names the place.
+    /// The row as it was archived, for callers that do not verify: a defect is an error that names its position.
     pub(super) fn believed(self) -> Result<ArchiveRow, ArchiveError> {
         let place = format!("{}, log index {}, place {}", self.table.name(), self.index, self.ordinal);
         self.archived()
@@ -74,8 +74,8 @@ impl Stored {
     }
 }
 
-/// The question for rows `t` of this table, up to its conditions. The key by a question within it: a join could lose the
-/// order in which the index has the rows.
+/// The query for the rows `t` of this table, without its conditions. The key comes from a subquery, because a join
+/// could lose the index's order.
 pub(super) fn select(table: Table) -> String {
     format!(
         "SELECT t.log_index, t.ordinal, t.proposed_at_ms, t.validator,
@@ -151,7 +151,7 @@ fn marks(row: &Row) -> Result<Marks, RowFault> {
     Ok(Marks { slot: mark(3)?, source_epoch: mark(4)?, target_epoch: mark(5)? })
 }
 
-/// The duty is in the content alone (an exit has numbers without a column here); everything else must agree.
+/// Only the content has the whole duty (an exit has fields without a column here); everything else must agree with it.
 fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
     let content: Vec<u8> = own(row, 6)?;
     let decoded: Result<Change, _> = codec::decode(&content);

@@ -12,7 +12,7 @@ use super::classify::query_error;
 use super::{Archive, ArchiveError};
 
 /// Settings are local to the transaction, because a pooler may give the next one to another server process. The commit
-/// is synchronous, because the cluster's mark moves as soon as it is reported.
+/// is synchronous, because the cluster's cursor moves as soon as it is reported.
 const LIMITS: &str = "SELECT set_config('statement_timeout', $1, true), set_config('lock_timeout', $1, true),
     set_config('idle_in_transaction_session_timeout', $1, true),
     set_config('synchronous_commit',

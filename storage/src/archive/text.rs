@@ -1,8 +1,8 @@
-//! Texts that Postgres cannot hold as they are, and back.
+//! Escapes texts that Postgres cannot store as they are.
 
 use std::borrow::Cow;
 
-/// A text as Postgres can hold it: its `text` knows no zero byte, which a name in a certificate may contain.
+/// Escapes zero bytes, which a name in a certificate may contain but Postgres's `text` may not.
 #[must_use]
 pub fn escape(text: &str) -> Cow<'_, str> {
     if text.contains(['\0', '\\']) {
@@ -12,7 +12,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The text that [`escape`] was given; `None` for one that it never makes.
+/// Reverses [`escape`]; `None` for a text that it never produces.
 #[must_use]
 pub fn unescape(text: &str) -> Option<String> {
     let mut found = String::with_capacity(text.len());

@@ -16,10 +16,11 @@ use super::session::{Parameter, column};
 use super::validators::validator_ids;
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
-/// The most rows of one batch: a transaction of about a second, and some ten megabytes of parameters. A batch is closed
-/// behind the entry that reaches what is configured (at most 50,000), because an entry is never split; so the most that
-/// comes is 49,999 rows and one whole entry more, of up to 1,024 commands with seldom more than two changes each. A batch
-/// that is refused here would be refused for ever.
+/// The maximum rows of one batch: a transaction of about a second, with some ten megabytes of parameters.
+///
+/// Entries are never split, so a batch ends after the entry that reaches the configured size (at most 50,000). The
+/// worst case is 49,999 rows plus one entry of up to 1,024 commands, which seldom have more than two changes each. A
+/// batch that is refused here would be refused for ever.
 pub const BATCH_ROWS_MAX: usize = 60_000;
 
 /// Log indices per partition; `consigner.ensure_partitions` has the same number.
@@ -27,19 +28,20 @@ const PARTITION: u64 = 10_000_000;
 
 const PARTITIONS: &str = "SELECT consigner.ensure_partitions(i) FROM unnest($1::bigint[]) AS i";
 
-/// What a batch came to.
+/// The result of writing a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Written {
     /// Rows that were written.
     pub new: u64,
-    /// Rows that lay there already, with the same content.
+    /// Rows that were already stored, with the same content.
     pub known: u64,
 }
 
 impl Archive {
-    /// Writes the rows of (before, after], all or nothing; durable once this returns. `node` is who writes.
+    /// Writes the rows of `(before, after]` as `node`, all or nothing; durable once this returns.
     ///
-    /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows whether it was written.
+    /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows whether it was
+    /// written.
     pub async fn write(
         &mut self,
         lineage: &ArchivedCluster,
@@ -75,7 +77,7 @@ impl Archive {
     }
 }
 
-/// The batch must follow from its own marks: a link that does not would lie in the chain for ever.
+/// The rows must lead from `before` to `after`: a wrong link would stay in the chain for ever.
 fn check(before: &ArchiveCursor, rows: &[ArchiveRow], after: &ArchiveCursor) -> Result<(), ArchiveError> {
     if rows.len() > BATCH_ROWS_MAX {
         return Err(ArchiveError::bad_batch("it has too many rows"));

@@ -9,12 +9,12 @@ use super::{Outbox, OutboxError, check_order, since};
 use crate::segments::{Catalog, Page, Row, SegmentError};
 
 impl Outbox {
-    /// Takes `rows`, all that the entries after `after`, up to and with `upto`, left on another node. What is not missing
-    /// here is compared and otherwise ignored; so is what was purged.
+    /// Fills holes from `rows`, another node's complete rows of `(after, upto]`. Rows that are not missing here are
+    /// only compared, and rows that were purged are ignored.
     ///
     /// # Errors
-    /// [`SegmentError::Conflict`] with the log index of a row that is another one here, or that only one of the two has;
-    /// or the disk failed. Parts of the hole may be filled, each of them whole.
+    /// [`SegmentError::Conflict`] with the log index of a row that differs, or that only one side has; or a disk
+    /// failure. Some holes may have been filled by then, each of them completely.
     pub fn fill(&self, after: u64, upto: u64, rows: Vec<Row>) -> Result<(), OutboxError> {
         check_order(&rows, after, upto)?;
         let _moving = self.start_moving();
@@ -29,7 +29,7 @@ impl Outbox {
         for &(after, upto) in gaps.as_slice() {
             self.fill_gap(after, upto, &rows)?;
         }
-        // Rows of the gap that lay in the store, though nobody could say whether all of them.
+        // The store may have held some rows of the hole, without knowing whether they were all.
         self.remove_duplicates()
     }
 

@@ -38,9 +38,9 @@ const COUNTED: usize = 4096;
 pub struct Size {
     /// Entries with a row.
     pub rows: u64,
-    /// What they take: in the store as they are, in segments compressed.
+    /// Their size: uncompressed in the store, compressed in segments.
     pub bytes: u64,
-    /// Segments.
+    /// The number of segments.
     pub segments: u64,
 }
 
@@ -50,10 +50,10 @@ pub struct Outbox {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     cluster_id: ClusterId,
-    /// Held by whoever moves or removes rows, from the first look to the end.
+    /// Held for the whole of any operation that moves or removes rows.
     moving: Mutex<()>,
-    /// What lies in the directory. Locked for writing only while rows go from one place to the other, so that a reader
-    /// finds each in one of them.
+    /// The segments in the directory. Write-locked only while rows change place, so that a reader finds each row in the
+    /// store or in a segment.
     catalog: RwLock<Catalog>,
     /// Rows in the store whose checksum is wrong.
     damaged: Mutex<BTreeSet<u64>>,
@@ -68,8 +68,8 @@ impl fmt::Debug for Outbox {
 }
 
 impl Outbox {
-    /// Opens the segments in `dir` (`archive` in the data directory; made if missing) beside the rows of `store`. What is
-    /// damaged or of another cluster is named in [`Outbox::faults`] and otherwise left as it is.
+    /// Opens the segments in `dir` (`archive` in the data directory; created if missing) beside the rows of `store`.
+    /// Damaged files, and those of another cluster, are listed in [`Outbox::faults`] and left untouched.
     pub fn open(store: Arc<StateStore>, dir: &Path, cluster_id: ClusterId) -> Result<Self, OutboxError> {
         Self::open_on(Arc::new(RealDisk), store, dir, cluster_id)
     }
@@ -87,7 +87,8 @@ impl Outbox {
                 disk.remove(&dir.join(&name)).map_err(io("tidying"))?;
             }
         }
-        // A killed process may have left a name in the page cache alone; rows leave the store on its account.
+        // A killed process may have left a segment's name unsynced, and rows leave the store because that segment
+        // exists.
         disk.sync_dir(dir).map_err(io("syncing"))?;
         let catalog = RwLock::new(Catalog::read(&*disk, dir, &cluster_id)?);
         let damaged = Mutex::default();
@@ -106,16 +107,16 @@ impl Outbox {
 
     /// Up to `max` rows after log index `after`, in log order; empty only if there are no more.
     ///
-    /// Holes are skipped. Call [`Outbox::covered_after`] *after* reading to learn how far the rows are complete: reading
-    /// may find damage.
+    /// Holes are skipped. Call [`Outbox::covered_after`] *after* reading to learn how far the rows are complete:
+    /// reading may find damage.
     pub fn read_after(&self, after: u64, max: usize) -> Result<Vec<Row>, OutboxError> {
         let mut page = Page::new(after, u64::MAX, max.max(1));
         self.gather(&self.catalog(), &mut page)?;
         Ok(page.finish()?)
     }
 
-    /// The log index after which no row is missing here; `u64::MAX` while that is not known. Spilling does not raise it;
-    /// snapshots, purges, retention and damage do.
+    /// The log index after which no row is missing here; `u64::MAX` while that is not known. Spilling does not raise
+    /// it; snapshots, purges, retention and damage do.
     pub fn since(&self) -> Result<u64, OutboxError> {
         Ok(since(&self.coverage(&self.catalog())?))
     }
@@ -126,7 +127,7 @@ impl Outbox {
         let catalog = self.catalog();
         let coverage = self.coverage(&catalog)?;
         match since(&coverage) {
-            // Nothing is known yet: the machine did not begin.
+            // Nothing is known yet: the state machine has not started.
             u64::MAX => Ok(Vec::new()),
             since => Ok(coverage.gaps(catalog.floor(), since).as_slice().to_vec()),
         }
@@ -144,7 +145,7 @@ impl Outbox {
         self.catalog().base.unwrap_or_else(|| ArchiveCursor::begin(&self.cluster_id))
     }
 
-    /// Files, and parts of files, that are not what was written, and rows that contradict a segment.
+    /// Damaged files and parts of files, and rows that are damaged or contradict a segment.
     #[must_use]
     pub fn faults(&self) -> Vec<SegmentFault> {
         let catalog = self.catalog();
@@ -158,7 +159,7 @@ impl Outbox {
         };
         faults.extend(lock(&self.damaged).iter().map(|index| row(index, "its row is damaged")));
         faults.extend(lock(&self.conflicts).iter().map(|index| row(index, "its row is not that of a segment")));
-        // What the archive has confirmed, or retention gave up, is no loss any more.
+        // Rows that the archive has confirmed, or that retention removed, are no loss any more.
         faults.retain(|fault| fault.upto == 0 || fault.upto > floor);
         faults
     }
@@ -170,7 +171,7 @@ impl Outbox {
         segments.saturating_add(self.store.outbox_len())
     }
 
-    /// What they take: in the store as they are, in segments compressed.
+    /// The size of all rows: uncompressed in the store, compressed in segments.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.segment_bytes().saturating_add(self.store.outbox_bytes())
@@ -198,13 +199,13 @@ impl Outbox {
         Ok(size)
     }
 
-    /// What segments take.
+    /// The size of all segments.
     #[must_use]
     pub fn segment_bytes(&self) -> u64 {
         self.catalog().segments.iter().map(|segment| segment.info.bytes).sum()
     }
 
-    /// Segments that are there and good.
+    /// The number of usable segments.
     #[must_use]
     pub fn segments(&self) -> u64 {
         self.catalog().segments.len() as u64
@@ -226,7 +227,7 @@ impl Outbox {
         Ok(row.map(|(index, row)| decode_row(index, &row).map(|(ms, _)| (index, ms))).transpose()?)
     }
 
-    /// Everything that is complete here, in both parts.
+    /// The ranges that are complete here, over store and segments.
     fn coverage(&self, catalog: &Catalog) -> Result<Ranges, StateError> {
         let mut coverage = self.store_coverage()?;
         coverage.add_all(&catalog.coverage());
@@ -241,7 +242,7 @@ impl Outbox {
         Ok(coverage)
     }
 
-    /// Rows of the store up to and with `upto`; a damaged one is noted and left out.
+    /// The store's rows in `(after, upto]`. A damaged one is noted, and its content left out.
     fn scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
         let rows = self.store.outbox_scan(after, upto, max)?;
         for (index, _) in rows.iter().filter(|(_, row)| row.is_none()) {
@@ -252,7 +253,7 @@ impl Outbox {
         Ok(rows)
     }
 
-    /// Fills a page with what segments and store have.
+    /// Fills a page from segments and store.
     fn gather(&self, catalog: &Catalog, page: &mut Page) -> Result<(), OutboxError> {
         page.read(&*self.disk, &catalog.segments)?;
         let mut after = page.after();

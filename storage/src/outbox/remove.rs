@@ -1,7 +1,7 @@
-//! Removes rows for good: those that the archive has confirmed, and those beyond retention.
+//! Permanently removes rows that the archive has confirmed, or that exceed retention.
 //!
-//! Where the removed part ends is made durable before a segment goes, so that it is never taken for a hole and the chain
-//! can continue. Damaged files are never removed.
+//! The end of the removed range (the base) is made durable before a segment is deleted, so that the range is never
+//! taken for a hole and the chain can continue. Damaged files are never removed.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -12,24 +12,25 @@ use consigner_rules::archive::ArchiveCursor;
 use super::{Outbox, OutboxError, lock};
 use crate::segments::{Segment, SegmentError, decode_row, write_base};
 
-/// How long rows stay where no archive takes them; `None` is for ever.
+/// The retention of rows without an external archive; `None` means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {
-    /// By the time of their proposal.
+    /// The maximum age, by proposal time.
     pub age: Option<Duration>,
-    /// By what they take, oldest first.
+    /// The maximum size; the oldest rows go first.
     pub bytes: Option<u64>,
 }
 
 impl Outbox {
-    /// Removes what the archive has confirmed: rows up to `mark`, and segments that end there or before. A segment with
-    /// the mark in its middle stays whole. Returns how many segments went.
+    /// Removes the rows up to `mark`, which the archive has confirmed, and the segments that end at or before it. A
+    /// segment that spans it stays whole. Returns the number of segments removed.
     pub fn purge(&self, mark: &ArchiveCursor) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
         let old: Vec<_> = {
             let mut catalog = self.catalog_mut();
             if catalog.base.is_none_or(|base| base.index < mark.index) {
-                // Without a segment the file would tell no more than the mark in the state: it is not written every second.
+                // Without segments the base file adds nothing to the cursor in the state, so it is not written every
+                // second.
                 (catalog.base, catalog.is_base_durable) = (Some(*mark), false);
             }
             catalog.segments.iter().filter(|segment| segment.info.upto <= mark.index).cloned().collect()
@@ -43,9 +44,10 @@ impl Outbox {
         removed
     }
 
-    /// Removes the oldest segments that are older or take more than they shall; what is not in a segment yet, or is the
-    /// newest, stays. Age counts from the newest row or from `now_ms` (milliseconds since the Unix epoch), whichever is
-    /// earlier: a clock that jumps ahead must not empty the archive.
+    /// Removes the oldest segments that exceed the age or size limit. Rows in the store and the newest segment stay.
+    ///
+    /// Age counts from the newest row or from `now_ms` (Unix milliseconds), whichever is earlier: a clock that jumps
+    /// ahead must not empty the archive.
     pub fn retain(&self, retention: Retention, now_ms: u64) -> Result<usize, OutboxError> {
         self.retain_upto(u64::MAX, retention, now_ms)
     }
@@ -69,7 +71,7 @@ impl Outbox {
         self.remove_segments(&segments, end, false)
     }
 
-    /// Writes down where the last purge ended, if that is known in memory only.
+    /// Persists the end of the last purge, if it is only in memory.
     pub(super) fn save_base(&self) -> Result<(), SegmentError> {
         let unwritten = {
             let catalog = self.catalog();
@@ -82,7 +84,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// How many segments, from the oldest, are more than `limit` leaves room for.
+    /// How many of the oldest segments exceed `limit`.
     fn too_much(&self, segments: &[Arc<Segment>], limit: Option<u64>) -> usize {
         let Some(limit) = limit else { return 0 };
         let mut bytes = self.bytes();
@@ -97,13 +99,13 @@ impl Outbox {
         count
     }
 
-    /// How many, from the oldest, are older than `age`.
+    /// How many of the oldest segments are older than `age`.
     fn too_old(&self, segments: &[Arc<Segment>], age: Option<Duration>, now_ms: u64) -> Result<usize, OutboxError> {
         let Some(age) = age else { return Ok(0) };
         let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let now_ms = now_ms.min(self.newest_ms()?.unwrap_or(now_ms));
         let Some(oldest_kept) = now_ms.checked_sub(age) else { return Ok(0) };
-        // No row was proposed later than those behind it: a single wrong clock does not keep a segment for ever.
+        // A row counts as no newer than the rows after it, so one wrong clock cannot keep a segment for ever.
         let mut newest = u64::MAX;
         let mut count = 0;
         for (place, segment) in segments.iter().enumerate().rev() {
@@ -123,8 +125,8 @@ impl Outbox {
         Ok(self.catalog().segments.last().map(|segment| segment.info.newest_ms))
     }
 
-    /// Removes these, behind the note of where they ended. Where the replicated state has the mark too (`is_in_state`), a
-    /// full disk does not keep them: then the note is written behind them. One that cannot be removed stays.
+    /// Writes the new base, then removes these segments. If the replicated state has the cursor too (`is_in_state`) and
+    /// the disk is full, the base is written after the removal instead. A segment that cannot be removed stays.
     fn remove_segments(
         &self,
         old: &[Arc<Segment>],
@@ -153,7 +155,7 @@ impl Outbox {
         let removed = self.unlink(old);
         if !is_durable {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &mark) {
-                // The next segment brings it, or the purge of the next start.
+                // The next segment writes it, or the purge at the next start.
                 Err(error) if is_full(&error) => {}
                 written => {
                     written?;
@@ -164,7 +166,7 @@ impl Outbox {
         removed
     }
 
-    /// Deletes the files of segments that left the catalog. A segment whose file stays is put back.
+    /// Deletes the files of segments that left the catalog. A segment whose file stays returns to the catalog.
     fn unlink(&self, old: &[Arc<Segment>]) -> Result<usize, OutboxError> {
         let mut failed = None;
         for segment in old {
@@ -179,7 +181,7 @@ impl Outbox {
                 });
             }
         }
-        // A name that comes back after a crash does no harm: it is removed again.
+        // A file that reappears after a crash is harmless: it is removed again.
         failed.map_or(Ok(old.len()), |error| Err(error.into()))
     }
 }

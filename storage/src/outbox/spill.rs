@@ -1,7 +1,7 @@
 //! Moves old rows out of the store into a segment.
 //!
-//! The rows leave the store only after the segment is durable under its name and was read back. A crash in between leaves
-//! them in both places; the next spill compares them and finishes the move.
+//! The rows leave the store only after the segment is durable under its name and was read back. A crash in between
+//! leaves them in both places; the next spill compares them and finishes the move.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use std::sync::Arc;
 use super::{Outbox, OutboxError, lock, since};
 use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentFault, SegmentWriter};
 
-/// What the store may hold before its oldest rows become a segment; then half of it stays. Zeros: everything is spilled.
+/// The store's size above which its oldest rows move to a segment, leaving half of it. Zeros spill everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpillLimits {
-    /// Rows.
+    /// The number of rows.
     pub rows: u64,
-    /// Their bytes.
+    /// Their size in bytes.
     pub bytes: u64,
 }
 
 impl Outbox {
-    /// Moves the oldest rows of the store into one segment if it holds more than `limits`; never a row of an entry
-    /// beyond `upto`. Returns how many rows it moved.
+    /// Moves the store's oldest rows into one segment if it holds more than `limits`, but none after log index `upto`.
+    /// Returns the number of rows moved.
     pub fn spill(&self, limits: SpillLimits, upto: u64) -> Result<u64, OutboxError> {
         let _moving = self.start_moving();
         self.remove_duplicates()?;
@@ -37,7 +37,7 @@ impl Outbox {
         only_here.remove_all(&self.catalog().coverage());
         let open_from = since(&only_here);
         for &(after, end) in only_here.within(0, upto).as_slice() {
-            // An island is covered to its end, also where its last entries have no rows.
+            // A range before a hole is covered to its end, even if its last entries have no rows.
             let is_island = after < open_from;
             if let Some(segment) = self.write_run(after, end, is_island, goal)? {
                 let info = segment.info.clone();
@@ -68,7 +68,7 @@ impl Outbox {
         let mut is_drained = false;
         'run: while !is_drained {
             for (index, row) in rows {
-                // What is damaged ends the segment: its entry is a hole, and the rest goes into another one.
+                // A damaged row ends the segment: its entry is a hole, and the rest goes into another segment.
                 let Some(row) = row else { break 'run };
                 if let Err(error) = writer.add(index, &row) {
                     writer.give_up();
@@ -95,9 +95,9 @@ impl Outbox {
         catalog.sort();
     }
 
-    /// Begins a segment behind what the chain has.
+    /// Starts a segment that continues the chain.
     pub(super) fn begin_segment(&self, after: u64) -> Result<SegmentWriter<'_>, SegmentError> {
-        // A segment that begins behind the base, read without it, would begin behind a hole.
+        // Without a durable base, a segment that follows it would seem to follow a hole.
         self.save_base()?;
         let mark = self.catalog().mark_before(after, &self.cluster_id);
         SegmentWriter::begin(&*self.disk, &self.dir, self.cluster_id, mark, after)
@@ -132,8 +132,8 @@ impl Outbox {
         })
     }
 
-    /// Rows that lie in a segment and in the store: after a crash between the two steps of a spill, and after the store
-    /// was rebuilt by applying old entries again. They leave the store once they are seen to be the same.
+    /// Removes from the store the rows that a segment holds identically. Duplicates arise from a crash between the two
+    /// steps of a spill, and from rebuilding the store by applying old entries again.
     pub(super) fn remove_duplicates(&self) -> Result<(), OutboxError> {
         let covered = self.catalog().coverage();
         for &(after, upto) in covered.as_slice() {
@@ -145,7 +145,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// One page of it; `None` when there is no more.
+    /// Handles one page of duplicates; `None` when there are no more.
     fn remove_duplicates_after(&self, after: u64, upto: u64, covered: &Ranges) -> Result<Option<u64>, OutboxError> {
         let rows = self.scan(after, upto, SCANNED)?;
         let Some(last) = rows.last().map(|(index, _)| *index) else { return Ok(None) };
@@ -154,7 +154,7 @@ impl Outbox {
         let end = page.bound();
         let held = match page.finish() {
             Err(SegmentError::Conflict(index)) => {
-                // Two segments differ: spilling goes on all the same.
+                // Two segments differ; spilling continues anyway.
                 self.note_conflict(index);
                 return Ok(None);
             }
@@ -169,7 +169,7 @@ impl Outbox {
             let in_segment = held.binary_search_by_key(&index, |(held, _)| *held).ok().and_then(|at| held.get(at));
             let is_same = match (&row, in_segment) {
                 (Some(row), Some((_, held))) => row == held,
-                // Damaged here and good there.
+                // Damaged in the store, and intact in the segment.
                 (None, Some(_)) => true,
                 (_, None) => false,
             };
@@ -192,7 +192,8 @@ impl Outbox {
 
 /// Rows read from the store at once.
 const SCANNED: usize = 4096;
-/// A segment goes as a whole, so it bounds how coarse purge and retention are; and it is read back before rows move.
+/// A segment is removed as a whole, so its size bounds how coarse purge and retention are. It is also read back before
+/// its rows leave the store.
 const SEGMENT_ROWS: u64 = 500_000;
 /// Bytes before compression, for the same reason.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;

@@ -1,7 +1,7 @@
 //! Tries the servers of a URL, and the addresses of each, in turn and within one deadline.
 //!
-//! The driver would do so itself, but it limits only the TCP connect: a frozen server accepts that, and then uses up the
-//! time of all the others.
+//! The driver would do so itself, but it limits only the TCP connect: a frozen server accepts that, and then uses up
+//! the time of all the others.
 
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
@@ -17,8 +17,8 @@ use super::{ConnectFault, Session};
 
 const DEFAULT_PORT: u16 = 5432;
 
-/// The first session that `open` gets, or the most informative fault. Each server gets an equal part of the time that is
-/// left, and no address more than the URL's `connect_timeout`.
+/// The first session that `open` gets, or the most informative fault. Each server gets an equal part of the time that
+/// is left, and no address more than the URL's `connect_timeout`.
 pub(super) async fn first_that_answers<F: Future<Output = Result<Session, ConnectFault>>>(
     config: &Config,
     deadline: Duration,
@@ -65,7 +65,7 @@ async fn addresses(host: &Host, port: u16, given: Option<IpAddr>) -> Vec<Option<
     }
 }
 
-/// What the URL says, for one address. The driver cannot take hosts out of a configuration.
+/// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts from a configuration.
 fn narrowed(all: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Config {
     let mut one = Config::new();
     match host {

@@ -1,7 +1,7 @@
 //! Connects to Postgres: over verified TLS, or in the clear if the operator asked for that explicitly.
 //!
-//! There is no mode with TLS but without checking certificate and name: it would look safe and not be. Files are read on
-//! every connect, so a renewed certificate needs no restart.
+//! There is no mode with TLS but without checking certificate and name: it would look safe and not be. Files are read
+//! on every connect, so a renewed certificate needs no restart.
 
 mod hosts;
 mod tls;
@@ -20,7 +20,7 @@ use tokio_postgres::{Client, Config, Connection, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
 
-/// A server that vanished without a word is noticed after about a minute, not after the system's two hours.
+/// A server that vanished silently is noticed after about a minute, not after the system's default of two hours.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_RETRIES: u32 = 3;
@@ -46,29 +46,29 @@ pub(crate) struct Target<'a> {
     pub(crate) password: Option<&'a Zeroizing<String>>,
     pub(crate) server: &'a ServerProof,
     pub(crate) channel_binding: ChannelBinding,
-    /// What `pg_stat_activity` shows.
+    /// The connection's name in `pg_stat_activity`.
     pub(crate) application: &'a str,
-    /// For all addresses together.
+    /// The timeout for all addresses together.
     pub(crate) deadline: Duration,
-    /// Whether servers that take no writes are passed over.
+    /// Whether read-only servers are skipped.
     pub(crate) writable: bool,
 }
 
 /// Why there is no connection.
 pub(crate) enum ConnectFault {
-    /// The URL is not one of a Postgres database; why.
+    /// The URL is not a valid Postgres URL, with the reason.
     Url(String),
     /// A CA, certificate or key cannot be used.
     File { path: PathBuf, problem: String },
-    /// The server is not there, is not the right one, or does not let us in.
+    /// The server is unreachable, is not the right one, or refuses the login.
     Connect(tokio_postgres::Error),
-    /// The server takes no writes.
+    /// The server is read-only.
     ReadOnly(tokio_postgres::Error),
     /// No answer came within this time.
     Silent(Duration),
 }
 
-/// A client and the task that moves its bytes.
+/// A client and the task that drives its connection.
 pub(crate) struct Session {
     pub(crate) client: Client,
     driver: JoinHandle<()>,
@@ -87,7 +87,7 @@ impl Drop for Session {
     }
 }
 
-/// Whether a URL is one that [`connect`] can use; nothing outside is touched.
+/// Checks that [`connect`] can use a URL, without any I/O.
 pub(crate) fn check_url(url: &str, server: &ServerProof) -> Result<(), ConnectFault> {
     url::config(url, server).map(drop)
 }
@@ -136,7 +136,7 @@ async fn open(
     }
 }
 
-/// The driver tells a server that takes no writes from one that is away by its text alone.
+/// Only the driver's error text distinguishes a read-only server from an unreachable one.
 fn refused(error: tokio_postgres::Error) -> ConnectFault {
     let is_read_only = error.source().is_some_and(|source| source.to_string() == "database does not allow writes");
     if is_read_only { ConnectFault::ReadOnly(error) } else { ConnectFault::Connect(error) }

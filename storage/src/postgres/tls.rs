@@ -1,4 +1,4 @@
-//! What this side asks of the server's certificate, and what it shows itself.
+//! The TLS configuration: the CAs to verify the server against, and the client certificate.
 
 use std::path::Path;
 use std::sync::Arc;

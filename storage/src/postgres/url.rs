@@ -1,4 +1,4 @@
-//! The URL of a database. What it says about TLS must not be weaker than what was asked for beside it.
+//! Parses a database URL. Its TLS settings must not be weaker than the configured ones.
 
 use std::str::FromStr as _;
 
@@ -48,7 +48,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<Config, ConnectF
     Ok(config)
 }
 
-/// The URL without `sslmode`, of which the driver does not know the strict values.
+/// Splits off `sslmode`, whose strict values the driver does not know.
 fn without_sslmode(url: &str) -> (String, Option<String>) {
     let Some((base, query)) = url.split_once('?') else { return (url.to_owned(), None) };
     let (modes, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(|pair| pair.starts_with("sslmode="));

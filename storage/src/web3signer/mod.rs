@@ -17,7 +17,7 @@ pub use crate::postgres::ServerProof;
 use crate::postgres::{self, ChannelBinding, ConnectFault, Session, Target};
 pub use error::Web3SignerError;
 
-/// The one schema version that is read: what every current release of Web3Signer asks for at its start.
+/// The only supported schema version, which every current release of Web3Signer requires.
 pub const SCHEMA_VERSION: i32 = 12;
 
 /// Reading a large database may take minutes; connecting may not.
@@ -25,7 +25,7 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Where the database is and how it is reached.
 pub struct Web3SignerDb {
-    /// `postgres://USER@HOST:PORT/DATABASE`, without a password: it would be seen in the list of processes.
+    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process list.
     pub url: String,
     /// The password, if the server asks for one.
     pub password: Option<Zeroizing<String>>,
@@ -35,24 +35,24 @@ pub struct Web3SignerDb {
     pub deadline: Duration,
 }
 
-/// What the database holds.
+/// The contents of the database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignerRecords {
     /// The chain; `None` only while nothing was ever signed or imported.
     pub genesis_validators_root: Option<Root>,
     /// The limit for all validators; an unset epoch or slot is `u64::MAX`.
     pub high_watermark: Option<HighWatermark>,
-    /// By public key.
+    /// Ordered by public key.
     pub validators: Vec<SignerValidator>,
     /// Describes each validator whose rows are not understood; these are *not* in `validators`.
     pub unreadable: Vec<String>,
-    /// Whether there are attestations that belong to no validator; nobody can say whose they are.
+    /// Whether there are attestations that belong to no validator.
     pub unowned_attestations: bool,
     /// Other sessions in this database: Web3Signer, if it still runs.
     pub other_sessions: i64,
 }
 
-/// What one validator has signed.
+/// One validator's signing history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignerValidator {
     /// The validator.
@@ -63,7 +63,7 @@ pub struct SignerValidator {
     pub blocks: i64,
     /// Rows in `signed_attestations`, likewise.
     pub attestations: i64,
-    /// The maxima over its rows and its low watermarks; `None`: neither.
+    /// The maxima over its rows and its low watermarks; `None` if it has neither.
     pub history: Option<HistoryImport>,
 }
 

@@ -1,7 +1,7 @@
 //! Moves validators between Web3Signer and a cluster, one database transaction per step.
 //!
-//! Web3Signer signs in a transaction that takes the validator's advisory locks and then reads `enabled`. Taking the same
-//! locks therefore shows everything signed so far, and a change of `enabled` holds for every later signature. An
+//! Web3Signer signs in a transaction that takes the validator's advisory locks and then reads `enabled`. Taking the
+//! same locks therefore shows everything signed so far, and a change of `enabled` holds for every later signature. An
 //! unfinished move has a row in `consigner_moves`.
 
 use std::collections::BTreeMap;
@@ -25,8 +25,8 @@ SET LOCAL statement_timeout = '20s';
 SET LOCAL idle_in_transaction_session_timeout = '20s';
 SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') IN ('off', 'local')";
 
-/// `cluster`: between which cluster and Web3Signer the validator moves. `off_since`: it may be without a signer; null once
-/// the cluster has it. `asked_at`: when the cluster was asked last to take it.
+/// `cluster`: the cluster that the validator moves to or from. `off_since`: since when it may be without a signer; null
+/// once the cluster has it. `asked_at`: when the cluster was last asked to import it.
 const CREATE: &str = "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL, \
                       off_since timestamptz, asked_at timestamptz)";
 
@@ -52,8 +52,8 @@ SELECT quote_ident(current_user), string_agg(statement, '; ' ORDER BY position) 
     WHERE $1 AND NOT has_sequence_privilege(sequence, 'USAGE')
 ) AS lacking HAVING count(*) > 0";
 
-/// Seconds for which a call that asked the cluster to take the validator may still arrive there. A node works on one
-/// for ten minutes at most.
+/// Seconds for which a request to import the validator may still reach the cluster. A node works on one for ten minutes
+/// at most.
 const ARRIVES: &str =
     "greatest(0, coalesce(extract(epoch FROM asked_at + interval '10 minutes' - clock_timestamp()), 0))::float8";
 
@@ -76,7 +76,7 @@ INSERT INTO consigner_moves (validator_id, cluster, off_since)
 SELECT id, $2, clock_timestamp() FROM validators WHERE id = ANY($1)
 ON CONFLICT (validator_id) DO UPDATE SET cluster = excluded.cluster, off_since = excluded.off_since";
 
-/// Web3Signer refuses what lies below a low watermark; what lies at it, only because of the row that stands there.
+/// Web3Signer refuses anything below a low watermark, but at the watermark only if a signed row exists there.
 const RAISE: &str = "
 WITH signed AS (
     SELECT v.id, given.slot::numeric AS slot, given.block, given.source::numeric AS source,
@@ -100,7 +100,7 @@ ON CONFLICT (validator_id) DO UPDATE SET slot = greatest(low.slot, excluded.slot
 /// The database's record of a validator's move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// The instance of the cluster from which or to which it moves.
+    /// The instance of the cluster that it moves from or to.
     pub cluster: String,
     /// For how long the validator has been without a signer, if it may be.
     pub off_for: Option<Duration>,
@@ -108,17 +108,16 @@ pub struct Move {
     pub import_arrives_for: Duration,
 }
 
-/// What became of validators that the cluster has taken.
+/// The outcome for validators that the cluster has imported.
 #[derive(Debug)]
 pub struct Finished {
     /// For how long each was without a signer.
     pub without_signer: BTreeMap<PublicKey, Duration>,
-    /// Those that Web3Signer signs for again: somebody has switched them on meanwhile, or the database has forgotten that
-    /// they were off.
+    /// Validators that Web3Signer signs for again: somebody enabled them meanwhile, or the database lost the change.
     pub doubled: Vec<PublicKey>,
 }
 
-/// Validators that Web3Signer does not sign for any more, and nobody else yet.
+/// Validators that Web3Signer no longer signs for, and nobody else does yet.
 #[derive(Debug)]
 pub struct SwitchedOff {
     /// The validators, without those that somebody else had switched off.
@@ -129,7 +128,7 @@ pub struct SwitchedOff {
     pub import_arrives: bool,
 }
 
-/// The way that validators are about to go.
+/// The direction of a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
     /// Into the cluster.
@@ -178,7 +177,7 @@ pub async fn switch_off(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) ->
         let rows = transaction.query(sql.as_str(), &[&ids, &cluster]).await.map_err(reading("the moves"))?;
         let moving = column::<i32>(&rows, 0)?;
         let import_arrives = column::<bool>(&rows, 1)?.contains(&true);
-        // Behind the locks: everything that was signed is committed, and nothing is signed any more.
+        // The locks are held: every signature is committed, and no new one is made.
         let (root, _) = read::metadata(transaction).await?;
         let (found, unreadable) = read::validators(transaction, Some(&moving)).await?;
         if let Some(why) = unreadable.into_iter().next() {
@@ -207,9 +206,9 @@ pub async fn ask(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result
     .await
 }
 
-/// Ends the moves of validators that the cluster has taken.
+/// Ends the moves of validators that the cluster has imported.
 ///
-/// `import_arrives`: a call that got no answer may still bring them to the cluster, and a way back has to wait for it.
+/// `import_arrives`: an unanswered request may still import them, and a move back must wait for it.
 pub async fn finish(db: &Web3SignerDb, keys: &[PublicKey], import_arrives: bool) -> Result<Finished, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         let ids = ids(transaction, keys).await?;
@@ -232,8 +231,8 @@ pub async fn finish(db: &Web3SignerDb, keys: &[PublicKey], import_arrives: bool)
     .await
 }
 
-/// Notes that validators are about to leave the cluster, before they do, and lets Web3Signer sign only above what they have
-/// signed until now. So it shows before they leave whether the database will take them.
+/// Records that validators are about to leave the cluster, and lets Web3Signer sign only above what they have signed so
+/// far. This shows whether the database accepts them before they leave.
 pub async fn leave(
     db: &Web3SignerDb,
     cluster: &str,
@@ -254,8 +253,8 @@ pub async fn leave(
     .await
 }
 
-/// Lets Web3Signer sign for validators that have left the cluster, from above `signed` on; for how long each was
-/// without a signer, where that is known.
+/// Lets Web3Signer sign, above `signed`, for validators that have left the cluster. Returns how long each was without a
+/// signer, where known.
 pub async fn switch_on(
     db: &Web3SignerDb,
     keys: &[PublicKey],
@@ -289,7 +288,7 @@ async fn step<T>(
     let limit = db.deadline.min(STEP_MAX);
     let step = async {
         let mut session = connect(db).await?;
-        // Each statement sees what was committed before it, behind the locks too.
+        // Each statement sees what was committed before it, also after waiting for a lock.
         let begun = session.client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start().await;
         let transaction = begun.map_err(reading("a transaction"))?;
         transaction.batch_execute(LIMITS).await.map_err(reading("the limits of a transaction"))?;
@@ -324,7 +323,7 @@ async fn lock(transaction: &Transaction<'_>, keys: &[PublicKey]) -> Result<Vec<i
     Ok(ids)
 }
 
-/// A database in which nothing was ever signed learns its chain here.
+/// Fails for another chain. A database that has never signed gets its chain here.
 async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), Web3SignerError> {
     let learn = "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
     transaction.execute(learn, &[&root.0.as_slice()]).await.map_err(failed("noting the chain"))?;
@@ -359,7 +358,7 @@ fn column<T: tokio_postgres::types::FromSqlOwned>(rows: &[Row], index: usize) ->
     rows.iter().map(|row| row.try_get(index)).collect::<Result<_, _>>().map_err(reading("the moves"))
 }
 
-/// The first column.
+/// Reads the first column.
 fn public_key(row: &Row) -> Result<PublicKey, Web3SignerError> {
     let key: &[u8] = row.try_get(0).map_err(reading("a public key"))?;
     let bytes = <[u8; 48]>::try_from(key);

@@ -11,9 +11,8 @@ use tokio_postgres::{Client, IsolationLevel, Row, Transaction};
 use super::error::reading;
 use super::{SCHEMA_VERSION, SignerRecords, SignerValidator, Web3SignerError};
 
-/// One row per validator, of those with these ids or of all. Numbers come as text: they are NUMERIC(20), which has no
-/// type of 64 bits. The joins to the newest rows find at most one each: (validator, slot) and (validator, target) are
-/// unique in this schema.
+/// One row per validator, for the given ids or for all. Numbers come as text, because NUMERIC(20) fits no 64-bit type.
+/// Each join to the newest rows finds at most one: (validator, slot) and (validator, target) are unique in this schema.
 const VALIDATORS: &str = "
 SELECT v.id, v.public_key, v.enabled,
        coalesce(b.records, 0), b.slot::text, newest_block.signing_root,

@@ -7,7 +7,7 @@ use aws_lc_rs::digest;
 pub struct Migration {
     /// Its number, from 1, without holes.
     pub version: i32,
-    /// What it does, for people.
+    /// A short description.
     pub name: &'static str,
     /// Its statements.
     pub sql: &'static str,
@@ -20,7 +20,7 @@ impl Migration {
     }
 }
 
-/// All of them.
+/// All migrations, oldest first.
 pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 1, name: "schema", sql: include_str!("0001_schema.sql") },
     Migration { version: 2, name: "views", sql: include_str!("0002_views.sql") },

@@ -1,4 +1,4 @@
-//! The ordinary course: rows are spilled, read in pages, filled in after a snapshot.
+//! Normal operation: rows are spilled, read in pages, and filled in after a snapshot.
 
 use super::*;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,7 +84,7 @@ fn a_reader_beside_a_spill_misses_nothing() {
     });
 }
 
-/// A node that installed a snapshot at 60 after it had applied 20: what others have closes the hole, in any order.
+/// A node installed a snapshot at 60 after applying 20. Other nodes' rows fill the hole, in any order.
 #[test]
 fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     let mut bench = Bench::with(1..=20);
@@ -94,7 +94,7 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (60, vec![(20, 60)]));
     assert_eq!(bench.outbox.covered_after(20).unwrap(), Some((60, u64::MAX)));
     assert_eq!(bench.outbox.read_whole(15, 100).unwrap().len(), 5, "up to the hole");
-    // The island before the hole and what follows it are spilled as two segments; the chain names the gap.
+    // The ranges before and after the hole are spilled as two segments; the chain records the gap.
     while bench.spill(70) > 0 {}
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (60, vec![(20, 60)]));
     let mut gap = chain(begin(), 1..=20);
@@ -113,7 +113,7 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!(report.mark, chain(begin(), 1..=70), "as if there had been no hole");
-    // What comes later goes on in peace.
+    // Later entries are unaffected.
     bench.apply(71..=80);
     bench.spill(80);
     assert!(bench.verify().is_complete());

@@ -1,10 +1,11 @@
-//! Cuts and failures at every step of a spill: no row is lost, and none comes twice.
+//! Power cuts and failures at every step of a spill: no row is lost or duplicated.
 
 use super::*;
 use crate::disk::Fault;
 use proptest::prelude::*;
 
-/// The store survives whole, the segment only as far as it was made durable: rows that left the store too early are gone.
+/// The store survives whole, the segment only as far as it was made durable: rows that left the store too early are
+/// gone.
 #[test]
 fn rows_leave_the_store_only_after_their_segment_is_durable() {
     for seed in 0..6 {
@@ -96,7 +97,7 @@ fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
     assert!(bench.outbox.faults().is_empty());
 }
 
-/// A store that was set aside comes back empty of what only segments hold; the note of the old one speaks for the rest.
+/// A rebuilt store lacks the rows that only segments hold; the old store's note covers the rest.
 #[test]
 fn a_rebuilt_store_and_its_segments_still_have_everything() {
     let home = tempfile::tempdir().unwrap();
@@ -151,7 +152,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever comes: every row behind the mark that no snapshot jumped over is there, once, and since and holes say so.
+    /// After any steps, every row after the cursor that no snapshot skipped exists once, and `since` and `holes` agree.
     #[test]
     fn nothing_is_lost_and_nothing_is_claimed(steps in prop::collection::vec(step(), 1..25), seed in any::<u64>()) {
         let mut bench = Bench::new(seed);

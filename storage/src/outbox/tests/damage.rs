@@ -1,4 +1,4 @@
-//! Segments that are not what was written: a hole with a name, and never more lost than must be.
+//! A damaged segment becomes a reported hole, and loses no more rows than necessary.
 
 use super::*;
 
@@ -85,7 +85,7 @@ fn a_damaged_head_is_a_hole_and_the_file_is_kept() {
     assert!(before[0].ends_with(&faults[0].name));
     let report = bench.verify();
     assert_eq!((report.holes.as_slice(), report.damaged.len()), (&[(0, 6)][..], 1), "{report:?}");
-    // The range is written anew beside it.
+    // The range is written again, to another file.
     bench.outbox.fill(0, 6, (1..=6).map(|index| (index, row(index))).collect()).unwrap();
     assert_eq!((bench.since(), bench.indexes()), (0, (1..=9).collect()));
     assert_eq!(bench.files().len(), 3);

@@ -1,12 +1,12 @@
-//! A disk that does not answer: whoever reads a segment waits, and so does whoever moves rows behind it. What a signature
-//! waits for does not: rows of new entries go to the store all the same.
+//! A hung disk blocks readers of a segment, and anything that moves rows after them. It does not block signing: rows of
+//! new entries still go to the store.
 
 use super::*;
 use crate::disk::{DiskFile, DiskLock, OpenMode};
 use std::io;
 use std::sync::Condvar;
 
-/// Opening a segment waits until this is told otherwise.
+/// Blocks the opening of segments until released.
 #[derive(Default)]
 struct Gate {
     /// Whether it is shut, and how many wait.
@@ -84,10 +84,10 @@ fn a_segment_that_hangs_keeps_no_new_row_out_of_the_store() {
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| outbox.read_after(0, 100));
         gate.until_somebody_waits();
-        // It wants the catalog for itself, and stands before every later reader of it.
+        // It waits for the catalog's write lock, and so blocks every later reader.
         let mover = scope.spawn(|| outbox.purge(&chain(begin(), 1..=3)));
         let looker = scope.spawn(|| outbox.since());
-        // The state machine knows the store alone; did it wait for the others, this test would not end.
+        // The state machine only uses the store; if it waited for the others, this test would hang.
         bench.apply(7..=200);
         assert!(!reader.is_finished());
         gate.shut(false);

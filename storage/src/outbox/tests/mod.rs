@@ -108,7 +108,7 @@ fn long_row(index: u64) -> Vec<u8> {
     codec::encode(&(index * 1000, vec![Change::TokenAdded { id: [1; 8], name }]))
 }
 
-/// The chain over these entries, as whoever writes them to a database computes it.
+/// The chain over these entries, as the exporter computes it.
 fn chain(mut mark: ArchiveCursor, indexes: impl IntoIterator<Item = u64>) -> ArchiveCursor {
     for index in indexes {
         archive_rows(index, index * 1000, changes(index)).for_each(|row| mark.add(&row));

@@ -1,4 +1,4 @@
-//! What leaves for good: behind the archive's mark, or by the operator's retention.
+//! Permanent removal: up to the archive's cursor, or by retention.
 
 use super::*;
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn a_purge_takes_rows_and_whole_segments_and_the_chain_goes_on() {
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (35, vec![]));
 }
 
-/// As on a node whose archive is always there: the store alone was ever purged.
+/// As on a node whose archive is always up: only the store was ever purged.
 #[test]
 fn the_first_segment_begins_behind_the_mark() {
     let mut bench = Bench::with(1..=30);
