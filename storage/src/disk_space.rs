@@ -1,7 +1,6 @@
-//! How full the disk is, and what a node's data takes of it.
+//! Measures free disk space and the size of a node's data.
 //!
-//! In: a directory. Out: numbers. Deliberately absent: what follows from them (`raft`), and waiting: a file system that
-//! hangs makes these calls hang, so they belong on a thread that may.
+//! These calls hang if the file system hangs, so run them on a thread that may block.
 
 use std::fs;
 use std::io;
@@ -9,21 +8,21 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A file system's room, bytes.
+/// The space of a file system, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
-    /// What it holds in all.
+    /// Total size.
     pub total: u64,
-    /// What this process may still write; less than what is free by what is reserved for root.
+    /// Available to this process: free space minus the reserve for root.
     pub free: u64,
-    /// What is taken.
+    /// Used space.
     pub used: u64,
 }
 
-/// Measures the file system that holds a directory. [`disk_space`], or a test's own.
+/// Measures the file system that holds a directory: [`disk_space`], or a fake in tests.
 pub type SpaceProbe = Arc<dyn Fn(&Path) -> io::Result<DiskSpace> + Send + Sync>;
 
-/// What lies in a data directory, bytes as allocated on the disk.
+/// The allocated bytes of each part of a data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DataUse {
     /// Segments of the log.
@@ -38,10 +37,7 @@ pub struct DataUse {
     pub other: u64,
 }
 
-/// Asks the operating system (`statvfs`).
-///
-/// # Errors
-/// The directory is not there, or its file system does not answer.
+/// Measures the file system of `dir` with `statvfs`.
 pub fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
     let found = rustix::fs::statvfs(dir)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
@@ -53,7 +49,7 @@ pub fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
 }
 
 impl DiskSpace {
-    /// Use in percent as `df` prints it: of what this process could use at most, rounded up.
+    /// Usage in percent, as `df` prints it: relative to what this process could use at most, rounded up.
     #[must_use]
     pub fn used_percent(&self) -> u8 {
         let all = u128::from(self.used) + u128::from(self.free);
@@ -62,10 +58,7 @@ impl DiskSpace {
     }
 }
 
-/// Sums up a data directory by its parts. Files that vanish meanwhile count as nothing.
-///
-/// # Errors
-/// A directory cannot be read.
+/// Measures each part of a data directory. Files that vanish meanwhile count as empty.
 pub fn data_use(dir: &Path) -> io::Result<DataUse> {
     let mut sums = DataUse::default();
     for entry in fs::read_dir(dir)? {
@@ -104,7 +97,7 @@ fn allocated(path: &Path) -> io::Result<u64> {
 }
 
 impl DataUse {
-    /// Everything.
+    /// The sum of all parts.
     #[must_use]
     pub const fn total(&self) -> u64 {
         let live = self.log.saturating_add(self.state).saturating_add(self.snapshots);
@@ -113,7 +106,7 @@ impl DataUse {
 }
 
 const FULL: u8 = 100;
-/// Unit of `st_blocks`, whatever the file system's own blocks are.
+/// Unit of `st_blocks`, regardless of the file system's block size.
 const BLOCK: u64 = 512;
 const LOG_DIR: &str = "log";
 const STATE_DIR: &str = "state";

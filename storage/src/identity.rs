@@ -1,15 +1,13 @@
-//! The data directory: whose it is, in which format, and that one process uses it.
+//! The data directory: checks its owner and format, and locks it for one process (S5).
 //!
 //! ```text
 //! DIR/lock          flock of the running process
-//! DIR/initialized   format version, node id, cluster id, checksum; written once everything below stands
-//! DIR/incarnation, DIR/boot, DIR/peers   which life and which start of it this is ([`crate::boot`])
-//! DIR/past          written before the first record of the log counts: from then on an empty log is a lost one
-//! DIR/restoring/    what `cluster restore` is making; without `initialized` beside it, it never finished
+//! DIR/initialized   format version, node id, cluster id, checksum; written last during initialisation
+//! DIR/incarnation, DIR/boot, DIR/peers   detect a wiped, copied or rolled-back directory ([`crate::boot`])
+//! DIR/past          written before the first log record is acknowledged: from then on an empty log is a lost log
+//! DIR/restoring/    work in progress of `cluster restore`; without `initialized` beside it, the restore never finished
 //! DIR/log/          the write-ahead log          DIR/snapshots/    snapshots          DIR/state/    sled
 //! ```
-//! In: a path and who we are. Out: a directory that is ours, or a refusal that says what to do (S5).
-//! Deliberately absent: what tells a copied or an older directory from this one ([`crate::boot`]; DESIGN 9).
 
 use std::fmt;
 use std::io;
@@ -24,7 +22,7 @@ use crate::disk::{self, Disk, DiskLock};
 use crate::log::{self, Wal, WalError, WalOptions};
 use crate::snapshot::{SnapshotError, SnapshotStore};
 
-/// Who a node is. Node ids are never reused; the cluster id is random.
+/// A node's identity. Node ids are never reused; the cluster id is random.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NodeIdentity {
     /// The node's id in its cluster.
@@ -54,7 +52,7 @@ pub enum DataDirError {
         dir: PathBuf,
         /// Cluster id found, hex.
         found: String,
-        /// Cluster id wanted, hex.
+        /// Cluster id configured, hex.
         wanted: String,
     },
     /// Another node's data.
@@ -64,21 +62,21 @@ pub enum DataDirError {
         dir: PathBuf,
         /// Node id found.
         found: u64,
-        /// Node id wanted.
+        /// Node id configured.
         wanted: u64,
     },
-    /// The `initialized` marker cannot be read as one.
+    /// The `initialized` marker is damaged.
     #[error("{} has a damaged `initialized` marker: {why}", .dir.display())]
     Marker {
         /// The directory.
         dir: PathBuf,
-        /// What is wrong with it.
+        /// The reason.
         why: &'static str,
     },
-    /// Initialized, but the log is gone (DESIGN 8, trap 5).
+    /// Initialized, but the log is gone.
     #[error("{} is initialized but its log is missing: the disk lost data; replace this node, it must not vote as before", .0.display())]
     LogMissing(PathBuf),
-    /// A log with records, a snapshot or a state, and no marker.
+    /// There are log records, a snapshot or a state, but no marker.
     #[error("{} holds data but no `initialized` marker: not a fresh directory, and nothing says whose data it is", .0.display())]
     MarkerMissing(PathBuf),
     /// `cluster restore` was interrupted here.
@@ -87,7 +85,7 @@ pub enum DataDirError {
         .0.display()
     )]
     Unfinished(PathBuf),
-    /// One of the files by which other nodes know this directory again is gone or damaged.
+    /// One of the files by which peers recognise this directory is missing or damaged.
     #[error(
         "{} has lost its `{file}`, by which the other nodes know it again: replace this node (`consigner cluster replace`)",
         .dir.display()
@@ -95,9 +93,9 @@ pub enum DataDirError {
     Boot {
         /// The directory.
         dir: PathBuf,
-        /// Which file.
+        /// The file's name.
         file: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -106,13 +104,13 @@ pub enum DataDirError {
     Io {
         /// The directory.
         dir: PathBuf,
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
         /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// The new log could not be made.
+    /// The new log could not be created.
     #[error("data directory: the log")]
     Log(#[from] WalError),
 }
@@ -134,10 +132,7 @@ impl fmt::Debug for DataDir {
 }
 
 impl DataDir {
-    /// Locks `dir` and checks that it is ours; a fresh one is initialized durably, its empty log included.
-    ///
-    /// # Errors
-    /// A [`DataDirError`] that names what was found and what was expected.
+    /// Locks `dir` and checks that it is ours. A fresh one is initialized durably, including its empty log.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, identity: NodeIdentity) -> Result<DataDir, DataDirError> {
         let io = |action| move |source| DataDirError::Io { dir: dir.to_path_buf(), action, source };
         disk::create_dir_durably(&*disk, dir).map_err(io("creating it"))?;
@@ -164,16 +159,13 @@ impl DataDir {
         Ok(data)
     }
 
-    /// Whether [`Self::open`] would take `dir` for ours, without a lock and without a change. The log is not read.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
+    /// Checks whether [`Self::open`] would accept `dir`, without locking or changing it. The log is not read.
     pub fn inspect(disk: &dyn Disk, dir: &Path, identity: NodeIdentity) -> Result<(), DataDirError> {
         let io = |action| move |source| DataDirError::Io { dir: dir.to_path_buf(), action, source };
         if holds_unfinished_restore(disk, dir).map_err(io("looking for an unfinished restore"))? {
             return Err(DataDirError::Unfinished(dir.to_path_buf()));
         }
-        // Before the marker is looked for: a node that starts meanwhile writes the marker first.
+        // Checked before the marker, because a node that starts meanwhile writes the marker first.
         let has_started = boot::has_started(disk, dir).unwrap_or(false);
         let marker = dir.join(INITIALIZED);
         if !disk.exists(&marker).map_err(io("looking for the marker"))? {
@@ -184,7 +176,7 @@ impl DataDir {
         if has_log { Ok(()) } else { Err(DataDirError::LogMissing(dir.to_path_buf())) }
     }
 
-    /// Makes everything that the marker promises, then the marker. Answers the new incarnation.
+    /// Creates everything that the marker implies, then the marker. Returns the new incarnation.
     fn initialize(&self, has_log: bool) -> Result<[u8; 16], DataDirError> {
         self.make_dirs()?;
         let wal = self.wal(WalOptions::default(), true)?;
@@ -202,7 +194,7 @@ impl DataDir {
         if boot::has_started(&*self.disk, &self.dir).map_err(|error| self.boot_error((boot::BOOT, error)))? {
             return Err(DataDirError::MarkerMissing(self.dir.clone()));
         }
-        // Always a new one: what is left of an earlier life must not be taken for this one.
+        // Always a new one: leftovers of an earlier incarnation must not pass for this one.
         let incarnation = boot::initialize(&*self.disk, &self.dir).map_err(|error| self.boot_error(error))?;
         let io = |source| DataDirError::Io { dir: self.dir.clone(), action: "writing the marker", source };
         let marker = marker(self.identity);
@@ -234,42 +226,33 @@ impl DataDir {
         self.fresh
     }
 
-    /// Whose directory it is.
+    /// The owner of the directory.
     pub fn identity(&self) -> NodeIdentity {
         self.identity
     }
 
-    /// Random, the same as long as the directory lives; a wiped one comes back with another.
+    /// Random, and fixed for the lifetime of the directory; a wiped one gets another.
     pub fn incarnation(&self) -> [u8; 16] {
         self.incarnation
     }
 
-    /// Counts this start. To be called once per start, after the directory's content was found good and before a socket
-    /// opens; durable on return.
-    ///
-    /// # Errors
-    /// [`DataDirError::Boot`], [`DataDirError::Io`].
+    /// Counts this start; durable on return. Call it once per start, after the directory's content is checked and
+    /// before a socket opens.
     pub fn next_boot(&self) -> Result<Boot, DataDirError> {
         boot::next(&*self.disk, &self.dir, self.incarnation).map_err(|error| self.boot_error(error))
     }
 
-    /// The newest starts of the other nodes.
-    ///
-    /// # Errors
-    /// [`DataDirError::Boot`], [`DataDirError::Io`].
+    /// The latest known starts of the other nodes.
     pub fn peers(&self) -> Result<PeerBook, DataDirError> {
         PeerBook::open(Arc::clone(&self.disk), &self.dir).map_err(|error| self.boot_error((boot::PEERS, error)))
     }
 
-    /// A small text file beside the others.
+    /// A handle to a small text file in the directory.
     pub fn note(&self, name: &str) -> Note {
         Note::new(Arc::clone(&self.disk), &self.dir, name)
     }
 
-    /// Opens the log. An `initialized` directory without one is refused, whatever `options.create` says.
-    ///
-    /// # Errors
-    /// As [`Wal::open`].
+    /// Opens the log. An `initialized` directory without one is refused, regardless of `options.create`.
     pub fn open_wal(&self, options: WalOptions) -> Result<Wal, WalError> {
         self.wal(options, false)
     }
@@ -279,9 +262,6 @@ impl DataDir {
     }
 
     /// Opens the snapshots.
-    ///
-    /// # Errors
-    /// As [`SnapshotStore::open`].
     pub fn open_snapshots(&self) -> Result<SnapshotStore, SnapshotError> {
         SnapshotStore::open(Arc::clone(&self.disk), &self.dir.join(SNAPSHOTS))
     }
@@ -291,10 +271,7 @@ impl DataDir {
         self.dir.join(STATE)
     }
 
-    /// The marker of a past, beside the log.
-    ///
-    /// # Errors
-    /// [`DataDirError::Io`].
+    /// The marker that shows whether the log ever held a record.
     pub fn past(&self) -> Result<PastMarker, DataDirError> {
         let path = self.dir.join(PAST);
         let io = |source| DataDirError::Io { dir: self.dir.clone(), action: "looking for the past", source };
@@ -308,10 +285,10 @@ impl DataDir {
     }
 }
 
-/// Whether this node ever voted or took an entry, remembered outside of the log (S5).
+/// Records, outside the log, whether this node ever voted or accepted an entry (S5).
 ///
-/// A log that was emptied beside a state that had applied nothing yet looks like a fresh one. Its node would vote a
-/// second time in a term, and acknowledge again what it had acknowledged and lost.
+/// Without it, an emptied log beside a state that has applied nothing looks fresh. The node could then vote twice in a
+/// term, and acknowledge again what it had acknowledged and lost.
 pub struct PastMarker {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -319,15 +296,13 @@ pub struct PastMarker {
 }
 
 impl PastMarker {
-    /// Whether the log held a record at any time.
+    /// Whether the log ever held a record.
     pub fn is_written(&self) -> bool {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Remembers durably that the log holds a record; free after the first call.
-    ///
-    /// # Errors
-    /// The operating system's error; the record must not be acknowledged then.
+    /// Records durably that the log holds a record; free after the first call. On an error the record must not be
+    /// acknowledged.
     pub fn write(&self) -> io::Result<()> {
         if !self.is_written() {
             disk::write_file_durably(&*self.disk, &self.path, PAST_TEXT)?;
@@ -337,11 +312,8 @@ impl PastMarker {
     }
 }
 
-/// Whether `cluster restore` was interrupted in `dir`. What a finished one may have left of [`RESTORING`] holds no marker,
-/// and lies beside snapshots: if such a directory has lost its marker, it is not to be emptied.
-///
-/// # Errors
-/// The operating system's error.
+/// Whether `cluster restore` was interrupted in `dir`. Leftovers of a finished restore in [`RESTORING`] hold no marker
+/// and have snapshots beside them; such a directory must not be emptied even if it has lost its own marker.
 pub fn holds_unfinished_restore(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     let restoring = dir.join(RESTORING);
     Ok(disk.exists(&restoring)?
@@ -349,10 +321,7 @@ pub fn holds_unfinished_restore(disk: &dyn Disk, dir: &Path) -> io::Result<bool>
         && (disk.exists(&restoring.join(INITIALIZED))? || !disk.exists(&dir.join(SNAPSHOTS))?))
 }
 
-/// Whose `dir` is, without a lock and without a change: beside a running node, or on a copy.
-///
-/// # Errors
-/// There is no marker, or it is not one that this program reads.
+/// Reads the owner of `dir` without locking or changing it, so it works beside a running node or on a copy.
 pub fn identity_of(dir: &Path) -> Result<NodeIdentity, DataDirError> {
     let read = std::fs::read(dir.join(INITIALIZED));
     let bytes =
@@ -385,7 +354,7 @@ enum BadMarker {
     Damaged(&'static str),
 }
 
-/// The marker's text: readable with `cat`, checked by machine.
+/// The marker's text, readable with `cat`.
 fn marker(identity: NodeIdentity) -> String {
     let text = format!("{MAGIC}\nformat {FORMAT}\nnode {}\ncluster {}\n", identity.node_id, hex(&identity.cluster_id));
     format!("{text}crc {:08x}\n", crc32fast::hash(text.as_bytes()))
@@ -399,7 +368,7 @@ fn read_marker(bytes: &[u8]) -> Result<NodeIdentity, BadMarker> {
         return Err(damaged("it is not a consigner marker"));
     }
     let mut field = |name: &str| lines.next().and_then(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    // The version comes first and is read first: another version may continue in another way.
+    // The version is read first: another version may have another layout.
     let format: u32 = field("format").and_then(|value| value.parse().ok()).ok_or(damaged("format version"))?;
     if format != FORMAT {
         return Err(BadMarker::Format(format));
@@ -418,9 +387,9 @@ fn unhex(text: &str) -> Option<[u8; 16]> {
     u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32).map(u128::to_be_bytes)
 }
 
-/// Version of the data directory's layout. Readers: 1 reads 1. Writers: 1 writes 1.
+/// Version of the data directory's layout; the only one that is read or written.
 pub const FORMAT: u32 = 1;
-/// Below it `cluster restore` makes a data directory, and moves it up, the marker last.
+/// `cluster restore` builds a data directory in this subdirectory and then moves it up, the marker last.
 pub const RESTORING: &str = "restoring";
 const MAGIC: &str = "consigner-data";
 const LOCK: &str = "lock";

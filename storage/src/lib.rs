@@ -1,13 +1,11 @@
-//! Makes log, state, snapshots, outbox and audit log durable.
+//! Durable storage for the log, state, snapshots, outbox and audit log.
 //!
-//! In: opaque bytes with positions (log entries, votes, state writes, snapshots), audit entries. Out: the same bytes
-//! after any crash, or a refusal that says why. Nothing is reported as done before it would survive a power cut.
-//! Deliberately absent: what the bytes mean (`rules`), who orders them (`raft`), and every attempt to go on after the
-//! first failed write or fsync: the log poisons itself and tells the node to stop.
+//! Nothing is reported as done before it would survive a power cut. After the first failed write or fsync the Raft log
+//! poisons itself and tells the node to stop.
 
 #[cfg(feature = "postgres")]
 pub mod archive;
-/// Without `postgres`: what the rows say, for those that lie in segments.
+/// Without `postgres`: only the row projection and filter, which reading segments needs.
 #[cfg(not(feature = "postgres"))]
 pub mod archive {
     pub mod filter;

@@ -11,18 +11,12 @@ fn note(dir: &Path) -> Note {
     Note::new(Arc::new(RealDisk), dir, "network")
 }
 
-/// What a data directory has noted; `None` before its node has been a member under a version that notes it.
-///
-/// # Errors
-/// The file cannot be read, or is damaged.
+/// Reads the recorded network; `None` until the node has been a member under a version that records it.
 pub fn read(dir: &Path) -> io::Result<Option<NetworkSpec>> {
     Ok(note(dir).read()?.map(|body| serde_json::from_str(&body)).transpose()?)
 }
 
-/// Notes it, durably.
-///
-/// # Errors
-/// The operating system's.
+/// Records the network, durably.
 pub fn write(dir: &Path, network: &NetworkSpec) -> io::Result<()> {
     note(dir).write(&format!("{}\n", serde_json::to_string(network)?))
 }

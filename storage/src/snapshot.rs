@@ -5,10 +5,10 @@
 //! 48..56 index | 56..64 meta length | 64..72 body length | 72..76 CRC32 of meta and body | 76..80 CRC32 of 0..76
 //! meta | body
 //! ```
-//! In: opaque meta and body. Out: the same after any crash: temporary file, fdatasync, rename, fsync of the directory.
-//! The newest two are kept. A damaged one is never served: [`SnapshotStore::latest`] answers with the newest good one
-//! and [`crate::check_start`] refuses when the log does not continue from there.
-//! Deliberately absent: what a snapshot means, and streaming (a state is O(validators) and in memory anyway).
+//! Meta and body are opaque, and not streamed: the state is O(validators) and in memory anyway. A snapshot is written
+//! with temporary file, fdatasync, rename and fsync of the directory. The newest two are kept. A damaged one is never
+//! served: [`SnapshotStore::latest`] returns the newest good one, and [`crate::check_start`] refuses to start if the
+//! log does not continue from there.
 
 use std::fmt;
 use std::io;
@@ -20,7 +20,7 @@ use thiserror::Error;
 use crate::disk::{self, Disk, TEMPORARY_EXTENSION};
 use crate::log::LogPosition;
 
-/// What is known of one snapshot.
+/// The header of one snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotInfo {
     /// Rises with every snapshot written here.
@@ -36,9 +36,9 @@ pub struct SnapshotInfo {
 /// A snapshot read back.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What it covers.
+    /// Its header.
     pub info: SnapshotInfo,
-    /// The caller's description of it, opaque.
+    /// The caller's metadata, opaque.
     pub meta: Vec<u8>,
     /// The state, opaque; may hold sealed keys, so it is never printed.
     pub body: Vec<u8>,
@@ -55,7 +55,7 @@ impl fmt::Debug for Snapshot {
 pub struct DamagedSnapshot {
     /// Its name.
     pub name: String,
-    /// What is wrong.
+    /// The reason.
     pub why: String,
 }
 
@@ -65,20 +65,20 @@ pub enum SnapshotError {
     /// The file system failed: stop the node.
     #[error("snapshots: {action} {} failed", .path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// With which file.
+        /// The file.
         path: PathBuf,
         /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// A snapshot that was good when it was opened is not any more.
+    /// A snapshot that was good at open is now damaged.
     #[error("snapshots: {name} is damaged: {why}")]
     Damaged {
         /// Its name.
         name: String,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
 }
@@ -104,11 +104,9 @@ impl fmt::Debug for SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// Opens the snapshots in `dir` (which exists): removes half-written ones, checks every byte of the others and
-    /// makes them durable (a restarted node may see what a crash left in the page cache only).
-    ///
-    /// # Errors
-    /// The file system failed. A damaged file is no error here; see [`SnapshotStore::damaged`].
+    /// Opens the snapshots in the existing `dir`. Removes half-written ones, checks every byte of the others and syncs
+    /// them, since a crash may have left them in the page cache only. A damaged file is not an error; see
+    /// [`SnapshotStore::damaged`].
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<SnapshotStore, SnapshotError> {
         let names = disk.list(dir).map_err(io_error("listing", dir))?;
         let (mut good, mut damaged, mut next) = (Vec::new(), Vec::new(), 1);
@@ -143,10 +141,8 @@ impl SnapshotStore {
         &self.damaged
     }
 
-    /// Writes a snapshot; it is durable when this returns. All but the newest two are then removed.
-    ///
-    /// # Errors
-    /// The file system failed: the snapshots of before are unharmed, and the node should stop (a failed fsync).
+    /// Writes a snapshot durably, then removes all but the newest two. After an error the earlier snapshots are intact,
+    /// but the node should stop, because an fsync may have failed.
     pub fn write(
         &self,
         position: Option<LogPosition>,
@@ -173,14 +169,11 @@ impl SnapshotStore {
             let path = self.path(oldest.number);
             self.disk.remove(&path).map_err(io_error("removing", &path))?;
         }
-        // No crash can harm by bringing an old snapshot back, yet names are kept in step with the disk.
+        // An old snapshot that reappears after a crash is harmless, but keep the directory in sync anyway.
         self.disk.sync_dir(&self.dir).map_err(io_error("syncing", &self.dir))
     }
 
-    /// The newest good snapshot.
-    ///
-    /// # Errors
-    /// It can no longer be read as it was written.
+    /// Reads the newest good snapshot.
     pub fn latest(&self) -> Result<Option<Snapshot>, SnapshotError> {
         let Some(info) = self.lock().good.last().copied() else { return Ok(None) };
         self.read(info).map(Some)
@@ -291,7 +284,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
 
 const HEADER: usize = 80;
 const MAGIC: [u8; 8] = *b"CNSGNsnp";
-/// Version of the file layout. Readers: 1 reads 1. Writers: 1 writes 1.
+/// Version of the file layout; the only one that is read or written.
 const VERSION: u32 = 1;
 const SUFFIX: &str = ".snapshot";
 /// The newest, and the one before in case the newest turns out damaged while the log still continues from there.

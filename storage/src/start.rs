@@ -1,31 +1,29 @@
-//! Whether log, snapshot and state of one node fit together (DESIGN 8, trap 5).
+//! Checks that the positions of a node's log, snapshot and state are consistent.
 //!
-//! In: positions. Out: yes, or the reason why this node must not start as who it was. Pure.
-//! Deliberately absent: the missing or empty log beside an `initialized` marker ([`crate::DataDir`]) and what lies
-//! inside the log ([`crate::Wal`]): those are refused earlier.
+//! A missing or empty log ([`crate::DataDir`]) and damage inside it ([`crate::Wal`]) are refused earlier.
 
 use thiserror::Error;
 
 use crate::log::LogPosition;
 
-/// What was found on the disk, after each part was opened and checked by itself.
+/// The positions found on disk, after each part was opened and checked by itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StartFacts {
     /// The oldest entry in the log ([`crate::Wal::first`]).
     pub log_first: Option<LogPosition>,
     /// The newest entry, or the purged position ([`crate::Wal::last`]).
     pub log_last: Option<LogPosition>,
-    /// Up to where the log was purged.
+    /// The last purged position.
     pub purged: Option<LogPosition>,
-    /// How far the cluster had agreed, as the log remembers it.
+    /// The committed position stored in the log.
     pub committed: Option<LogPosition>,
-    /// What the newest good snapshot covers; `None` without one, or when it covers nothing.
+    /// The position of the newest good snapshot; `None` if there is none, or it covers nothing.
     pub snapshot: Option<LogPosition>,
-    /// What the state has applied; `None` when it is empty or has to be rebuilt.
+    /// The last applied position; `None` if the state is empty or must be rebuilt.
     pub state: Option<LogPosition>,
 }
 
-/// Why a node must not start. All of them mean: replace the node.
+/// Why a node must not start. In every case it has to be replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum StartRefusal {
     /// Entries are missing at the front of the log.
@@ -36,7 +34,7 @@ pub enum StartRefusal {
         /// Index up to which it was purged.
         purged: Option<u64>,
     },
-    /// Purged entries that nothing else holds.
+    /// Purged entries are covered by neither snapshot nor state.
     #[error("the log was purged up to {purged}, but snapshot ({snapshot:?}) and state ({state:?}) end before that")]
     PurgedBeyondSnapshot {
         /// Index up to which it was purged.
@@ -46,7 +44,7 @@ pub enum StartRefusal {
         /// Index the state has applied.
         state: Option<u64>,
     },
-    /// The state knows more than the log, and no snapshot covers the difference.
+    /// The state is ahead of the log, and no snapshot covers the difference.
     #[error(
         "the state has applied {state}, the log ends at {log:?} and the snapshot at {snapshot:?}: the log lost its end"
     )]
@@ -58,7 +56,7 @@ pub enum StartRefusal {
         /// Index the snapshot covers.
         snapshot: Option<u64>,
     },
-    /// The log remembers agreement on entries that it does not hold.
+    /// The committed position is beyond the entries that the log holds.
     #[error(
         "index {committed} was committed, the log ends at {log:?} and the snapshot at {snapshot:?}: the log lost its end"
     )]
@@ -73,17 +71,14 @@ pub enum StartRefusal {
     /// Two parts hold different entries for one index.
     #[error("{what} and another part disagree on index {index}: these are not parts of one node's history")]
     Diverged {
-        /// Which part.
+        /// The name of the part.
         what: &'static str,
         /// The index.
         index: u64,
     },
 }
 
-/// Checks that the parts fit together.
-///
-/// # Errors
-/// The first rule that is broken, as a [`StartRefusal`].
+/// Checks that the parts are consistent; returns the first violation.
 pub fn check_start(facts: &StartFacts) -> Result<(), StartRefusal> {
     let index = |position: Option<LogPosition>| position.map(|position| position.index);
     let (purged, snapshot, state, log) =
@@ -110,8 +105,8 @@ pub fn check_start(facts: &StartFacts) -> Result<(), StartRefusal> {
     agree("the committed position", facts.committed, facts)
 }
 
-/// All committed positions with one index must be the same position. The log's own end is left out: behind an
-/// installed snapshot it may lawfully hold an entry that lost, until the purge comes.
+/// Committed positions with the same index must be equal. The end of the log is exempt: after a snapshot is installed,
+/// the log may hold a superseded entry until the purge.
 fn agree(what: &'static str, part: Option<LogPosition>, facts: &StartFacts) -> Result<(), StartRefusal> {
     let Some(part) = part else { return Ok(()) };
     let known = [facts.purged, facts.snapshot, facts.state, facts.committed];

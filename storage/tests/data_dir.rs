@@ -1,4 +1,4 @@
-//! The data directory: fresh, ours, or refused (S5; DESIGN 8, trap 5 and 6).
+//! The data directory: fresh, ours, or refused (S5).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

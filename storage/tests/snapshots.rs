@@ -1,4 +1,4 @@
-//! Snapshots survive, damaged ones are never served (DESIGN 8, trap 6).
+//! Snapshots survive crashes, and damaged ones are never served.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Trap 5 of DESIGN 8: which log, snapshot and state fit together, as a table.
+//! A table of consistent and inconsistent positions of log, snapshot and state.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

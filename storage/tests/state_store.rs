@@ -147,7 +147,7 @@ fn a_rebuild_that_was_cut_off_leaves_its_rows_to_the_next_start() {
         drop(store);
         fs::rename(dir.path().join("sled"), dir.path().join("rescue-1")).unwrap();
         if half_copied {
-            // What the interrupted start had made: a new store with nothing in it yet.
+            // The interrupted start had created a new, empty store.
             let made = tempfile::tempdir().unwrap();
             drop(open(made.path()));
             fs::rename(made.path().join("sled"), dir.path().join("sled")).unwrap();

@@ -1,7 +1,6 @@
-//! Reads rows and gaps back, in log order.
+//! Reads rows and gaps back, in log order and in whole entries.
 //!
-//! In: a range of log indices. Out: the rows as they were archived, whole entries only. Each call is one read-only
-//! transaction that sees one moment. Deliberately absent: proof that nothing is missing ([`super::verify`]).
+//! Each call is one read-only transaction on one snapshot. Only [`super::verify`] proves that nothing is missing.
 
 use consigner_rules::archive::ArchiveRow;
 use serde::Serialize;
@@ -17,26 +16,26 @@ const GAPS: &str = "SELECT g.after_index, g.last_index, g.reason, g.written_by,
         (SELECT count(*) FROM consigner.baselines b WHERE b.cluster = g.cluster AND b.last_index = g.last_index)
     FROM consigner.gaps g WHERE g.cluster = $1 ORDER BY g.last_index";
 
-/// Entries whose rows nobody has any more.
+/// Entries whose rows are lost on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Gap {
-    /// The first lost entry is behind this log index.
+    /// The log index before the first lost entry.
     pub after: u64,
     /// The last lost entry.
     pub upto: u64,
     /// Why they are lost.
     pub reason: String,
-    /// The node that said so.
+    /// The node that recorded the gap.
     pub node: u64,
     /// When, by the database's clock, in milliseconds since the Unix epoch.
     pub written_at_ms: u64,
-    /// Validators whose history stands for what is lost.
+    /// The number of validators with a baseline that replaces the lost rows.
     pub baseline: u64,
 }
 
 impl Archive {
-    /// The first rows of the entries (after, upto], in log order: whole entries, at most `max` rows, but one entry at
-    /// least. Nothing is left in the range if nothing is answered.
+    /// The first rows of the entries `(after, upto]`, in log order: whole entries with at most `max` rows, but at least
+    /// one entry. Empty only if the range has no rows.
     pub async fn rows_after(
         &mut self,
         lineage: &ArchivedCluster,
@@ -48,18 +47,18 @@ impl Archive {
         entries(&self.begin_read("read rows").await?, range, max.max(1)).await
     }
 
-    /// The gaps of a lineage, in log order.
+    /// The gaps of a cluster, in log order.
     pub async fn gaps(&mut self, lineage: &ArchivedCluster) -> Result<Vec<Gap>, ArchiveError> {
         gaps(&self.begin_read("list its gaps").await?, lineage.id).await
     }
 }
 
-/// A log index as the tables have it; none lies above.
+/// Converts a log index to `bigint`, saturating: no stored index is higher.
 pub(super) fn index_of(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
 
-/// A number that the tables keep without a sign bit.
+/// Converts a column that is never negative.
 pub(super) fn unsigned(number: i64) -> Result<u64, ArchiveError> {
     u64::try_from(number).map_err(|_| ArchiveError::content("a number is below zero"))
 }
@@ -79,13 +78,13 @@ pub(super) async fn gaps(transaction: &Transaction<'_>, lineage: i32) -> Result<
     rows.iter().map(gap).collect()
 }
 
-/// Lineage, after, upto.
+/// Cluster number, after, upto.
 type Range = (i32, i64, i64);
 
 async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut found = first(transaction, range, Some(max.saturating_add(1))).await?;
     if let Some(cut) = found.get(max).map(|row| row.index) {
-        // The last entry may go on behind what was read.
+        // The last entry may have more rows than were read.
         let whole = found.partition_point(|row| row.index < cut);
         if whole == 0 {
             let (lineage, _, _) = range;
@@ -97,7 +96,7 @@ async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Res
     found.into_iter().map(Stored::believed).collect()
 }
 
-/// The first rows of all tables: they are among the first ones of each.
+/// The first rows across all tables, merged from the first rows of each.
 async fn first(
     transaction: &Transaction<'_>,
     (lineage, after, upto): Range,

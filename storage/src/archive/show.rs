@@ -12,7 +12,7 @@ use super::session::{Parameter, Transaction};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
 impl Archive {
-    /// The newest rows of a lineage that answer the question, in log order.
+    /// The newest rows of a cluster that match the filter, in log order.
     pub async fn show(
         &mut self,
         lineage: &ArchivedCluster,
@@ -48,7 +48,7 @@ struct Conditions {
 }
 
 impl Conditions {
-    /// `None`: no row of this table can answer.
+    /// `None` if no row of this table can match.
     fn of(table: Table, lineage: i32, question: &RowFilter) -> Option<Self> {
         if question.tables.as_ref().is_some_and(|tables| !tables.contains(&table)) {
             return None;

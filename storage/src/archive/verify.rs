@@ -1,6 +1,6 @@
 //! Verifies a database: streams its batches and the merged rows of all tables through the walk, in bounded memory.
 //!
-//! One read-only transaction sees one moment, so an exporter may keep writing.
+//! It reads one snapshot in a read-only transaction, so an exporter may keep writing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -36,12 +36,10 @@ const BASELINES: &str = "SELECT t.last_index, t.validator,
         t.slot, t.source_epoch, t.target_epoch, t.content
     FROM consigner.baselines t";
 
-/// Reads a whole lineage and proves it, up to the end that it has now. `mark` is what the cluster knows, read before this
-/// call (the archive is never behind it). `progress` is told now and then.
+/// Verifies all rows of a cluster, up to the current end. `mark` is the replicated cursor, read before this call so
+/// that the archive cannot be behind it.
 ///
-/// # Errors
-/// Those of every call: then nothing is known about the archive. What is wrong with the archive is in the report. The
-/// deadline of the connection is for each part that is read, not for the whole.
+/// Faults are in the report; an error says nothing about the archive. The connection's deadline applies per statement.
 pub async fn verify(
     archive: &mut Archive,
     lineage: &ArchivedCluster,
@@ -81,7 +79,7 @@ fn batch(row: &Row) -> Result<Batch, ArchiveError> {
     Ok(Batch { after: number(0)?, rows: number(2)?, chain_before: Root(fixed(row, 4)?), end, is_gap: column(row, 6)? })
 }
 
-/// The transaction, and what all its questions share.
+/// The transaction, and the cluster that it reads.
 struct Reader<'t> {
     transaction: &'t Transaction<'t>,
     lineage: i32,
@@ -94,13 +92,13 @@ impl Reader<'_> {
         rows.first().map_or(Ok(0), |row| unsigned(column(row, 0)?))
     }
 
-    /// The number that a question answers, if any.
+    /// The single number that a query returns, if any.
     async fn number(&self, question: &str, values: &[Parameter<'_>]) -> Result<Option<i32>, ArchiveError> {
         let rows = self.transaction.query(question, values).await?;
         rows.first().map_or(Ok(None), |row| column(row, 0))
     }
 
-    /// Opens a cursor over rows `t` of this lineage. It lives as long as the transaction, so a pooler does not mind.
+    /// Opens a cursor over this cluster's rows `t`. It ends with the transaction, so it works through a pooler.
     async fn cursor(&self, name: &str, question: &str, order: &str) -> Result<Cursor, ArchiveError> {
         let declared = format!(
             "DECLARE {name} NO SCROLL CURSOR FOR {question} WHERE t.cluster = {} ORDER BY {order}",
@@ -112,7 +110,7 @@ impl Reader<'_> {
     }
 }
 
-/// What a question answers, part by part.
+/// A server-side cursor, fetched in parts.
 struct Cursor {
     fetch: String,
     rows: VecDeque<Row>,
@@ -151,7 +149,7 @@ impl Rows {
         Ok(Self(tables))
     }
 
-    /// The next row, unless it lies after the log index `upto`.
+    /// The next row, unless its log index is above `upto`.
     async fn next(&mut self, reader: &Reader<'_>, upto: i64) -> Result<Option<Stored>, ArchiveError> {
         for (table, cursor, next) in &mut self.0 {
             if next.is_none() {
@@ -164,13 +162,13 @@ impl Rows {
     }
 }
 
-/// Rows under a number that no lineage has are in nobody's chain, and in every view: each number is named once. The rows
-/// of other lineages are proven by a verification of their own.
+/// Reports each unknown cluster number once: its rows are in no chain, but show in every view. Other known clusters are
+/// verified separately.
 async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), ArchiveError> {
     let lineages = all(reader.transaction).await?;
     let tables = Table::ALL.map(Table::name).into_iter().chain(["batches", "gaps", "baselines"]);
     for table in tables {
-        // From number to number by the index that begins with it: no row in between is read.
+        // Skips from number to number through the index, without reading the rows in between.
         let next = format!("SELECT min(cluster) FROM consigner.{table} WHERE cluster >= $1");
         let mut from = Some(i32::MIN);
         while let Some(least) = from {
@@ -189,7 +187,7 @@ async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), Ar
     Ok(())
 }
 
-/// What stands for the gaps is not in the chain: it is compared with itself, and with the gaps.
+/// Baselines are not in the chain, so they are checked against their own content and the gaps.
 async fn baselines(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), ArchiveError> {
     let mut cursor = reader.cursor("consigner_baselines", BASELINES, "t.last_index, t.validator").await?;
     let known: BTreeMap<u64, u64> = report.gaps.iter().map(|gap: &Gap| (gap.upto, gap.after)).collect();
@@ -204,7 +202,7 @@ async fn baselines(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(),
     Ok(())
 }
 
-/// Last index, validator, what is wrong.
+/// Returns the last index, the validator, and the fault if there is one.
 fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
     let (upto, validator) = (column(row, 0)?, column(row, 1)?);
     let compared = || -> Result<bool, ArchiveError> {

@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 use super::read::Gap;
 use crate::records::{FINDINGS_MAX, Finding};
 
-/// What was found; serialized as the `details` of `archive verify --json`.
+/// The result; serialized as the `details` of `archive verify --json`.
 #[derive(Debug, Clone, Serialize)]
 pub struct VerifyReport {
     /// The cluster whose rows were verified.
@@ -22,7 +22,7 @@ pub struct VerifyReport {
     pub rows: u64,
     /// Rows by table.
     pub tables: Vec<(&'static str, u64)>,
-    /// Losses that the archive itself records; they are no faults.
+    /// Losses that the archive itself records; they are not faults.
     pub gaps: Vec<Gap>,
     /// The first [`FINDINGS_MAX`] faults, in log order.
     #[serde(serialize_with = "with_kind")]

@@ -31,11 +31,11 @@ impl Batch {
 pub(super) struct Walk<'a> {
     pub(super) report: VerifyReport,
     lineage: &'a ArchivedCluster,
-    /// The chain that the rows of this batch give so far.
+    /// The chain computed from this batch's rows so far.
     computed: ArchiveCursor,
     /// The end that the previous batch states.
     stated: ArchiveCursor,
-    /// The cluster's mark, until the walk has passed it.
+    /// The cluster's replicated cursor, until the walk has passed it.
     expected: Option<ArchiveCursor>,
     /// Index, ordinal and time of the previous row.
     previous: Option<(i64, i32, i64)>,
@@ -95,7 +95,7 @@ impl<'a> Walk<'a> {
         self.computed = ArchiveCursor { index: after, rows, chain: batch.chain_before };
     }
 
-    /// Checks a row that lies before the end of `batch`, or after the last batch.
+    /// Checks a row that comes before the end of `batch`, or after the last batch.
     pub(super) fn add_row(&mut self, batch: Option<&Batch>, row: Stored) {
         self.report.rows += 1;
         if let Some((_, count)) = self.report.tables.iter_mut().find(|(name, _)| *name == row.table.name()) {
@@ -172,7 +172,7 @@ impl<'a> Walk<'a> {
         VerifyReport { gaps: listed, ..self.report }
     }
 
-    /// The cluster's first row proves what the table `clusters` says. An adopted cluster inherits the network's name from
+    /// Checks the table `clusters` against the cluster's first row. An adopted cluster inherits the network's name from
     /// the first one, so its name is not compared.
     fn compare_identity(&mut self, at: RowLocation, identity: &ClusterIdentity) {
         let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
@@ -188,7 +188,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Compares with the cluster's mark, once everything up to it has been `passed`.
+    /// Compares with the cluster's cursor, once everything up to it has been `passed`.
     fn compare_expected(&mut self, passed: u64) {
         let Some(mark) = self.expected.take_if(|mark| mark.index <= passed) else { return };
         let ArchiveCursor { rows, chain, .. } = self.computed;

@@ -15,7 +15,7 @@ pub struct AuditEntry {
     pub door: Option<String>,
     /// The caller.
     pub identity: String,
-    /// What the identity rests on: `certificate`, `token`, `node`, ...
+    /// How the caller authenticated: `certificate`, `token`, `node`, ...
     pub proof: String,
     /// The caller's address.
     pub address: Option<String>,
@@ -23,7 +23,7 @@ pub struct AuditEntry {
     pub operation: String,
     /// Public key of the validator it is about, `0x` and 96 hexadecimal digits.
     pub key: Option<String>,
-    /// Position in the replicated log of what decided it.
+    /// The index of the Raft entry that decided it.
     pub log_index: Option<u64>,
     /// `done`, `refused`, ...
     pub outcome: String,

@@ -4,13 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Why the audit log could not do what was asked.
+/// An error of the audit log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AuditError {
     /// The file system failed.
     #[error("audit log: {action} failed: {source}")]
     Io {
-        /// What was being done, and with which file.
+        /// The operation that failed, and its file.
         action: String,
         /// The operating system's error.
         source: Arc<io::Error>,
@@ -38,12 +38,12 @@ pub enum AuditError {
     Nothing(PathBuf),
 }
 
-/// For `map_err`: says what was being done.
+/// For `map_err`: names the operation.
 pub(super) fn failed(action: &str) -> impl FnOnce(io::Error) -> AuditError {
     move |source| AuditError::Io { action: action.to_owned(), source: Arc::new(source) }
 }
 
-/// For `map_err`: says what was being done with which file.
+/// For `map_err`: names the operation and its file.
 pub(super) fn failed_on(action: &str, path: &Path) -> impl FnOnce(io::Error) -> AuditError {
     move |source| failed(&format!("{action} {}", path.display()))(source)
 }

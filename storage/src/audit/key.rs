@@ -18,7 +18,7 @@ pub(super) const SIGNATURE_FIELD: &str = r#","signature":""#;
 pub(super) const GROUP_READABLE: u32 = 0o640;
 const OWNER_ONLY: u32 = 0o600;
 
-/// With this many damaged keys set aside, somebody must look at the directory.
+/// Limit on damaged key files; beyond it an operator must check the directory.
 const DAMAGED_MAX: u32 = 1000;
 
 pub(super) struct AuditKey {
@@ -27,7 +27,8 @@ pub(super) struct AuditKey {
 }
 
 impl AuditKey {
-    /// Reads the key, or makes one and says why. A damaged file is set aside: a bad byte must not stop a node.
+    /// Reads the key, or generates one and returns the reason. A damaged file is set aside: a bad byte must not stop a
+    /// node.
     pub(super) fn open(disk: &dyn Disk, dir: &Path) -> Result<(Self, Option<String>), AuditError> {
         let generate = |why: String| Self::generate(disk, dir).map(|key| (key, Some(why)));
         let opened = match Self::read(disk, dir) {
@@ -96,7 +97,7 @@ pub(super) fn public_text(public: &[u8; 32]) -> Vec<u8> {
     format!("{}\n", hex::encode(public)).into_bytes()
 }
 
-/// Exactly `N` bytes of lower-case hexadecimal: a changed case is a changed byte.
+/// Decodes exactly `N` bytes of lower-case hexadecimal; a change of case must count as tampering.
 pub(super) fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     hex::decode_to_slice(text, &mut bytes).ok()?;

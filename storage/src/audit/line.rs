@@ -32,7 +32,7 @@ pub(super) fn hash_of(bytes: &[u8]) -> Hash {
     digest(&SHA256, bytes).as_ref().try_into().unwrap_or_default()
 }
 
-/// What a line says besides its position in the chain.
+/// The content of a line, without its position in the chain.
 #[derive(Serialize, Debug)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(super) enum Body {
@@ -139,7 +139,7 @@ pub(super) struct Record<'a> {
     pub(super) fields: Fields,
 }
 
-/// The fields that verification looks at.
+/// The fields that verification checks.
 #[derive(Deserialize)]
 pub(super) struct Fields {
     pub(super) seq: u64,

@@ -1,8 +1,8 @@
-//! Decides at a start whose directory it is, where the chain ends, and whether it may continue there.
+//! Recovery at startup: checks the directory's owner, finds the end of the chain, and decides whether it can continue.
 //!
 //! Bytes after the head file's checkpoint that do not chain count as torn by a crash: they are cut and kept aside. Only
-//! the cluster's anchor can tell them from tampering. Any other damage starts a new segment whose first line says why.
-//! A broken chain never stops a node, or an attacker could stop it with one byte.
+//! the cluster's anchor can distinguish them from tampering. Any other damage starts a new segment whose first line
+//! gives the reason. A broken chain never stops a node, or an attacker could stop it with one byte.
 
 use std::io;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::scan::Scan;
 use crate::disk::{self, Disk, OpenMode};
 use crate::records::{ChainHead, files};
 
-/// What the writer starts from.
+/// The writer's initial state.
 pub(super) struct Recovered {
     pub(super) key: AuditKey,
     /// Numbers of the files of lines.
@@ -34,7 +34,7 @@ pub(super) enum Start {
     Segment { after: u64, reason: String },
 }
 
-/// Reads the directory, and cuts what a crash tore.
+/// Reads the directory, and cuts torn tails.
 pub(super) fn recover(disk: &dyn Disk, options: &AuditOptions) -> Result<Recovered, AuditError> {
     let dir = &options.dir;
     files::remove_temporary(disk, dir).map_err(failed("removing temporary files"))?;

@@ -12,7 +12,7 @@ use crate::records::ChainHead;
 /// Beyond this many queued entries (about 10 MiB), those that nobody waits for are dropped and counted.
 const QUEUE_LINES: usize = 8192;
 
-/// Extra room for entries whose caller waits: a flood of the others must not turn an import away.
+/// Extra room for entries whose caller waits: a flood of the others must not make an import fail.
 const QUEUE_RESERVE: usize = 1024;
 
 /// The size of a line without its longest texts.
@@ -34,7 +34,7 @@ impl Request {
     }
 }
 
-/// What the writer does next.
+/// The writer's next task.
 pub(super) enum Work {
     Lines(Vec<AuditEntry>, Vec<Option<Written>>),
     Segment {
@@ -42,7 +42,7 @@ pub(super) enum Work {
         reason: String,
         done: Written,
     },
-    /// Its deadline has come.
+    /// The deadline has passed.
     Due,
     Close,
 }
@@ -121,7 +121,7 @@ impl Queue {
         }
     }
 
-    /// Notes that the disk failed and lost `lost` entries. Refuses those who wait; other lines wait for a fresh file.
+    /// Records a disk failure that lost `lost` entries. Fails requests with a waiting caller; other lines stay queued.
     pub(super) fn fail(&self, error: &AuditError, lost: u64) {
         let mut state = self.lock();
         let (kept, refused) = state.requests.drain(..).partition(|request| matches!(request, Request::Line(_, None)));

@@ -9,7 +9,7 @@ use super::files::{self, LineReader};
 use super::line::{CheckpointCause, Hash};
 use crate::disk::{Disk, RealDisk};
 
-/// An entry carries the time of its event, which may lie before the line ahead of it; and clocks get adjusted.
+/// Times are not monotonic: an entry carries the time of its event, and clocks get adjusted.
 const CLOCK_SLACK_MS: u64 = 60_000;
 
 /// The result of looking for a line by its number.
@@ -17,7 +17,7 @@ const CLOCK_SLACK_MS: u64 = 60_000;
 pub enum Lookup {
     /// It is here, with this hash.
     Here(Hash),
-    /// It lies before the oldest file that is kept, or before a recorded break of the chain.
+    /// It precedes the oldest retained file, or a recorded break of the chain.
     Behind,
     /// It should be here and is not.
     Missing,

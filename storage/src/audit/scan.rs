@@ -1,4 +1,4 @@
-//! Finds, at a start, how far the lines of one file form a chain. Unlike verification it accepts any signer.
+//! Finds, at startup, how far the lines of one file form a chain. Unlike verification it accepts any signer.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use super::line::{Hash, RawLine};
 use crate::disk::Disk;
 use crate::records::{ChainHead, Link};
 
-/// Anybody could write such a line, and nobody would miss the file.
+/// Anybody could write an unsigned deletion to hide the removal of a file.
 const UNSIGNED_DELETION: &str = "a line that deletes a file is not followed by a checkpoint";
 
 /// The intact start of a file.
@@ -29,7 +29,7 @@ pub(super) struct Scan {
     pub(super) wanted_hash: Option<Hash>,
     /// A deletion after `head`, until its checkpoint is seen.
     deletion: Option<ChainHead>,
-    /// What is wrong with the rest of the file.
+    /// The damage in the rest of the file.
     pub(super) damage: Option<String>,
     /// Lines in that rest.
     pub(super) lost: u64,

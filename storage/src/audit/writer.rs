@@ -59,7 +59,7 @@ impl Drop for Writer {
 }
 
 impl Writer {
-    /// Writes the first lines of this start: what recovery found, and a checkpoint.
+    /// Writes the first lines of this start: the notes of recovery, and a checkpoint.
     pub(super) fn start(
         disk: Arc<dyn Disk>,
         options: AuditOptions,
@@ -187,7 +187,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The deletion is durable and signed before the file goes, so a file that is missing without one was tampered with.
+    /// The deletion is durable and signed before the file is removed, so a file missing without one means tampering.
     fn delete_oldest(&mut self) -> Result<(), AuditError> {
         let [oldest, second, ..] = *self.numbers.as_slice() else { return Ok(()) };
         let next = first_line(&*self.disk, &self.options.dir, second)?.and_then(|raw| raw.claimed_seq());
@@ -223,7 +223,7 @@ impl Writer {
         self.queue.lock().failure = None;
     }
 
-    /// Gives the file up. Up to `lines` lines may have reached it, and `lost` of them were entries.
+    /// Abandons the file. Up to `lines` lines may have reached it, and `lost` of them were entries.
     fn fail(&mut self, error: &AuditError, lines: u64, lost: u64) {
         tracing::error!(%error, lost, "the audit log cannot be written; a fresh file will be tried");
         self.file = None;
@@ -287,7 +287,7 @@ impl Writer {
     }
 }
 
-/// The first checkpoint of a start signs the unsigned lines before it, whoever wrote them, and says so.
+/// The first checkpoint of a start also signs earlier unsigned lines of unknown origin; this note records that.
 fn adoption_note(last: u64, unsigned: u64) -> String {
     if unsigned == 0 {
         return String::new();

@@ -1,11 +1,11 @@
-//! What a backup holds before it is encrypted, and a look at the disk of a node that is gone.
+//! The format of a backup before encryption, and read-only access to the disk of a lost node ([`Survivor`]).
 //!
 //! ```text
 //! 0..8 magic "CNSGNbks" | 8..12 version u32 | 12..16 bytes of meta u32 | meta
 //! number of records u64 | each record: length u32, key, length u32, value | SHA-256 of everything before
 //! ```
-//! Integers are little-endian. In: an opaque description and records. Out: the same, or the reason why not; a
-//! [`Survivor`], which is read and never written. Deliberately absent: what the bytes mean (`raft`), encryption (`keys`).
+//! Integers are little-endian. Meta and records are opaque here: `raft` interprets them, and `keys` encrypts the
+//! result.
 
 mod overlay;
 mod restored;
@@ -22,44 +22,44 @@ pub use survivor::{Survivor, SurvivorError};
 /// Key and value of one record.
 pub type KeyValue = (Vec<u8>, Vec<u8>);
 
-/// What a backup holds.
+/// The decoded content of a backup.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Content {
-    /// The caller's description of it, opaque.
+    /// The caller's metadata, opaque.
     pub meta: Vec<u8>,
-    /// In the order in which they were written.
+    /// The records, in the order they were written.
     pub records: Vec<KeyValue>,
 }
 
-/// Why bytes are no content of a backup.
+/// Why the content of a backup cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ContentError {
-    /// Something else.
+    /// Not a backup.
     #[error("this is no content of a backup")]
     NotABackup,
     /// Written by a later version.
     #[error("the content of the backup has format {found}; this version reads {VERSION}: use a newer version")]
     Version {
-        /// What it says.
+        /// The version found.
         found: u32,
     },
     /// A bit flipped, or bytes are missing.
     #[error("the content of the backup does not have its checksum: it is damaged or cut short")]
     Checksum,
-    /// The checksum fits and the lengths do not: written by something else.
+    /// The checksum is valid but the lengths are not: another program wrote it.
     #[error("the content of the backup is malformed at byte {at}")]
     Malformed {
-        /// Where.
+        /// Byte offset.
         at: usize,
     },
 }
 
-/// Version of the content. Readers: 1 reads 1. Writers: 1 writes 1.
+/// Format version; the only one that is read or written.
 const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"CNSGNbks";
 const SUM: usize = 32;
 
-/// Puts a description and records into the form of a backup.
+/// Encodes metadata and records as the content of a backup.
 pub fn encode(meta: &[u8], records: impl IntoIterator<Item = KeyValue>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(4096);
     bytes.extend_from_slice(MAGIC);
@@ -81,10 +81,7 @@ pub fn encode(meta: &[u8], records: impl IntoIterator<Item = KeyValue>) -> Vec<u
     bytes
 }
 
-/// Back from [`encode`]: everything or nothing.
-///
-/// # Errors
-/// [`ContentError`], the version before the checksum, so that a newer form is told from damage.
+/// The inverse of [`encode`]. Checks the version before the checksum, so that a newer format is not reported as damage.
 pub fn decode(bytes: &[u8]) -> Result<Content, ContentError> {
     if bytes.get(..8) != Some(MAGIC.as_slice()) {
         return Err(ContentError::NotABackup);

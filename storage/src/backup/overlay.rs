@@ -1,7 +1,6 @@
-//! A disk that is read from below and written in memory: opening a log repairs it, and evidence must not be repaired.
+//! A copy-on-write [`Disk`]: opening a log repairs it, and a lost node's files must stay untouched.
 //!
-//! In and out as [`Disk`]. What is written, renamed or removed is so for this value alone; the files below stay as they
-//! are. The lock is the real one: a node that still runs must not be read. Deliberately absent: durability.
+//! Writes, renames and removals happen in memory only. The lock is the real one, so that a running node is never read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::{self, Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 
-/// See the head of this file.
+/// Reads from the underlying disk and keeps all changes in memory.
 #[derive(Default)]
 pub(super) struct OverlayDisk {
     inner: Mutex<Inner>,
@@ -30,7 +29,7 @@ impl OverlayDisk {
 }
 
 impl Inner {
-    /// The file's content in memory, copied from below at its first use.
+    /// The file's content in memory, copied from the underlying disk on first use.
     fn copied(&mut self, path: &Path) -> io::Result<Arc<Mutex<Vec<u8>>>> {
         if let Some(file) = self.files.get(path) {
             return Ok(Arc::clone(file));

@@ -1,4 +1,4 @@
-//! `DIR/restored`: what `cluster restore` knew when it made this directory. `cluster resume` compares it with today.
+//! `DIR/restored`: what `cluster restore` knew when it created this directory. `cluster resume` checks it later.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 use crate::boot::{BootError, text};
 use crate::disk::RealDisk;
 
-/// See the head of this file.
+/// The content of `DIR/restored`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
-    /// The newest time that any source shows, milliseconds since the Unix epoch; 0 if none shows one.
+    /// The newest timestamp in any source, in milliseconds since the Unix epoch; 0 if there is none.
     pub newest_ms: u64,
-    /// The source that shows it, for people.
+    /// The name of that source, for messages.
     pub newest_of: String,
-    /// Who may still hold the same keys.
+    /// Nodes that may still hold the same keys.
     pub old_members: BTreeSet<OldMember>,
 }
 
@@ -33,7 +33,7 @@ pub struct OldMember {
 }
 
 impl Restored {
-    /// Takes over what another source knows.
+    /// Merges in the data of another source.
     pub fn merge(&mut self, other: Self) {
         if other.newest_ms > self.newest_ms {
             (self.newest_ms, self.newest_of) = (other.newest_ms, other.newest_of);
@@ -42,18 +42,12 @@ impl Restored {
     }
 
     /// Writes it into a data directory, durably.
-    ///
-    /// # Errors
-    /// The operating system's error.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         let body = format!("{}\n", serde_json::to_string(self)?);
         text::write(&RealDisk, &dir.join(RESTORED), MAGIC, &body).map_err(io::Error::other)
     }
 
-    /// Reads it from a data directory; `None`: there is none, the directory was not restored.
-    ///
-    /// # Errors
-    /// It cannot be read, or is damaged.
+    /// Reads it from a data directory; `None` if the directory was not restored.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
         match text::read(&RealDisk, &dir.join(RESTORED), MAGIC) {
             Ok(body) => Ok(Some(serde_json::from_str(&body)?)),

@@ -1,8 +1,7 @@
-//! The data directory of a node of a lost cluster, opened to be read.
+//! Read-only access to the log and snapshots of a node of a lost cluster.
 //!
-//! In: a path. Out: whose it is, its log to the very end, its snapshots. Nothing below the path is changed but for the
-//! lock file, by which a node that still runs is noticed. Deliberately absent: the state store, which can always be
-//! rebuilt from snapshot and log, and any belief that the end of the log was agreed.
+//! Only the lock file is touched, to detect a running node. The state store is ignored, since snapshot and log can
+//! rebuild it. The end of the log may be uncommitted.
 
 use std::fmt;
 use std::io;
@@ -18,11 +17,11 @@ use crate::identity::NodeIdentity;
 use crate::log::{Wal, WalError, WalOptions};
 use crate::snapshot::{SnapshotError, SnapshotStore};
 
-/// A node's past, open for reading.
+/// A stopped node's data directory, open for reading.
 pub struct Survivor {
-    /// Whose it is.
+    /// The node and cluster it belongs to.
     pub identity: NodeIdentity,
-    /// The whole log, uncommitted end included; what is asked of it to write stays in memory.
+    /// The whole log, including the uncommitted end. Writes stay in memory.
     pub wal: Wal,
     /// The snapshots.
     pub snapshots: SnapshotStore,
@@ -36,18 +35,18 @@ impl fmt::Debug for Survivor {
     }
 }
 
-/// Why a directory cannot be read as a node's past.
+/// Why a node's data directory cannot be read.
 #[derive(Debug, Error)]
 pub enum SurvivorError {
-    /// No marker in it.
+    /// The `initialized` marker is missing or unreadable.
     #[error("{} is no data directory of a node: it has no readable `initialized` marker: {why}", .dir.display())]
     NotADataDir {
         /// The directory.
         dir: PathBuf,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
-    /// A node runs on it.
+    /// A node is running on it.
     #[error("{} is in use: stop the node first, for good; a cluster that still runs must not be restored", .0.display())]
     InUse(PathBuf),
     /// The file system failed.
@@ -55,7 +54,7 @@ pub enum SurvivorError {
     Io {
         /// The directory.
         dir: PathBuf,
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
         /// The operating system's error.
         #[source]
@@ -66,7 +65,7 @@ pub enum SurvivorError {
     Log {
         /// The directory.
         dir: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: WalError,
     },
@@ -75,17 +74,14 @@ pub enum SurvivorError {
     Snapshots {
         /// The directory.
         dir: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: SnapshotError,
     },
 }
 
 impl Survivor {
-    /// Opens the data directory of a node that is stopped.
-    ///
-    /// # Errors
-    /// [`SurvivorError`].
+    /// Opens the data directory of a stopped node.
     pub fn open(dir: &Path) -> Result<Survivor, SurvivorError> {
         let io = |action| move |source| SurvivorError::Io { dir: dir.to_path_buf(), action, source };
         let identity = read_identity(dir)?;
@@ -100,10 +96,7 @@ impl Survivor {
         Ok(Survivor { identity, wal, snapshots, dir: dir.to_path_buf(), _lock: lock })
     }
 
-    /// When its log or its snapshots were last written, by the clock of then; milliseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// [`SurvivorError::Io`].
+    /// The last modification time of its log or snapshots, in milliseconds since the Unix epoch.
     pub fn last_written_ms(&self) -> Result<u64, SurvivorError> {
         let io = |source| SurvivorError::Io { dir: self.dir.clone(), action: "asking when it was written", source };
         let mut newest = UNIX_EPOCH;

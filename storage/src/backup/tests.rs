@@ -97,7 +97,7 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     data.open_snapshots().unwrap().write(Some(position), b"meta", b"body").unwrap();
     assert!(matches!(Survivor::open(dir.path()), Err(SurvivorError::InUse(_))), "its node runs");
     drop((wal, data));
-    // A tail that the last power cut tore: opening the log cuts it, here in memory only.
+    // A torn tail: opening the log cuts it, but only in memory.
     let segment = files(dir.path()).into_keys().find(|path| path.extension().is_some_and(|end| end == "wal")).unwrap();
     let mut bytes = std::fs::read(&segment).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
@@ -113,7 +113,7 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     assert_eq!((snapshot.info.position, snapshot.body.as_slice()), (Some(position), b"body".as_slice()));
     drop(survivor);
     assert!(files(dir.path()) == before, "nothing was repaired");
-    // The node itself still finds what it left.
+    // The node itself finds its files unchanged.
     let data = DataDir::open(Arc::new(RealDisk), dir.path(), IDENTITY).unwrap();
     assert_eq!(data.open_wal(WalOptions::default()).unwrap().entries(), 3);
 }

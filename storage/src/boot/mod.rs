@@ -1,15 +1,14 @@
-//! Which life of a node this is: its directory's incarnation, the counter and nonce of this start, and the newest start
-//! that this node has let in of each of the others (DESIGN 9, S5).
+//! Identifies each start of a node, so that peers can detect a wiped, copied or rolled-back data directory (S5).
 //!
 //! ```text
-//! DIR/incarnation   random, written when the directory was initialised: another one means "the disk was wiped"
-//! DIR/boot          counter and nonce of the newest start, durable before a socket opens: a copy or an older image of a
-//!                   directory comes back with a lower counter, or with a second nonce for the same one
-//! DIR/peers         the same of the other nodes ([`PeerBook`])
-//! DIR/floor-due     records may be lost: every history is to be raised to this before anything is signed ([`Note`])
+//! DIR/incarnation   random, written when the directory is initialised; a different one means that the disk was wiped
+//! DIR/boot          counter and nonce of the latest start, durable before a socket opens: a copy or an older image of a
+//!                   directory shows a lower counter, or a second nonce for the same counter
+//! DIR/peers         the latest admitted start of each other node ([`PeerBook`])
+//! DIR/floor-due     records may be lost: every history must be raised to this before anything is signed ([`Note`])
 //! ```
-//! In: a locked directory. Out: a [`Boot`] that no earlier start had. Deliberately absent: who compares them (`raft`), and
-//! repair: a directory that had these files and lost one has lost data, and must not go on as who it was.
+//! `raft` does the comparing. These files are never repaired: a directory that lost one has lost data, and must not
+//! continue as the same node.
 
 mod note;
 mod peers;
@@ -26,14 +25,14 @@ use crate::disk::{self, Disk};
 pub use note::Note;
 pub use peers::PeerBook;
 
-/// One start of a node. Equal to no other start of any node, ever.
+/// One start of a node; unique across all starts of all nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Boot {
-    /// Random, the same as long as the directory lives.
+    /// Random; fixed for the lifetime of the directory.
     pub incarnation: [u8; 16],
     /// Starts of this directory so far, this one included; from 1.
     pub counter: u64,
-    /// Random, of this start alone.
+    /// Random; unique to this start.
     pub nonce: [u8; 16],
 }
 
@@ -50,7 +49,7 @@ impl Boot {
         format!("{}-{}", self.counter, hex::encode(self.nonce))
     }
 
-    /// Back from [`Boot::incarnation_hex`] and [`Boot::tag`]; `None` unless both are exactly of that form.
+    /// Parses the output of [`Boot::incarnation_hex`] and [`Boot::tag`]; `None` unless both have exactly that form.
     #[must_use]
     pub fn parse(incarnation: &str, tag: &str) -> Option<Boot> {
         let (counter, nonce) = tag.split_once('-')?;
@@ -68,10 +67,10 @@ impl fmt::Debug for Boot {
 /// Why one of the three files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BootError {
-    /// It was there and is gone.
+    /// The file existed and is gone.
     #[error("it is missing")]
     Lost,
-    /// It is not what was written.
+    /// The file is damaged.
     #[error("{0}")]
     Damaged(&'static str),
     /// Written by another version.
@@ -82,11 +81,11 @@ pub(crate) enum BootError {
     Io(#[from] io::Error),
 }
 
-/// Names the file with the error.
+/// An error together with the name of its file.
 pub(crate) type Named<T> = Result<T, (&'static str, BootError)>;
 
-/// Gives a directory an incarnation, and counts its starts from 0. The incarnation comes last: it says that the other two
-/// are there.
+/// Gives a directory an incarnation and a start counter of 0. The incarnation is written last, so it implies the other
+/// two files.
 pub(crate) fn initialize(disk: &dyn Disk, dir: &Path) -> Named<[u8; 16]> {
     peers::create(disk, dir).map_err(|error| (PEERS, error))?;
     write_boot(disk, dir, 0, [0; 16]).map_err(|error| (BOOT, error))?;
@@ -96,7 +95,7 @@ pub(crate) fn initialize(disk: &dyn Disk, dir: &Path) -> Named<[u8; 16]> {
     Ok(incarnation)
 }
 
-/// The incarnation of an initialised directory. One that was made before directories had one gets it now.
+/// The incarnation of an initialised directory. A directory from before incarnations existed gets one now.
 pub(crate) fn incarnation(disk: &dyn Disk, dir: &Path) -> Named<[u8; 16]> {
     let named = |error: io::Error| (INCARNATION, BootError::from(error));
     if disk.exists(&dir.join(INCARNATION)).map_err(named)? {
@@ -156,8 +155,7 @@ fn random() -> Result<[u8; 16], BootError> {
     Ok(bytes)
 }
 
-/// Version of the three files. Readers: 1 reads 1. Writers: 1 writes 1. They are written whole through a temporary
-/// file, so that after any crash the old one or the new one stands there.
+/// Format version of the three files. Each is replaced atomically, so a crash leaves either the old or the new one.
 pub(crate) const FORMAT: u32 = 1;
 pub(crate) const INCARNATION: &str = "incarnation";
 pub(crate) const BOOT: &str = "boot";

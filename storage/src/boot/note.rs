@@ -1,4 +1,4 @@
-//! A small text file of a data directory that is there or is not, whole in either case.
+//! An optional small text file in a data directory, replaced atomically.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{BootError, text};
 use crate::disk::{self, Disk};
 
-/// See the module.
+/// A handle to one such file.
 pub struct Note {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -19,10 +19,7 @@ impl Note {
         Self { disk, path: dir.join(name), magic: format!("consigner-{name}") }
     }
 
-    /// What it says, if it is there.
-    ///
-    /// # Errors
-    /// It is damaged or cannot be read; it must not be taken for absent then.
+    /// The content, if the file exists. A damaged or unreadable file is an error and must not be treated as absent.
     pub fn read(&self) -> io::Result<Option<String>> {
         match text::read(&*self.disk, &self.path, &self.magic) {
             Ok(body) => Ok(Some(body)),
@@ -32,10 +29,7 @@ impl Note {
         }
     }
 
-    /// Writes whole lines in the place of what stood there; durable on return.
-    ///
-    /// # Errors
-    /// The operating system's.
+    /// Replaces the content with whole lines; durable on return.
     pub fn write(&self, body: &str) -> io::Result<()> {
         text::write(&*self.disk, &self.path, &self.magic, body).map_err(|error| match error {
             BootError::Io(error) => error,
@@ -43,10 +37,7 @@ impl Note {
         })
     }
 
-    /// Removes it, durably.
-    ///
-    /// # Errors
-    /// The operating system's.
+    /// Removes the file, durably.
     pub fn remove(&self) -> io::Result<()> {
         if self.disk.exists(&self.path)? {
             self.disk.remove(&self.path)?;

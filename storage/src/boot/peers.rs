@@ -1,7 +1,6 @@
-//! The newest start of every other node that this one has let in.
+//! Stores the latest admitted start of every other node; `raft` does the comparing.
 //!
-//! In: a node and its boot. Out: the same after any crash. Deliberately absent: the comparison (`raft`): this is the memory
-//! alone. It grows by one line per node that was ever a member; ids are never used again.
+//! The file grows by one line per node that was ever a member, since ids are never reused.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -44,10 +43,8 @@ impl PeerBook {
         &self.boots
     }
 
-    /// Remembers these, each in the place of what was known of its node; durable on return, all or none of them.
-    ///
-    /// # Errors
-    /// The operating system's; nothing counts as remembered then.
+    /// Replaces the stored boot of each given node, atomically; durable on return. After an error none counts as
+    /// recorded.
     pub fn record(&mut self, boots: impl IntoIterator<Item = (u64, Boot)>) -> std::io::Result<()> {
         let mut next = self.boots.clone();
         next.extend(boots);
@@ -63,7 +60,7 @@ impl PeerBook {
     }
 }
 
-/// An empty one.
+/// Creates an empty file.
 pub fn create(disk: &dyn Disk, dir: &Path) -> Result<(), BootError> {
     write(disk, &dir.join(PEERS), &BTreeMap::new())
 }

@@ -1,14 +1,11 @@
-//! Small text files with a name, a version and a checksum: readable with `cat`, checked by machine.
-//!
-//! In: a body of whole lines. Out: the same body, or why the file is not what was written. Deliberately absent: what the
-//! lines mean.
+//! Small text files with a name, a version and a checksum, readable with `cat`. The body consists of whole lines.
 
 use std::path::Path;
 
 use super::{BootError, FORMAT, disk};
 use crate::disk::Disk;
 
-/// Writes the file so that after any crash the old one or the new one stands there.
+/// Replaces the file atomically and durably.
 pub fn write(disk: &dyn Disk, path: &Path, magic: &str, body: &str) -> Result<(), BootError> {
     Ok(disk::write_file_durably(disk, path, render(magic, body).as_bytes())?)
 }
@@ -27,7 +24,7 @@ pub fn read(disk: &dyn Disk, path: &Path, magic: &str) -> Result<String, BootErr
     let text = String::from_utf8(bytes).map_err(|_| BootError::Damaged("it is not text"))?;
     let rest = text.strip_prefix(magic).and_then(|rest| rest.strip_prefix('\n'));
     let (format, rest) = rest.and_then(|rest| rest.split_once('\n')).ok_or(BootError::Damaged("it is another file"))?;
-    // The version is read before the checksum: another version may continue in another way.
+    // The version is read before the checksum: another version may have another layout.
     let format = format.strip_prefix("format ").and_then(|version| version.parse().ok());
     match format {
         Some(FORMAT) => {}

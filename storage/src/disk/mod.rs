@@ -1,9 +1,7 @@
-//! The seam under log, snapshots and markers: everything the crate asks of a file system.
+//! The file system interface under the log, snapshots and markers.
 //!
-//! In: paths and bytes. Out: bytes, or the operating system's error. Two implementations live behind it: [`RealDisk`]
-//! (Linux) and [`SimDisk`] (in memory, with power cuts and injected errors), so that every recovery rule is tested
-//! against the failures it was written for.
-//! Deliberately absent: sled, which does its own file access and is only ever a rebuildable copy.
+//! [`RealDisk`] is Linux; [`SimDisk`] is in memory, with power cuts and injected errors for testing recovery. sled does
+//! its own file access, and only ever holds a rebuildable copy.
 
 mod real;
 mod sim;
@@ -14,20 +12,20 @@ use std::path::Path;
 pub use real::RealDisk;
 pub use sim::{Fault, SimDisk};
 
-/// How [`Disk::open`] treats what it finds.
+/// How [`Disk::open`] opens a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
     /// The file exists and is only read.
     Read,
     /// The file exists and is read and written in place.
     ReadWrite,
-    /// The file is created; what stood there before is dropped.
+    /// The file is created, or truncated if it exists.
     Replace,
-    /// The same, with these permission bits whatever the process's umask says.
+    /// The same, with these permission bits regardless of the umask.
     ReplaceWith(u32),
 }
 
-/// A file system, as small as this crate needs it.
+/// The file system operations that this crate needs.
 ///
 /// No method makes anything durable except [`Disk::sync_dir`] (names) and [`DiskFile::sync_data`] (contents).
 pub trait Disk: Send + Sync + 'static {
@@ -35,11 +33,11 @@ pub trait Disk: Send + Sync + 'static {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>>;
     /// Creates one directory; its parent exists. An existing directory is an `AlreadyExists` error.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Names of the entries of a directory, sorted. Names that are not UTF-8 are left out: none of ours is.
+    /// The sorted names in a directory. Names that are not UTF-8 are skipped: we create none.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Whether a file or directory stands at `path`. An error other than "not found" is reported, never read as absent.
+    /// Whether `path` exists. An error other than "not found" is reported, never treated as absence.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Atomically gives `from` the name `to`, replacing what stood there.
+    /// Atomically renames `from` to `to`, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes one file.
     fn remove(&self, path: &Path) -> io::Result<()>;
@@ -60,7 +58,7 @@ pub trait DiskFile: Send + Sync {
     fn sync_data(&self) -> io::Result<()>;
     /// Current length, bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Cuts or extends (with zeros) to `len` bytes.
+    /// Truncates, or extends with zeros, to `len` bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
@@ -80,8 +78,8 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Puts `bytes` at `path` so that after any crash either the old file or the whole new one stands there:
-/// temporary file, fdatasync, rename, fsync of the directory (DESIGN 8, trap 6).
+/// Replaces `path` so that a crash leaves either the old file or the whole new one: temporary file, fdatasync, rename,
+/// fsync of the directory.
 pub fn write_file_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension(TEMPORARY_EXTENSION);
     let file = disk.open(&temporary, OpenMode::Replace)?;
@@ -115,5 +113,5 @@ pub fn parent(path: &Path) -> io::Result<&Path> {
     }
 }
 
-/// Extension of files that are not yet what they will be; removed at open.
+/// Extension of temporary files, which are removed at open.
 pub const TEMPORARY_EXTENSION: &str = "tmp";

@@ -1,7 +1,6 @@
-//! The operating system's file system.
+//! The operating system's file system, without buffering or retries.
 //!
-//! In and out as [`Disk`]. Deliberately absent: buffering and retries. `EINTR` is handled by the standard library; any
-//! other error is the caller's to stop on.
+//! The standard library handles `EINTR`; the caller must stop on any other error.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
@@ -13,7 +12,7 @@ use rustix::io::Errno;
 
 use super::{Disk, DiskFile, DiskLock, OpenMode};
 
-/// Of directories that are made; those that are there keep theirs.
+/// Mode of new directories; existing ones keep theirs.
 const DIRECTORY_MODE: u32 = 0o700;
 
 /// Files on the machine's own disks.
@@ -31,14 +30,14 @@ impl Disk for RealDisk {
         };
         let file = options.open(path)?;
         if let OpenMode::ReplaceWith(bits) = mode {
-            // Neither the umask nor a file that stood there decides.
+            // Overrides both the umask and the mode of an existing file.
             file.set_permissions(Permissions::from_mode(bits))?;
         }
         Ok(Box::new(RealFile(file)))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        // Histories, sealed keys and the record are the node's own; who else shall look is let in by the operator.
+        // Histories, sealed keys and the audit log are private; the operator can grant access to others.
         DirBuilder::new().mode(DIRECTORY_MODE).create(path)
     }
 
@@ -108,7 +107,7 @@ struct RealLock(File);
 impl DiskLock for RealLock {}
 
 impl Drop for RealLock {
-    /// Closing the file is not enough: a process that was forked meanwhile holds a copy of it until it runs its own program.
+    /// Closing the file is not enough: a forked child holds a copy of the descriptor until it calls `exec`.
     fn drop(&mut self) {
         self.0.unlock().ok();
     }

@@ -1,27 +1,27 @@
-//! What can go wrong with the log.
+//! Errors of the log.
 
 use std::io;
 use std::sync::Arc;
 
 use thiserror::Error;
 
-/// Why the log could not do what was asked. Every variant except [`WalError::Misuse`] means: stop the node.
+/// An error of the log. After every variant except [`WalError::Misuse`] the node must stop.
 #[derive(Clone, Debug, Error)]
 pub enum WalError {
-    /// A write, fsync, directory fsync, rename or unlink failed. Never retried: after a failed fsync the page cache
-    /// says nothing about the disk (DESIGN 8, trap 4).
+    /// A write, fsync, directory fsync, rename or unlink failed. Never retried: after a failed fsync the page cache no
+    /// longer reflects the disk.
     #[error("log: {action} failed")]
     Io {
-        /// What was being done, with the file.
+        /// The operation that failed, and its file.
         action: String,
         /// The operating system's error.
         #[source]
         source: Arc<io::Error>,
     },
-    /// Bytes that were once durable are not what was written.
+    /// Bytes that were durable have changed.
     #[error("log: corrupt: {0}; restore this node from its peers (replace it), do not delete files by hand")]
     Corrupt(String),
-    /// The directory is not what the `initialized` marker promises: missing, empty or shortened (DESIGN 8, trap 5).
+    /// The log is missing, empty or shortened, although the directory is `initialized`.
     #[error("log: incomplete: {0}")]
     Incomplete(String),
     /// Written by another version of the format.
@@ -32,10 +32,10 @@ pub enum WalError {
         /// The version this program reads and writes.
         supported: u32,
     },
-    /// An earlier error ended this log's life; nothing is accepted or acknowledged any more.
+    /// The log stopped after an earlier error; it accepts and acknowledges nothing more.
     #[error("log: stopped after an earlier error: {0}")]
     Poisoned(String),
-    /// The caller asked for something that makes no sense (a gap, an oversized entry). The log is unharmed.
+    /// The request is invalid (a gap, an oversized entry). The log is unharmed.
     #[error("log: refused: {0}")]
     Misuse(String),
     /// The log was dropped while the call waited.
@@ -44,7 +44,7 @@ pub enum WalError {
 }
 
 impl WalError {
-    /// An [`WalError::Io`] that says what was being done.
+    /// For `map_err`: a [`WalError::Io`] that names the operation.
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> WalError {
         move |source| WalError::Io { action: action.into(), source: Arc::new(source) }
     }

@@ -6,28 +6,28 @@
 //! body:              records, then zeros up to the trailer
 //! trailer, 24 bytes: 0..8 log nonce | 8..16 sequence | 16..20 CRC32 of all before it | 20..24 end magic
 //! ```
-//! A frame starts on a sector and fills whole sectors, so no write ever touches a sector with acknowledged bytes in
-//! it. The header lies in one sector; the last byte is never zero; the number of all-zero sectors is recorded. These
-//! three let [`super::tail`] tell a frame that was never wholly written from one that was and then went bad.
+//! A frame is sector-aligned and fills whole sectors, so no write touches a sector with acknowledged bytes. The header
+//! fits in one sector, the last byte is never zero, and the number of all-zero sectors is recorded. These three
+//! properties let [`super::tail`] distinguish an incomplete frame from one that was damaged later.
 
 use bytes::Bytes;
 
 use super::record::{BadRecord, Record, u32_at, u64_at};
 
-/// Smallest unit a disk writes whole, bytes.
+/// The smallest unit that a disk writes atomically, in bytes.
 pub(crate) const SECTOR: usize = 512;
 /// Bytes of a frame header.
 pub(crate) const FRAME_HEADER: usize = 64;
 /// Bytes of a frame trailer.
 pub(crate) const FRAME_TRAILER: usize = 24;
-/// Version of segment, frame and record layout. Readers: 1 reads 1. Writers: 1 writes 1.
+/// Version of the segment, frame and record layout; the only one that is read or written.
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
 const FRAME_MAGIC: [u8; 8] = *b"CNSGNfrm";
 /// Its last byte (the last of every frame) has five bits set: no single flipped bit makes it zero.
 const END_MAGIC: [u8; 4] = [0x46, 0x6E, 0x65, 0xE5];
 
-/// What the next frame of a log must carry.
+/// The values that the next frame must carry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
     /// Random number of this log, so that bytes of another log never pass for ours.
@@ -55,7 +55,7 @@ impl Header {
     }
 }
 
-/// Bytes of a frame with so long a body.
+/// The size of a frame with a body of this length.
 pub(crate) const fn extent(body_len: usize) -> usize {
     FRAME_HEADER.saturating_add(body_len).saturating_add(FRAME_TRAILER).next_multiple_of(SECTOR)
 }
@@ -83,7 +83,7 @@ pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
     header[24..28].copy_from_slice(&expected.chain.to_le_bytes());
     header[28..32].copy_from_slice(&u32::try_from(body_len).unwrap_or(u32::MAX).to_le_bytes());
     header[32..36].copy_from_slice(&u32::try_from(records.len()).unwrap_or(u32::MAX).to_le_bytes());
-    // The header's own sector and the trailer's are never zero, whatever goes into them below.
+    // The sectors of the header and the trailer are never zero, whatever is written to them below.
     let zeros = zero_sectors(bytes.get(SECTOR..).unwrap_or_default());
     header[36..40].copy_from_slice(&u32::try_from(zeros).unwrap_or(u32::MAX).to_le_bytes());
     header[40..44].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -99,8 +99,8 @@ pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
     (bytes, crc)
 }
 
-/// The header at the start of `bytes`, when magic and checksum are right. Nonce, sequence, chain and version are the
-/// caller's to compare.
+/// Decodes the header at the start of `bytes` if magic and checksum are valid. The caller compares nonce, sequence,
+/// chain and version.
 pub(crate) fn decode_header(bytes: &[u8]) -> Option<Header> {
     let header = bytes.get(..FRAME_HEADER)?;
     if header.get(..8) != Some(&FRAME_MAGIC[..]) || u32_at(header, 60) != crc32fast::hash(header.get(..60)?) {
@@ -115,7 +115,7 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Option<Header> {
     })
 }
 
-/// Checks the whole frame behind a checked header; returns its CRC (the next chain value).
+/// Checks the whole frame that follows a checked header; returns its CRC (the next chain value).
 pub(crate) fn check_body(header: &Header, bytes: &[u8]) -> Option<u32> {
     let frame = bytes.get(..header.extent())?;
     let (covered, _) = frame.split_at_checked(frame.len() - 8)?;
@@ -124,7 +124,7 @@ pub(crate) fn check_body(header: &Header, bytes: &[u8]) -> Option<u32> {
     (is_trailer(trailer, header.expected) && crc == crc32fast::hash(covered)).then_some(crc)
 }
 
-/// Whether `bytes` is the trailer of the expected frame, its CRC left aside.
+/// Whether `bytes` is the trailer of the expected frame, ignoring its CRC.
 pub(crate) fn is_trailer(bytes: &[u8], expected: Expected) -> bool {
     u64_at(bytes, 0) == expected.nonce
         && u64_at(bytes, 8) == expected.sequence
@@ -153,8 +153,8 @@ pub(crate) fn zero_sectors(bytes: &[u8]) -> usize {
     bytes.chunks(SECTOR).filter(|sector| sector.iter().all(|byte| *byte == 0)).count()
 }
 
-/// In how many of the 224 bits that are known beforehand (magic, nonce, sequence, chain) `bytes` differs from the
-/// header we expect. Random bytes differ in about half.
+/// The Hamming distance between `bytes` and the expected header, over the 224 bits known in advance (magic, nonce,
+/// sequence, chain). Random bytes differ in about half.
 pub(crate) fn header_distance(bytes: &[u8], expected: Expected) -> u32 {
     let known = [
         (u64_at(bytes, 0), u64::from_le_bytes(FRAME_MAGIC)),

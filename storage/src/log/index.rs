@@ -1,8 +1,7 @@
-//! What the log holds, in memory: positions, where each entry lies, and the payloads of the newest.
+//! The in-memory index of the log: each entry's position and location, and the payloads of the newest.
 //!
-//! In: records in log order, from recovery and from callers. Out: what a read needs. An entry is visible as soon as
-//! it was handed in; its payload is kept at least until the writer has said where it lies on disk.
-//! Deliberately absent: files.
+//! An entry is readable as soon as it is submitted. Its payload stays cached at least until the writer has reported its
+//! location on disk.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,7 +11,7 @@ use bytes::Bytes;
 use super::frame;
 use super::record::{LogPosition, RECORD_HEADER, RECORD_TRAILER};
 
-/// Where a record lies.
+/// A record's location on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Location {
     pub(crate) segment: u64,
@@ -24,14 +23,14 @@ pub(crate) struct Location {
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
     pub(crate) position: LogPosition,
-    /// Tells this entry from an earlier one of the same index that was truncated.
+    /// Distinguishes this entry from an earlier, truncated one with the same index.
     pub(crate) ticket: u64,
     pub(crate) len: usize,
     /// `None` until durable.
     pub(crate) location: Option<Location>,
-    /// `None` once evicted; always there while `location` is not.
+    /// `None` once evicted; always present while `location` is `None`.
     pub(crate) payload: Option<Bytes>,
-    /// [`Index::end`] right behind this entry.
+    /// The value of [`Index::end`] right after this entry.
     end: u64,
 }
 
@@ -46,9 +45,9 @@ pub(crate) struct Index {
     /// Every cached payload has an index at or above this.
     evict_from: u64,
     next_ticket: u64,
-    /// Bytes on the disk of all entries that were here and not truncated, at most: see [`footprint`].
+    /// Upper bound on the disk bytes of all entries so far, except truncated ones: see [`footprint`].
     end: u64,
-    /// The same of those that are purged.
+    /// The same for the purged entries.
     start: u64,
 }
 
@@ -87,7 +86,7 @@ impl Index {
         ticket
     }
 
-    /// Notes where an entry lies, unless it was truncated or purged meanwhile.
+    /// Records an entry's location, unless it was truncated or purged meanwhile.
     pub(crate) fn locate(&mut self, index: u64, ticket: u64, location: Location) {
         if let Some(slot) = self.slots.get_mut(&index).filter(|slot| slot.ticket == ticket) {
             slot.location = Some(location);
@@ -101,7 +100,7 @@ impl Index {
         self.forget(&gone);
     }
 
-    /// Drops entries up to and with `upto`; a position at or below the purged one changes nothing.
+    /// Drops entries up to and including `upto`; a position at or below the purged one changes nothing.
     pub(crate) fn purge(&mut self, upto: LogPosition) {
         let kept = match upto.index.checked_add(1) {
             Some(next) => self.slots.split_off(&next),
@@ -128,7 +127,7 @@ impl Index {
             | (Bound::Excluded(from), Bound::Included(to)) => from >= to,
             _ => false,
         };
-        // `BTreeMap::range` panics on a reversed range; a reversed question has no entries.
+        // `BTreeMap::range` panics on a reversed range; treat it as empty.
         let range = if empty { (Bound::Included(0), Bound::Excluded(0)) } else { range };
         self.slots.range(range).map(|(_, slot)| slot)
     }
@@ -137,13 +136,13 @@ impl Index {
         self.slots.len()
     }
 
-    /// Bytes on the disk of the entries behind `index`, at most; of all without one.
+    /// Upper bound on the disk bytes of the entries after `index`, or of all entries for `None`.
     pub(crate) fn bytes_after(&self, index: Option<u64>) -> u64 {
         let upto = index.and_then(|index| self.slots.range(..=index).next_back());
         self.end.saturating_sub(upto.map_or(self.start, |(_, slot)| slot.end))
     }
 
-    /// The newest entry behind which at least `bytes` lie; `None`: there is not that much.
+    /// The newest entry that is followed by at least `bytes`; `None` if the log is smaller.
     pub(crate) fn before_last(&self, bytes: u64) -> Option<LogPosition> {
         let reaches = |slot: &&Slot| self.end.saturating_sub(slot.end) >= bytes;
         self.slots.values().rev().find(reaches).map(|slot| slot.position)
@@ -166,7 +165,7 @@ impl Index {
     }
 }
 
-/// What an entry takes when it is written alone: a frame of its own, whole sectors. Entries that share a frame take less.
+/// The disk size of an entry in a frame of its own, in whole sectors. Entries that share a frame take less.
 const fn footprint(payload: usize) -> u64 {
     frame::extent(RECORD_HEADER.saturating_add(payload).saturating_add(RECORD_TRAILER)) as u64
 }

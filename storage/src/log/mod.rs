@@ -1,14 +1,12 @@
-//! The Raft log: our own write-ahead log (DESIGN 8).
-//!
-//! In: entries, votes, truncations, purges and the committed position, as opaque bytes and positions.
-//! Out: a callback once they would survive a power cut; the same records at the next open.
+//! The Raft write-ahead log. It stores entries, votes, truncations, purges and the committed position as opaque data,
+//! and calls back once they would survive a power cut.
 //!
 //! ```text
 //! append/save_vote/... -> queue (bounded) -> writer thread -> one frame, one fdatasync -> callbacks
 //!                     \-> index (memory)  -> read()
 //! open -> recover (check every byte) -> cut a torn tail -> rewrite and fsync what is live -> serve
 //! ```
-//! Deliberately absent: what an entry or a vote means, retries after an error, reuse of old segments.
+//! Errors are never retried, and old segments are never reused.
 
 mod error;
 mod frame;

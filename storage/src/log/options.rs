@@ -1,4 +1,4 @@
-//! Settings and callbacks of the log, with the limits it keeps.
+//! Settings, callbacks and limits of the log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub type FatalHook = Arc<dyn Fn(&str) + Send + Sync>;
 /// Which indexes an append may carry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum IndexRule {
-    /// Each entry follows the one before, the first follows the purged position: what Raft does.
+    /// Each entry follows the one before, and the first follows the purged position, as in Raft.
     #[default]
     Consecutive,
     /// Any rising indexes. openraft's conformance suite writes logs with holes; nothing else may use this.
@@ -29,12 +29,12 @@ pub struct WalOptions {
     pub segment_bytes: u64,
     /// Payload bytes of recent entries kept in memory; older ones are read back from their segment.
     pub cache_bytes: usize,
-    /// Whether an empty directory becomes a new log. `false` beside an `initialized` marker: there a missing log is
-    /// a lost disk, not a fresh start (DESIGN 8, trap 5).
+    /// Whether an empty directory becomes a new log. `false` beside an `initialized` marker, where a missing log means
+    /// lost data.
     pub create: bool,
     /// Which indexes an append may carry.
     pub indexes: IndexRule,
-    /// Told once when the log is poisoned.
+    /// Called once when the log is poisoned.
     pub on_fatal: FatalHook,
 }
 
@@ -64,18 +64,17 @@ impl fmt::Debug for WalOptions {
 /// 8 MiB: about 16,000 single-entry frames, and a file that is zero-filled and synced in some ten milliseconds.
 pub const DEFAULT_SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Least size of a segment: header, seal, checkpoint and some frames.
+/// Minimum size of a segment: header, seal, checkpoint and some frames.
 pub const MIN_SEGMENT_BYTES: u64 = 8 * 1024;
 
-/// As much as can be on its way at once: followers that keep up are fed from memory, others from the system's cache of the
-/// file.
+/// As much as can be in flight at once: followers that keep up are served from memory, others from the page cache.
 pub const DEFAULT_CACHE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Largest payload of one entry or vote. The cluster caps an append at 256 KiB; this leaves room and still bounds
 /// what recovery has to hold.
 pub const MAX_PAYLOAD_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most payload bytes of one call: one call is one frame at most, and a frame's length is a `u32`.
+/// Maximum payload bytes of one call: a call must fit in one frame, whose length is a `u32`.
 pub const MAX_CALL_BYTES: usize = 256 * 1024 * 1024;
 
 /// Calls waiting for the writer. openraft has at most a few in flight; a full queue makes the caller wait.

@@ -1,7 +1,6 @@
-//! What callers and the writer thread share: the index, the bounded queue, and the poison.
+//! The state shared by callers and the writer thread: the index, the bounded queue, and the poison flag.
 //!
-//! In: calls. Out: batches for the writer, and the end of everything after the first error.
-//! One mutex guards all of it, so that the order of the queue is the order of the index; nobody does I/O under it.
+//! One mutex guards all of it, so that queue order equals index order. Nobody does I/O under it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -16,7 +15,7 @@ use super::stats::Counters;
 use super::{WalError, recover};
 use crate::disk::{Disk, DiskFile};
 
-/// One call on its way to the writer.
+/// One queued call.
 pub(crate) struct Call {
     /// Records with the ticket of their slot (0 for records without one).
     pub(crate) records: Vec<(Record, u64)>,
@@ -29,14 +28,14 @@ impl Call {
     }
 }
 
-/// What the writer takes at once.
+/// The calls that the writer takes at once.
 pub(crate) struct Batch {
     pub(crate) calls: Vec<Call>,
     /// A committed position that has not been written yet.
     pub(crate) committed: Option<Option<LogPosition>>,
 }
 
-/// The guarded part.
+/// The state under the mutex.
 pub(crate) struct State {
     pub(crate) index: Index,
     pub(crate) vote: Option<Bytes>,
@@ -108,8 +107,8 @@ impl Shared {
         }
     }
 
-    /// The guarded state. A panic elsewhere under the lock is no reason to panic here too: what the lock guards is
-    /// only memory, and the writer's own end poisons the log.
+    /// Locks the state, ignoring mutex poisoning: it guards only memory, and a panic of the writer poisons the log
+    /// anyway.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -140,7 +139,7 @@ impl Shared {
         }
     }
 
-    /// What the writer does next; waits for it. `None`: nothing more will come.
+    /// Waits for the writer's next batch; `None` if no more will come.
     pub(crate) fn next_batch(&self) -> Option<Batch> {
         let mut state = self.lock();
         while state.queue.is_empty() && state.refusal().is_none() {
@@ -167,14 +166,14 @@ impl Shared {
         Some(Batch { calls, committed })
     }
 
-    /// Lets the writer finish what is queued and end.
+    /// Lets the writer finish what is queued and exit.
     pub(crate) fn close(&self) {
         self.lock().closing = true;
         self.not_empty.notify_all();
         self.not_full.notify_all();
     }
 
-    /// Ends the log's life: nothing is acknowledged from here on. Only the first error counts.
+    /// Stops the log: nothing is acknowledged from here on. Only the first error is kept.
     pub(crate) fn poison(&self, error: &WalError) {
         let reason = error.full_text();
         let waiting = {

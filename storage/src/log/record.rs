@@ -4,13 +4,12 @@
 //! 0 kind u8 | 1..4 zero | 4..8 payload length u32 | 8..16 index | 16..24 term | 24..32 node | 32..36 CRC32 of 0..32
 //! payload | CRC32 of header and payload
 //! ```
-//! Integers are little-endian. In: a [`Record`]. Out: bytes, and back with every byte checked.
-//! Deliberately absent: what the payload means.
+//! Integers are little-endian, and the payload is opaque. Decoding checks every byte.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Where an entry stands in the log, as Raft orders it: the leader's term and id, then the index.
+/// An entry's position in Raft's order: the leader's term and id, then the index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct LogPosition {
     /// Term of the leader that proposed the entry.
@@ -21,18 +20,18 @@ pub struct LogPosition {
     pub index: u64,
 }
 
-/// What the log remembers, in the order it was asked to.
+/// One operation, stored in the order of the calls.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Record {
     /// One entry.
     Entry(LogPosition, Bytes),
     /// The newest vote, opaque.
     Vote(Bytes),
-    /// Entries from this index on are gone.
+    /// Removes the entries from this index on.
     Truncate(u64),
-    /// Entries up to and with this one are gone from the front.
+    /// Removes the entries up to and including this one.
     Purge(LogPosition),
-    /// How far the cluster had agreed.
+    /// The committed position.
     Committed(Option<LogPosition>),
     /// Checkpoint at the head of a segment: the index before the segment's first entry.
     Last(Option<u64>),
@@ -52,7 +51,7 @@ pub(crate) const RECORD_HEADER: usize = 36;
 /// Bytes after a record's payload.
 pub(crate) const RECORD_TRAILER: usize = 4;
 
-/// A record that did not decode: where and why.
+/// Why a record cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct BadRecord(pub(crate) &'static str);
 

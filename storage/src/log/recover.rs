@@ -1,7 +1,6 @@
-//! Reads a log back: every byte checked, every rule of how the log is written asserted again on reading.
+//! Reads a log back, checking every byte and every invariant, and finds the valid end of the last segment.
 //!
-//! In: a directory of segments. Out: what they say, and where the valid part of the last one ends; or a refusal.
-//! Deliberately absent: writing. [`super::repair`] does that, once the whole log is known to be good.
+//! Repairs are left to [`super::repair`], which runs only once the whole log is known to be good.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,31 +18,31 @@ use super::tail::{self, Tail};
 use super::{WalError, index::Index};
 use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
 
-/// Stands in the log directory after a failed write or fsync, until the next start has rewritten the live segments.
+/// A file in the log directory from a failed write or fsync until the next start has rewritten the live segments.
 pub(super) const SUSPECT_MARK: &str = "suspect";
 
 /// One segment of an open log.
 pub(crate) struct Segment {
     pub(crate) number: u64,
-    /// Size by its header, bytes.
+    /// Size according to its header, in bytes.
     pub(crate) size: u64,
     /// Highest index of an entry in it that was not truncated.
     pub(crate) max_index: Option<u64>,
     pub(crate) file: Arc<dyn DiskFile>,
 }
 
-/// A cut to make: the bytes of an interrupted write.
+/// The bytes of an interrupted write, to be cut.
 pub(crate) struct Torn {
-    /// From the place of the broken frame to the last byte that is not zero.
+    /// From the start of the broken frame to the last non-zero byte.
     pub(crate) bytes: Bytes,
     pub(crate) why: &'static str,
 }
 
-/// What the log says.
+/// The recovered log.
 pub(crate) struct Recovered {
     pub(crate) index: Index,
     pub(crate) checkpoint: Checkpoint,
-    /// Oldest first; the last one is written on.
+    /// Oldest first; writing continues in the last one.
     pub(crate) segments: VecDeque<Segment>,
     /// Where the next frame of the last segment goes.
     pub(crate) valid_end: u64,
@@ -51,7 +50,7 @@ pub(crate) struct Recovered {
     /// The valid bytes of the last segment, to be written and synced again.
     pub(crate) valid: Bytes,
     pub(crate) torn: Option<Torn>,
-    /// Left by a process whose disk failed: no page of the live segments is trusted to be on the disk.
+    /// The previous process had a disk failure, so no page of the live segments is known to be on the disk.
     pub(crate) suspect: bool,
 }
 
@@ -75,7 +74,7 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Resu
     Ok(Recovered { index, checkpoint, segments, valid_end: end.at, next, valid: end.valid, torn: end.torn, suspect })
 }
 
-/// Removes half-made files and finds the segments, making the first one in a new log.
+/// Removes temporary files and lists the segments; creates the first one in a new log.
 fn prepare(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Vec<u64>, WalError> {
     let fail = |what: &'static str| WalError::io(format!("{what} {}", dir.display()));
     for name in disk.list(dir).map_err(fail("listing"))? {
@@ -104,7 +103,7 @@ fn create_first(disk: &dyn Disk, dir: &Path, size: u64) -> Result<(), WalError> 
     Ok(())
 }
 
-/// A number that no other log has: bytes of a foreign log in one of our files must not pass for ours. Not a secret.
+/// A unique number, so that bytes of another log in one of our files never pass for ours. Not a secret.
 fn new_nonce() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id()) | 1
@@ -119,7 +118,7 @@ struct End {
 
 struct Scan {
     replay: Replay,
-    /// What the next frame must carry; `None` before the first segment.
+    /// The values that the next frame must carry; `None` before the first segment.
     next: Option<Expected>,
     segments: VecDeque<Segment>,
 }
@@ -170,7 +169,7 @@ impl Scan {
         Ok(())
     }
 
-    /// Takes in the frame at `at`; `None` when no valid one stands there.
+    /// Replays the frame at `at`; `None` if there is no valid one.
     fn frame(
         &mut self,
         bytes: &Bytes,
@@ -205,8 +204,8 @@ impl Scan {
     }
 }
 
-/// Keeps each segment's highest live index, by which purging finds what can be unlinked. The record is written to
-/// the last segment of the list.
+/// Tracks each segment's highest live index, which tells purging what it can unlink. The record belongs to the last
+/// segment of the list.
 pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &super::record::Record) {
     use super::record::Record;
     match record {
@@ -233,15 +232,15 @@ fn load(disk: &dyn Disk, dir: &Path, number: u64) -> io::Result<(Arc<dyn DiskFil
 const FIRST_SEGMENT: u64 = 1;
 const _: () = assert!(FRAMES_START.is_multiple_of(SECTOR as u64));
 
-/// Leaves the mark (DESIGN 8, trap 4). Best effort: on a disk that just failed this may fail too, which is why the
-/// last segment is rewritten at every start, mark or no mark.
+/// Writes the suspect mark. This may fail on a disk that just failed, which is why every start rewrites the last
+/// segment even without the mark.
 pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
     if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
         tracing::error!(%error, reason, "could not leave the mark that the log's pages are not to be trusted");
     }
 }
 
-/// Whether the mark stands.
+/// Whether the suspect mark exists.
 pub(crate) fn is_suspect(disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
     disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))
 }

@@ -1,7 +1,6 @@
-//! Makes a recovered log durable before it is served, and remembers that a disk has failed.
+//! Makes a recovered log durable before it is served.
 //!
-//! In: a log that was checked from end to end. Out: the same log, known to be on the disk.
-//! Everything is written in place over allocated blocks, so a full disk does not keep a node down (DESIGN 8, trap 7).
+//! Everything is written in place over allocated blocks, so a full disk does not keep a node down.
 
 use std::io;
 use std::path::Path;
@@ -12,11 +11,11 @@ use super::{WalError, segment};
 use crate::disk::{self, Disk, OpenMode};
 
 const TORN_EXTENSION: &str = "torn";
-/// Copies kept; each is at most one frame.
+/// Copies of torn tails to keep; each is at most one frame.
 const TORN_COPIES: usize = 8;
 
-/// Writes and syncs what must be on the disk before the log is served: the last segment always (a crash or a failed
-/// fsync may have left its frames in the page cache only), every live segment behind a suspect mark, and the names.
+/// Rewrites and syncs the last segment (a crash or a failed fsync may have left its frames in the page cache only),
+/// every live segment if there is a suspect mark, and the directory.
 pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Result<(), WalError> {
     if let (Some(torn), Some(last)) = (&log.torn, log.segments.back()) {
         report_cut(last, log.valid_end, torn);
@@ -28,10 +27,10 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
         rewrite_last(last, log).map_err(fail(last.number))?;
     }
     disk.sync_dir(dir).map_err(WalError::io("syncing the log directory"))?;
-    // Only now: a seal promises a successor, so that must be on the disk, name and all.
+    // A seal implies a successor, so seal only now that the successor and its name are durable.
     for segment in log.segments.iter().take(count.saturating_sub(1)) {
         let rewritten = if log.suspect { rewrite(disk, dir, segment) } else { Ok(()) };
-        // The crash may have come between a segment and the seal of the one before it.
+        // The crash may have come between creating a segment and sealing its predecessor.
         let sealed = rewritten.and_then(|()| segment::seal(&*segment.file, segment.number, log.next.nonce));
         sealed.map_err(fail(segment.number))?;
     }
@@ -43,8 +42,8 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
     Ok(())
 }
 
-/// Writes the valid frames again, and zeros over what is cut. The sector with the header goes last: if a crash leaves half a
-/// header, nothing stands behind it, and it is seen to be a torn write rather than damage.
+/// Rewrites the valid frames and zeroes the torn tail. The sector with its header goes last: if a crash leaves half a
+/// header, nothing follows it, so it reads as a torn write rather than damage.
 fn rewrite_last(segment: &Segment, log: &Recovered) -> io::Result<()> {
     segment.file.write_all_at(&log.valid, 0)?;
     if let Some(torn) = &log.torn {
@@ -77,8 +76,8 @@ fn report_cut(segment: &Segment, at: u64, torn: &Torn) {
     );
 }
 
-/// Keeps the cut bytes for whoever wants to look. Best effort: they were never acknowledged, and a full disk must
-/// not keep the node down.
+/// Keeps the cut bytes for inspection. Best effort: they were never acknowledged, and a full disk must not keep the
+/// node down.
 fn keep_copy(disk: &dyn Disk, dir: &Path, number: u64, at: u64, torn: &Torn) {
     let path = dir.join(format!("{number:020}-{at:012}.{TORN_EXTENSION}"));
     let kept = write_copy(disk, &path, &torn.bytes).and_then(|()| drop_old_copies(disk, dir));

@@ -1,7 +1,4 @@
-//! What a sequence of records amounts to.
-//!
-//! In: records in log order. Out: the index and the checkpoint, or the rule that a record breaks.
-//! Deliberately absent: files; the same checks hold for any source of records.
+//! Replays records in log order into the index and the checkpoint, checking the log's invariants.
 
 use bytes::Bytes;
 
@@ -10,7 +7,7 @@ use super::index::{Index, Location};
 use super::options::{IndexRule, WalOptions};
 use super::record::{LogPosition, Record};
 
-/// All that is left of older segments once they are gone.
+/// The state that must outlive deleted segments.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Checkpoint {
     pub(crate) vote: Option<Bytes>,
@@ -21,7 +18,7 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The records that stand at the head of a segment.
+    /// The records at the start of a segment.
     pub(crate) fn records(&self) -> Vec<Record> {
         let vote = self.vote.clone().map(Record::Vote);
         let purged = self.purged.map(Record::Purge);
@@ -29,7 +26,7 @@ impl Checkpoint {
         vote.into_iter().chain(purged).chain(rest).collect()
     }
 
-    /// Takes in one record.
+    /// Applies one record.
     pub(crate) fn note(&mut self, record: &Record) {
         match record {
             Record::Entry(position, _) => self.last = Some(position.index),
@@ -57,7 +54,7 @@ impl Replay {
         Replay { index: Index::new(options.cache_bytes), checkpoint: Checkpoint::default(), rule: options.indexes }
     }
 
-    /// Takes in the head of a segment. The first segment's is where we start; a later one repeats what we know.
+    /// Applies a segment's checkpoint. The first is the starting point; later ones must match the replayed state.
     pub(crate) fn checkpoint(&mut self, records: impl Iterator<Item = Record>, first: bool) -> Result<(), String> {
         let mut found = Checkpoint::default();
         for record in records {
@@ -77,7 +74,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Takes in one record behind the checkpoint.
+    /// Applies one record after the checkpoint.
     pub(crate) fn record(&mut self, record: Record, location: Location) -> Result<(), String> {
         match &record {
             Record::Entry(position, payload) => {
@@ -112,7 +109,7 @@ impl Replay {
         if follows { Ok(()) } else { Err(format!("entry {} cannot follow {last:?}", position.index)) }
     }
 
-    /// The whole log has been read: checks that nothing is missing at its front (DESIGN 8, trap 5).
+    /// Checks, after the last record, that nothing is missing at the front of the log.
     pub(crate) fn finish(self) -> Result<(Index, Checkpoint), WalError> {
         let Replay { index, checkpoint, rule } = self;
         let missing = |what: String| Err(WalError::Incomplete(what));

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! sector 0  header: magic | version | number | size | log nonce | first sequence | chain | CRC32
-//! sector 1  seal: zeros while this is the last segment; written once the next one stands
+//! sector 1  seal: zeros while this is the last segment; written once the next one is durable
 //! sector 2  first frame: a checkpoint (vote, purged, committed, last), so that older segments can go
 //! ...       frames, then zeros to the end
 //! ```
-//! A segment is zero-filled, given header and checkpoint, and synced under a temporary name before its rename is made
-//! durable: a `.wal` file is never half-made, and an fdatasync of it never has to write metadata (DESIGN 8).
-//! The seal is how a *missing* last segment is noticed: a sealed segment without its successor is a shortened log.
-//! Deliberately absent: reuse of old files; stale frames cannot be met.
+//! A segment is zero-filled, given its header and checkpoint, and synced under a temporary name before it is renamed
+//! durably. So a `.wal` file is never incomplete, and its fdatasync never has to write metadata. The seal reveals a
+//! *missing* last segment: a sealed segment without a successor means a shortened log. Files are never reused, so they
+//! hold no stale frames.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,14 +31,14 @@ const CRC_AT: usize = SECTOR - 4;
 /// Zeros are written in pieces of this size.
 const FILL_BYTES: usize = 1024 * 1024;
 
-/// What a segment's header says.
+/// The decoded header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SegmentHead {
     /// Number of the segment, from 1.
     pub(crate) number: u64,
     /// Size of the file, bytes.
     pub(crate) size: u64,
-    /// What its first frame carries.
+    /// The values that its first frame carries.
     pub(crate) first: Expected,
 }
 
@@ -104,8 +104,8 @@ fn seal_bytes(number: u64, nonce: u64) -> [u8; SECTOR] {
     with_crc(bytes)
 }
 
-/// Whether the segment in `bytes` is sealed. A seal whose writing was interrupted counts: the successor was durable
-/// before the first byte of it.
+/// Whether the segment in `bytes` is sealed. A partly written seal counts: the successor was durable before the write
+/// began.
 pub(crate) fn is_sealed(bytes: &[u8], head: &SegmentHead) -> Result<bool, WalError> {
     let sector = bytes.get(SECTOR..2 * SECTOR).unwrap_or_default();
     let Some(last) = sector.iter().rposition(|byte| *byte != 0) else { return Ok(false) };

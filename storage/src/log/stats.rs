@@ -1,4 +1,4 @@
-//! Counters of the log's writer: what the node's metrics are read from.
+//! Counters of the log's writer, for the node's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct WalStats {
     pub fsync_total_us: u64,
     /// The longest of them, microseconds.
     pub fsync_max_us: u64,
-    /// How many took up to the bound of the same place in [`FSYNC_BUCKETS_US`] (not cumulative); the last: longer.
+    /// Counts per bucket of [`FSYNC_BUCKETS_US`], not cumulative; the last is for longer ones.
     pub fsync_buckets: [u64; FSYNC_BUCKETS_US.len() + 1],
 }
 

@@ -1,8 +1,7 @@
-//! What stands where the next frame should be: nothing, a write that a crash interrupted, or damage.
+//! Classifies the bytes after the last valid frame as clean, torn by a crash, or corrupt.
 //!
-//! In: the bytes from the first place without a valid frame to the end of the last segment. Out: a [`Tail`].
-//! The rule rests on how the log writes: segments are zero-filled and synced beforehand, one frame is on its way at a
-//! time, a frame fills whole sectors, and a disk writes a sector whole or not at all.
+//! The rules rely on how the log writes: segments are zero-filled and synced beforehand, one frame is in flight at a
+//! time, a frame fills whole sectors, and a disk writes each sector atomically.
 //!
 //! | found | verdict |
 //! |---|---|
@@ -14,9 +13,8 @@
 //! | header bad; its first byte and most of it are there, or the frame's trailer is | corrupt (a flipped length, ...) |
 //! | anything else (junk) | torn |
 //!
-//! Limit, stated: when the *last* acknowledged frame loses whole sectors to zeros, or is overwritten altogether,
-//! nothing on this disk tells it from a torn write. Peers do: a node that came back with less than it acknowledged is
-//! found by them (DESIGN 9).
+//! Limitation: if the *last* acknowledged frame has whole sectors zeroed, or is overwritten entirely, it cannot be
+//! distinguished from a torn write. Peers detect that case: the node comes back with less than it acknowledged.
 
 use super::frame::{self, Expected, FRAME_HEADER, FRAME_TRAILER, SECTOR};
 
@@ -27,14 +25,14 @@ pub(crate) enum Tail {
     Clean,
     /// An unacknowledged write, interrupted; `used` bytes of it are not zero.
     Torn { used: usize, why: &'static str },
-    /// Acknowledged bytes went bad: refuse to open.
+    /// Acknowledged bytes are damaged: refuse to open.
     Corrupt(String),
 }
 
 /// Damaged headers differ in a few bits, junk in about 112 of 224 (standard deviation 7.5): far from both.
 const DAMAGED_HEADER_BITS: u32 = 64;
 
-/// Judges `tail`, which starts on a sector and holds no valid frame at its start.
+/// Classifies `tail`, which is sector-aligned and does not start with a valid frame.
 pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
     let Some(last_used) = tail.iter().rposition(|byte| *byte != 0) else { return Tail::Clean };
     let used = last_used + 1;
@@ -53,7 +51,8 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
     }
     match frame::decode_header(tail) {
         Some(header) => with_header(tail, used, &header, expected),
-        // A header that begins with a zero was being cut: the right first byte has three bits set, too many to flip alone.
+        // A leading zero means an interrupted cut: the correct first byte has three bits set, too many for one bit
+        // flip.
         None if tail.first() != Some(&0) && frame::header_distance(tail, expected) < DAMAGED_HEADER_BITS => {
             Tail::Corrupt(format!("the header of frame {} is damaged", expected.sequence))
         }

@@ -1,7 +1,6 @@
-//! The log as its users see it.
+//! The public interface of the log. Callbacks run in the order of the calls.
 //!
-//! In: calls, each with a callback. Out: callbacks in the order of the calls, reads at once from memory.
-//! Deliberately absent: I/O other than reading old entries; the writer thread does the rest.
+//! The writer thread does all I/O, except reading entries that have left the cache.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +20,7 @@ use super::writer::Writer;
 use super::{WalError, recover, repair};
 use crate::disk::{Disk, DiskFile};
 
-/// An open log. Cheap to share behind an `Arc`; dropping it writes what is queued and ends the writer.
+/// An open log. Dropping it writes what is queued and stops the writer.
 pub struct Wal {
     shared: Arc<Shared>,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -34,17 +33,14 @@ impl fmt::Debug for Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir` (which exists): checks every byte, cuts a torn tail, makes durable what it will serve.
-    ///
-    /// # Errors
-    /// [`WalError::Corrupt`], [`WalError::Incomplete`], [`WalError::Format`]: refuse to start with the reason.
-    /// [`WalError::Io`]: the disk failed; nothing was served.
+    /// Opens the log in the existing `dir`: checks every byte, cuts a torn tail, and makes the rest durable. After an
+    /// error the node must not start.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: WalOptions) -> Result<Wal, WalError> {
         let mut options = options;
         options.segment_bytes = options.segment_bytes.max(MIN_SEGMENT_BYTES).next_multiple_of(MIN_SEGMENT_BYTES);
         let recovered = recover::recover(&*disk, dir, &options)?;
-        // DESIGN 8, trap 1: a restarted node reads what a crash left in the page cache only. It must be on the disk
-        // before anything is answered from it, or the next power cut takes back what this process has promised.
+        // After a crash, recovery may have read data that is only in the page cache. It must be on the disk before it
+        // is served, or the next power cut would undo what this process has acknowledged.
         repair::make_durable(&*disk, dir, &recovered)?;
         let files: BTreeMap<u64, Arc<dyn DiskFile>> =
             recovered.segments.iter().map(|segment| (segment.number, Arc::clone(&segment.file))).collect();
@@ -60,7 +56,7 @@ impl Wal {
     }
 
     /// Appends entries; they can be read as soon as this returns and are durable once `done` is called with `Ok`.
-    /// Entries at or below the purged position are skipped (DESIGN 8, trap 8). Waits while the queue is full.
+    /// Entries at or below the purged position are skipped. Waits while the queue is full.
     pub fn append(&self, entries: Vec<(LogPosition, Bytes)>, done: Done) {
         let rule = self.shared.options.indexes;
         self.shared.submit(done, |state| {
@@ -78,8 +74,8 @@ impl Wal {
         });
     }
 
-    /// Keeps a vote in place of the one before; durable once `done` is called with `Ok`. An equal vote is written
-    /// again: only then is it known to be on the disk.
+    /// Replaces the vote; durable once `done` is called with `Ok`. An equal vote is written again: only then is it
+    /// known to be on the disk.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
         self.shared.submit(done, |state| {
             check_payload(&vote)?;
@@ -102,8 +98,8 @@ impl Wal {
         });
     }
 
-    /// Drops entries up to and with `upto`; durable once `done` is called with `Ok`, and only then are segment files
-    /// unlinked. The caller makes the state or a snapshot that covers `upto` durable first.
+    /// Drops entries up to and including `upto`; durable once `done` is called with `Ok`, and only then are segment
+    /// files unlinked. The caller must first make a state or snapshot that covers `upto` durable.
     pub fn purge(&self, upto: LogPosition, done: Done) {
         self.shared.submit(done, |state| {
             if state.index.purged().is_some_and(|purged| upto.index <= purged.index) {
@@ -114,8 +110,8 @@ impl Wal {
         });
     }
 
-    /// Remembers how far the cluster has agreed. Rides in the next frame, never with an fsync of its own: after a
-    /// crash an older value may be found, which only means that more is applied again.
+    /// Saves the committed position with the next frame, without an fsync of its own. A crash may leave an older value,
+    /// which only means that more entries are applied again.
     pub fn save_committed(&self, position: Option<LogPosition>) {
         let mut state = self.shared.lock();
         if state.committed != position {
@@ -124,17 +120,17 @@ impl Wal {
         }
     }
 
-    /// The newest vote handed in or found at open.
+    /// The newest vote saved or recovered.
     pub fn vote(&self) -> Option<Bytes> {
         self.shared.lock().vote.clone()
     }
 
-    /// The newest committed position handed in or found at open.
+    /// The newest committed position saved or recovered.
     pub fn committed(&self) -> Option<LogPosition> {
         self.shared.lock().committed
     }
 
-    /// Up to where entries were purged.
+    /// The last purged position.
     pub fn purged(&self) -> Option<LogPosition> {
         self.shared.lock().index.purged()
     }
@@ -154,13 +150,13 @@ impl Wal {
         self.shared.lock().index.len()
     }
 
-    /// Bytes that the entries behind `index` take on the disk, at most (each in a frame of its own); `None`: all entries.
+    /// Upper bound on the disk bytes of the entries after `index` (all for `None`), assuming one frame each.
     pub fn bytes_after(&self, index: Option<u64>) -> u64 {
         self.shared.lock().index.bytes_after(index)
     }
 
-    /// The newest entry behind which at least `bytes` lie, counted as in [`Wal::bytes_after`]: what may be purged where
-    /// so much is to be kept. Looks at every entry that is kept; not for every request.
+    /// The newest entry that is followed by at least `bytes`, counted as in [`Wal::bytes_after`]: the purge point that
+    /// retains that much. Scans the retained entries, so do not call it per request.
     pub fn before_last(&self, bytes: u64) -> Option<LogPosition> {
         self.shared.lock().index.before_last(bytes)
     }
@@ -180,10 +176,8 @@ impl Wal {
         self.shared.counters.read()
     }
 
-    /// The entries of `range` that exist, oldest first: as many as fit `max_bytes` of payload, at least one.
-    ///
-    /// # Errors
-    /// [`WalError::Io`] or [`WalError::Corrupt`] when an old entry cannot be read back; the log is poisoned then.
+    /// The existing entries of `range`, oldest first: as many as fit `max_bytes` of payload, but at least one. A failed
+    /// read poisons the log.
     pub fn read(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Result<Vec<(LogPosition, Bytes)>, WalError> {
         let found = self.collect((range.start_bound().cloned(), range.end_bound().cloned()), max_bytes)?;
         let entries: Result<Vec<_>, WalError> = found.into_iter().map(Found::load).collect();

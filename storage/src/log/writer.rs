@@ -1,8 +1,6 @@
 //! The writer thread: one batch, one frame, one fdatasync, then the callbacks.
 //!
-//! In: batches from the queue. Out: frames on the disk and the callers' answers.
-//! The first error of any write, fsync, rename or unlink poisons the log and ends the thread (DESIGN 8, trap 4).
-//! Deliberately absent: retries.
+//! The first failed write, fsync, rename or unlink poisons the log and ends the thread; nothing is retried.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,11 +23,11 @@ pub(crate) struct Writer {
     /// Offset of the next frame in the last segment.
     at: u64,
     next: Expected,
-    /// What the frames on the disk amount to.
+    /// The checkpoint as of the last durable frame.
     durable: Checkpoint,
 }
 
-/// Poisons the log when the thread ends by a panic: callers must not wait for ever.
+/// Poisons the log if the thread panics, so that callers do not wait forever.
 struct PanicGuard(Arc<Shared>);
 
 impl Drop for PanicGuard {
@@ -93,7 +91,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes and syncs the frame at `self.at`, and moves on behind it.
+    /// Writes and syncs the frame at `self.at`, and advances past it.
     fn write_frame(&mut self, records: &[Record]) -> Result<(), WalError> {
         let (bytes, chain) = frame::encode(self.next, records);
         let active = self.active()?;
@@ -136,7 +134,7 @@ impl Writer {
         Ok(frames)
     }
 
-    /// Tells the index where the frame's entries lie, so that their payloads may leave the cache.
+    /// Records the entries' locations in the index, so that their payloads can be evicted.
     fn locate(&self, records: &[Record], tickets: &[u64], start: u64) {
         let Some(segment) = self.segments.back().map(|segment| segment.number) else { return };
         let mut offset = start + FRAME_HEADER as u64;
@@ -150,8 +148,8 @@ impl Writer {
         state.index.evict();
     }
 
-    /// Removes segments without a live entry from the front. Only now is the purge record durable; each unlink is
-    /// made durable before the next, so that no crash leaves a gap in the numbers (DESIGN 8, trap 6).
+    /// Unlinks leading segments without a live entry, now that the purge record is durable. Each unlink is made durable
+    /// before the next, so that a crash leaves no gap in the numbers.
     fn unlink_purged(&mut self) -> Result<(), WalError> {
         let purged = self.durable.purged.map(|purged| purged.index);
         while self.segments.len() > 1

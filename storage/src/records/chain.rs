@@ -23,7 +23,7 @@ pub(crate) enum Link {
 }
 
 impl<H: PartialEq> ChainHead<H> {
-    /// Judges a record that claims to come after position `seq`, where the chain was `hash`.
+    /// Classifies a record that claims to follow position `seq`, where the chain was `hash`.
     pub(crate) fn link(&self, seq: u64, hash: &H) -> Link {
         match seq.cmp(&self.seq) {
             Ordering::Greater => Link::Skips,

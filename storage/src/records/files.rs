@@ -1,4 +1,4 @@
-//! Directories of record files: nothing in them is overwritten, and nothing counts before its name is durable.
+//! Durable file operations for the audit log and the archive. A file counts only once its name is durable.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(crate) fn free_name(disk: &dyn Disk, dir: &Path, stem: &str, suffix: &str) -
     Ok(name)
 }
 
-/// Removes what interrupted writes left behind.
+/// Removes the temporary files of interrupted writes.
 pub(crate) fn remove_temporary(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for name in disk.list(dir)? {
         if Path::new(&name).extension().is_some_and(|extension| extension == TEMPORARY_EXTENSION) {

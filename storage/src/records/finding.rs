@@ -1,4 +1,4 @@
-//! What verifiers report.
+//! The findings and progress of verifiers.
 
 use std::fmt;
 
@@ -14,15 +14,15 @@ pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 /// A fault or a notice, and where it is.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding<L> {
-    /// Where, in the terms of the source.
+    /// The location, in the terms of the source.
     #[serde(flatten)]
     pub location: L,
-    /// What was found.
+    /// The description.
     pub what: String,
 }
 
 impl<L: Serialize> Finding<L> {
-    /// As JSON with the text under `key`: each command has released its own name for it.
+    /// As JSON with the text under `key`, which differs between the commands' released formats.
     pub fn to_json(&self, key: &str) -> Value {
         let mut fields = serde_json::to_value(&self.location).unwrap_or_default();
         fields[key] = self.what.as_str().into();

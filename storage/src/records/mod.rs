@@ -1,6 +1,6 @@
-//! What the audit log and the archive share: how records link up, how faults are reported, how files are published.
+//! Code shared by the audit log and the archive: chain links, findings, and durable file operations.
 //!
-//! The encodings stay apart. An audit line hashes its own bytes and is appended; an archive row is hashed as a value,
+//! The encodings are separate. An audit line hashes its own bytes and is appended; an archive row is hashed as a value,
 //! so that it has the same chain in a segment and in the database.
 
 mod chain;

@@ -1,4 +1,4 @@
-//! The file `base`: where the chain stood at the end of the rows that were removed on purpose.
+//! The file `base`: the state of the chain at the end of the rows that were removed on purpose.
 //!
 //! ```text
 //! 0..8 magic CNSGNarb | 8..12 version | 12..16 zero | 16..32 cluster id | 32..40 index | 40..48 rows | 48..80 chain

@@ -62,7 +62,7 @@ impl Catalog {
         ranges
     }
 
-    /// Everything up to and with this log index was removed on purpose.
+    /// Everything up to and including this log index was removed on purpose.
     pub(crate) fn floor(&self) -> u64 {
         self.base.map_or(0, |base| base.index)
     }

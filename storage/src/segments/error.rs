@@ -13,9 +13,9 @@ pub enum SegmentError {
     /// The file system failed.
     #[error("archive: {action} {} failed", .path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// With which file or directory.
+        /// The file or directory.
         path: PathBuf,
         /// The operating system's error.
         #[source]
@@ -30,9 +30,9 @@ pub enum SegmentError {
     /// A row cannot be read by this version, so it cannot go into the chain.
     #[error("archive: the row of log index {index} cannot be read by this version")]
     Row {
-        /// Its entry.
+        /// Its log index.
         index: u64,
-        /// What is wrong.
+        /// The cause.
         #[source]
         source: codec::DecodeError,
     },
@@ -42,11 +42,11 @@ pub enum SegmentError {
     /// A row is out of order, or outside its range.
     #[error("archive: row {index} does not belong to the entries after {after}, up to {upto}")]
     Misplaced {
-        /// The row.
+        /// The row's log index.
         index: u64,
-        /// The range.
+        /// The start of the range, exclusive.
         after: u64,
-        /// Its end.
+        /// The end of the range, inclusive.
         upto: u64,
     },
 }
@@ -67,7 +67,7 @@ pub struct SegmentFault {
     pub after: u64,
     /// Equal to `after` if it is not known which entries are affected.
     pub upto: u64,
-    /// What is wrong.
+    /// The reason.
     pub why: String,
 }
 

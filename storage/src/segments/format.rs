@@ -30,7 +30,7 @@ pub(super) const FOOTER: usize = 192;
 /// A block ends at this size: large enough that the keys of some hundred validators repeat in it, small enough that
 /// reading one row takes only milliseconds.
 pub(super) const BLOCK_PLAIN: usize = 1024 * 1024;
-/// Far above what an entry can change, which its command bounds (256 KiB).
+/// Far above the changes of one entry, which its command bounds (256 KiB).
 pub(super) const ROW_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// More is never decompressed, whatever a block claims.
 pub(super) const BLOCK_PLAIN_MAX: usize = BLOCK_PLAIN + ROW_BYTES_MAX + ENTRY_HEADER;
@@ -51,7 +51,7 @@ pub(super) struct Header {
     pub(super) cluster_id: ClusterId,
     /// The chain at the start of the segment.
     pub(super) before: ArchiveCursor,
-    /// Where the gap starts that `before` skipped; its own index if there was none.
+    /// The start of the gap that `before` skipped; equal to its index if there was none.
     pub(super) gap_from: u64,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Footer {
     pub(super) blocks: u32,
     pub(super) directory_offset: u64,
     pub(super) directory_crc: u32,
-    /// Of everything before the footer.
+    /// The hash of everything before the footer.
     pub(super) sha256: [u8; 32],
 }
 

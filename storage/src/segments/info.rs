@@ -10,7 +10,7 @@ pub(super) const SUFFIX: &str = ".seg";
 /// Bytes of the index and the length before each row.
 pub(super) const ENTRY_HEADER: usize = 12;
 
-/// What a segment holds: all rows of the entries `(after, upto]`.
+/// The summary of a segment, which holds all rows of the entries `(after, upto]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SegmentInfo {
     pub(crate) name: String,
@@ -59,7 +59,7 @@ impl SegmentInfo {
     }
 }
 
-/// Decodes a row of the outbox: when its entry was proposed, and what it changed.
+/// Decodes an outbox row into its proposal time and its changes.
 pub fn decode_row(index: u64, row: &[u8]) -> Result<(u64, Vec<Change>), SegmentError> {
     codec::decode(row).map_err(|source| SegmentError::Row { index, source })
 }

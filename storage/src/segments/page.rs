@@ -20,7 +20,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// At most `max` rows of the entries after `after`, up to and with `upto`.
+    /// A page of at most `max` rows of the entries `(after, upto]`.
     pub(crate) fn new(after: u64, upto: u64, max: usize) -> Self {
         Self { after, rows: BTreeMap::new(), bytes: 0, max, bound: upto, conflict: None }
     }
@@ -30,7 +30,7 @@ impl Page {
         self.after
     }
 
-    /// The most rows that it takes.
+    /// The maximum number of rows.
     pub(crate) fn max(&self) -> usize {
         self.max
     }

@@ -17,7 +17,7 @@ impl Ranges {
         self.0.is_empty()
     }
 
-    /// Covers `(after, upto]` too; an empty range changes nothing.
+    /// Adds `(after, upto]`; an empty range changes nothing.
     pub fn add(&mut self, after: u64, upto: u64) {
         if upto <= after {
             return;
@@ -36,14 +36,14 @@ impl Ranges {
         self.0.insert(place, (from, to));
     }
 
-    /// Covers all of `other` too.
+    /// Adds all ranges of `other`.
     pub fn add_all(&mut self, other: &Ranges) {
         for &(after, upto) in &other.0 {
             self.add(after, upto);
         }
     }
 
-    /// Covers `(after, upto]` no longer.
+    /// Removes `(after, upto]`.
     pub fn remove(&mut self, after: u64, upto: u64) {
         if upto <= after {
             return;
@@ -52,14 +52,14 @@ impl Ranges {
         self.0 = parts.filter(|(start, end)| end > start).collect();
     }
 
-    /// Covers nothing of `other` any longer.
+    /// Removes all ranges of `other`.
     pub fn remove_all(&mut self, other: &Ranges) {
         for &(after, upto) in &other.0 {
             self.remove(after, upto);
         }
     }
 
-    /// The end of the unbroken range after `after`; `None` if the next index is not.
+    /// The end of the contiguous range after `after`; `None` if the next index is not covered.
     #[must_use]
     pub fn reach(&self, after: u64) -> Option<u64> {
         self.0.iter().find(|&&(start, end)| start <= after && after < end).map(|&(_, end)| end)

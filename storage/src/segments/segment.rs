@@ -20,7 +20,7 @@ pub(crate) struct Segment {
     path: PathBuf,
     pub(super) header: Header,
     pub(crate) info: SegmentInfo,
-    /// What the footer states; `None` if it is damaged.
+    /// The hash in the footer; `None` if the footer is damaged.
     pub(super) sha256: Option<[u8; 32]>,
     directory: Vec<DirectoryEntry>,
     faults: Mutex<Vec<SegmentFault>>,
@@ -137,7 +137,7 @@ impl Segment {
             Ok(_) => "it is not the block of the directory".to_owned(),
             Err(error) => error.into_damage(&self.path)?,
         };
-        // A damaged block costs the entries from the end of the block before to its own end.
+        // A damaged block loses the entries from the end of the previous block to its own end.
         let after = self.directory[..block].last().map_or(self.info.after, |before| before.extent.last);
         let upto = if block + 1 == self.directory.len() { self.info.upto } else { entry.extent.last };
         let mut faults = self.faults();
@@ -158,16 +158,16 @@ impl Segment {
     }
 }
 
-/// A fault that costs all the entries in the file's name.
+/// A fault that covers all the entries in the file's name.
 pub(super) fn whole_file_fault(name: &str, why: String) -> SegmentFault {
     let (after, upto) = range_of(name).unwrap_or_default();
     SegmentFault { name: name.to_owned(), after, upto, why }
 }
 
 pub(super) enum ReadError {
-    /// The file is not what was written.
+    /// The file is damaged.
     Damaged(String),
-    /// The machine failed; that says nothing about the file.
+    /// An I/O error that does not indicate damage.
     Io(io::Error),
 }
 

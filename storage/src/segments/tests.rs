@@ -1,4 +1,4 @@
-//! Bytes that must not change, bytes that lie, and reading from outside.
+//! The pinned format, damaged segments, and the reader.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
     assert_eq!((faults[0].after, faults[0].upto), (10, 20));
 }
 
-/// Two files that each check, but hold different rows of the same entry.
+/// Two valid files with different rows for the same entry.
 #[test]
 fn files_that_contradict_each_other_are_named() {
     let sim = sim();
@@ -78,7 +78,7 @@ fn files_that_contradict_each_other_are_named() {
     assert!(matches!(error, Some(SegmentError::Conflict(8))), "{error:?}");
 }
 
-/// The chain of another past under the name of the right one.
+/// A segment of another chain under the right name.
 #[test]
 fn a_file_that_does_not_continue_the_one_before_is_named() {
     let sim = sim();
@@ -117,7 +117,7 @@ fn a_bomb_is_not_unpacked() {
     assert!(refused.contains("zstd"), "{refused}");
 }
 
-/// Every byte of a small segment, changed: it is noticed, and nothing that is read is another row.
+/// Changing any byte of a small segment is detected, and never yields a different row.
 #[test]
 fn no_changed_byte_goes_unnoticed() {
     let sim = sim();
@@ -142,7 +142,7 @@ fn no_changed_byte_goes_unnoticed() {
 fn format_1_is_pinned() {
     let path = Path::new(DIR).join("00000000000000000005-00000000000000000009.seg");
     let pinned = hex::decode(PINNED.concat()).unwrap();
-    // What is written today is the same, but for what another zstd may make of the rows.
+    // The current writer produces the same bytes, except for differences between zstd versions.
     let again = sim();
     let mark = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&LINEAGE) };
     let mut writer = SegmentWriter::begin(&again, Path::new(DIR), LINEAGE, mark, 5).unwrap();

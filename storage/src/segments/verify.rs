@@ -53,7 +53,7 @@ pub struct SegmentsReport {
     /// The chain over all rows and holes.
     #[serde(skip)]
     pub mark: ArchiveCursor,
-    /// What is not as it was written.
+    /// Damaged files and blocks.
     #[serde(skip)]
     pub damaged: Vec<SegmentFault>,
 }

@@ -23,7 +23,7 @@ pub(crate) struct SegmentWriter<'a> {
     temporary: PathBuf,
     file: Box<dyn DiskFile>,
     header: Header,
-    /// Of what was added so far.
+    /// The summary of the rows added so far.
     info: SegmentInfo,
     /// The open block.
     plain: Vec<u8>,

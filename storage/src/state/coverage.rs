@@ -17,7 +17,7 @@ impl StateStore {
         coverage(&self.db)
     }
 
-    /// Notes that rows are written for every entry after `applied`, unless it is known better already: of a store that
+    /// Records that every entry after `applied` gets its rows, unless the coverage is already known, as in a store that
     /// was carried over whole.
     pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
         let _noting = self.lock_noting();
@@ -29,18 +29,17 @@ impl StateStore {
         Ok(())
     }
 
-    /// Notes, durably, that the entries after `applied`, the last that was applied here, up to `upto` come without their
-    /// rows: a snapshot stands for them.
+    /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot replaces them.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
         let noting = self.lock_noting();
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
         coverage.remove(0, dropped_islands(&coverage));
-        // Also where nothing was known yet: the snapshot says where this node goes on.
+        // Even if the coverage was unknown: the snapshot determines where this node continues.
         coverage.add(upto.max(applied), u64::MAX);
         self.note(&coverage)?;
         drop(noting);
-        // Durable before the snapshot is: a crash in between must not leave the snapshot beside the older note.
+        // Durable before the snapshot: a crash in between must not leave the snapshot with the older coverage.
         self.flush_durable()
     }
 
@@ -51,15 +50,15 @@ impl StateStore {
     }
 }
 
-/// The end of the oldest islands that are one too many to remember.
+/// The end of the oldest islands that exceed the limit.
 fn dropped_islands(coverage: &Ranges) -> u64 {
     let ranges = coverage.as_slice();
     let excess = ranges.len().saturating_sub(ISLANDS_MAX);
     excess.checked_sub(1).and_then(|last| ranges.get(last)).map_or(0, |&(_, upto)| upto)
 }
 
-/// What is known of the rows of several stores once they lie in one: all islands, and the latest of the notes, since an
-/// earlier one holds only for as long as its store was written.
+/// The coverage of several merged stores: all islands, and only the latest open-ended range, since an earlier one was
+/// valid only while its store was being written.
 pub(super) fn joined(stores: &[Ranges]) -> Ranges {
     let all = || stores.iter().flat_map(|store| store.as_slice());
     let since = all().filter(|(_, upto)| *upto == u64::MAX).map(|(after, _)| *after).max();
@@ -73,7 +72,7 @@ pub(super) fn joined(stores: &[Ranges]) -> Ranges {
     joined
 }
 
-/// What a database says of its rows.
+/// Reads the stored coverage.
 pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
     let mut ranges = Ranges::default();
     let islands = db.get(keys::ISLANDS).map_err(sled_error("reading"))?;
@@ -88,13 +87,13 @@ pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
     Ok(ranges)
 }
 
-/// The note behind which everything is there.
+/// Reads the start of the open-ended range.
 pub(super) fn since(db: &sled::Db) -> Result<Option<u64>, StateError> {
     let noted = db.get(keys::SINCE).map_err(sled_error("reading"))?;
     Ok(noted.and_then(|noted| noted.as_ref().try_into().ok()).map(u64::from_be_bytes))
 }
 
-/// Notes ranges. A binary that knows no islands reads the note alone, and claims less.
+/// Stores the coverage. An older binary reads only the open-ended range, and so claims less.
 pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
     let (open, islands): (Vec<_>, Vec<_>) = coverage.as_slice().iter().partition(|&&(_, upto)| upto == u64::MAX);
     match open.first() {
@@ -106,7 +105,7 @@ pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
     batch.insert(keys::ISLANDS, islands);
 }
 
-/// An island comes with each snapshot that is installed and goes when its rows are purged or filled in.
+/// Each installed snapshot adds an island, which disappears when its rows are purged or the gap is filled.
 const ISLANDS_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 //! | `r` + key | record, opaque |
 //! | `o` + log index, `u64` big-endian | CRC32 of index and row, then the row |
 
-/// Version of this layout. Readers: 1 reads 1. Writers: 1 writes 1. Another one is rebuilt.
+/// Version of this layout. A store of another version is rebuilt.
 pub(super) const VERSION: u32 = 1;
 pub(super) const FORMAT: &[u8] = b"f";
 pub(super) const META: &[u8] = b"m";

@@ -1,6 +1,5 @@
-//! The clean-stop marker: `clean`, with the digest the store had.
-//!
-//! In: the digest. Out: the digest, if the last stop was clean. Removed, durably, before the first write of a run.
+//! The clean-stop marker `clean`, which holds the store's digest. It is removed durably before the first write of a
+//! run.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +10,7 @@ fn path(dir: &Path) -> PathBuf {
     dir.join("clean")
 }
 
-/// Leaves the marker; durable when this returns.
+/// Writes the marker, durably.
 pub(super) fn write(dir: &Path, digest: &[u8; 32]) -> io::Result<()> {
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(digest);
@@ -20,7 +19,7 @@ pub(super) fn write(dir: &Path, digest: &[u8; 32]) -> io::Result<()> {
     disk::write_file_durably(&RealDisk, &path(dir), &bytes)
 }
 
-/// The digest at the last stop, when that was clean and the marker is whole.
+/// The digest at the last stop, if that was clean and the marker is intact.
 pub(super) fn read(dir: &Path) -> io::Result<Option<[u8; 32]>> {
     if !RealDisk.exists(&path(dir))? {
         return Ok(None);
@@ -31,7 +30,7 @@ pub(super) fn read(dir: &Path) -> io::Result<Option<[u8; 32]>> {
     Ok(digest.and_then(|digest| digest.try_into().ok()))
 }
 
-/// Takes the marker away; durable when this returns.
+/// Removes the marker, durably.
 pub(super) fn remove(dir: &Path) -> io::Result<()> {
     if RealDisk.exists(&path(dir))? {
         RealDisk.remove(&path(dir))?;

@@ -1,17 +1,18 @@
 //! The applied state and the outbox, in sled: a copy that can always be rebuilt from snapshot and log.
 //!
-//! In: one [`StateWrite`] per applied entry, written as one sled batch. Out: at the next open either exactly what was
-//! there at the last clean stop, or an empty store and the order to rebuild.
+//! Each applied entry is one [`StateWrite`] and one sled batch. Opening yields either exactly the content of the last
+//! clean stop, or an empty store that must be rebuilt.
 //!
 //! ```text
-//! DIR/sled/  the database      DIR/clean  marker of a clean stop      DIR/aside-N/  what could not be trusted
+//! DIR/sled/  the database      DIR/clean  marker of a clean stop      DIR/aside-N/  an untrusted database
 //! DIR/rescue-N/  the same, while its outbox rows are copied
 //! ```
-//! Why a rebuild after every unclean stop: sled's `flush` is no fsync, and after a power cut it may open silently at an
-//! older record; that would lower a watermark (S3). Decisions come from the verified state in memory, never from here.
-//! Outbox rows lie here by log index and are carried over into the rebuilt store. What waits long is moved into segment
+//! Every unclean stop forces a rebuild: sled's `flush` is not an fsync, and after a power cut sled may silently open at
+//! an older record, which would lower a watermark (S3). Decisions use the verified state in memory, never this store.
+//! Records, meta and digest are opaque; the caller recomputes the digest over [`Loaded::records`].
+//!
+//! Outbox rows are stored by log index and carried over into the rebuilt store. Rows that wait long move to segment
 //! files ([`crate::outbox`]).
-//! Deliberately absent: what records, meta and digest mean; the caller recomputes the digest over [`Loaded::records`].
 
 mod coverage;
 mod keys;
@@ -32,12 +33,12 @@ pub use outbox::FoundRow;
 
 use crate::disk::{Disk, DiskFile, OpenMode, RealDisk};
 
-/// What one applied entry changes.
+/// The changes of one applied entry.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct StateWrite {
     /// Records by key; `None` removes.
     pub puts: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// The caller's description of where the state stands (last applied, membership), opaque.
+    /// The caller's metadata (last applied, membership), opaque.
     pub meta: Vec<u8>,
     /// Digest of all records after this write.
     pub digest: [u8; 32],
@@ -52,7 +53,7 @@ impl fmt::Debug for StateWrite {
     }
 }
 
-/// All of a store.
+/// The full content of a store.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Loaded {
     /// Records in key order.
@@ -70,7 +71,7 @@ impl fmt::Debug for Loaded {
     }
 }
 
-/// What [`StateStore::open`] found.
+/// The result of [`StateStore::open`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Opened {
     /// The store as it was at the last clean stop (or new and empty). The caller compares the digest with the records
@@ -85,13 +86,13 @@ pub enum Opened {
     },
 }
 
-/// Why the store could not do what was asked: stop the node.
+/// An error of the store; the node must stop.
 #[derive(Debug, Error)]
 pub enum StateError {
-    /// sled failed, twice when opening: a fresh store in its place did not open either.
+    /// sled failed. At open this means that a fresh store did not open either.
     #[error("state store: {action} failed")]
     Sled {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
         /// sled's error.
         #[source]
@@ -103,13 +104,13 @@ pub enum StateError {
     /// The file system failed.
     #[error("state store: {action} failed")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
         /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// A row of the outbox is not what was written.
+    /// An outbox row is damaged.
     #[error("state store: outbox row {0} is damaged")]
     OutboxRow(u64),
 }
@@ -120,7 +121,7 @@ pub struct StateStore {
     db: sled::Db,
     outbox_rows: AtomicU64,
     outbox_bytes: AtomicU64,
-    /// Held while rows that are there are replaced or removed, and while what is known of them changes.
+    /// Held while existing rows are replaced or removed, and while their coverage changes.
     noting: Mutex<()>,
 }
 
@@ -131,20 +132,14 @@ impl fmt::Debug for StateStore {
 }
 
 impl StateStore {
-    /// Opens the store in `dir`, creating it. A store that does not open, panics, cannot be read in full, or was not
-    /// closed cleanly is set aside (the last two are kept) and an empty one takes its place.
-    ///
-    /// # Errors
-    /// The file system failed, or even an empty store does not open.
+    /// Opens or creates the store in `dir`. A store that fails to open, panics, cannot be read in full, or was not
+    /// closed cleanly is set aside (the last two are kept) and replaced by an empty one.
     pub fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
         open::open(dir)
     }
 
-    /// Writes one applied entry: all of it or nothing. Durable with the next [`StateStore::flush_durable`]; until then
-    /// a crash means a rebuild.
-    ///
-    /// # Errors
-    /// sled failed: the store is to be considered lost, stop the node.
+    /// Writes one applied entry atomically. It is durable with the next [`StateStore::flush_durable`]; until then a
+    /// crash means a rebuild. After an error the store is lost and the node must stop.
     pub fn commit(&self, write: StateWrite) -> Result<(), StateError> {
         let mut batch = sled::Batch::default();
         for (key, value) in &write.puts {
@@ -156,7 +151,7 @@ impl StateStore {
         batch.insert(keys::META, write.meta);
         batch.insert(keys::DIGEST, &write.digest);
         let added = write.outbox.map(|(index, row)| self.add_row(&mut batch, index, &row)).transpose()?;
-        // With a row, the row holds it.
+        // An added row already holds the lock.
         let _alone = added.is_none().then(|| self.lock_noting());
         self.db.apply_batch(batch).map_err(sled_error("writing"))?;
         if let Some(added) = added {
@@ -165,11 +160,8 @@ impl StateStore {
         Ok(())
     }
 
-    /// Replaces all records (snapshot install, rebuild); outbox rows stay, those given are added. A crash midway is
-    /// noticed like any unclean stop, so the caller makes the snapshot durable first.
-    ///
-    /// # Errors
-    /// As [`StateStore::commit`].
+    /// Replaces all records (snapshot install, rebuild), keeps the outbox rows and adds the given ones. A crash midway
+    /// is an unclean stop, so the caller must make the snapshot durable first.
     pub fn replace_all(
         &self,
         records: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>,
@@ -177,7 +169,7 @@ impl StateStore {
         digest: [u8; 32],
         outbox: impl IntoIterator<Item = (u64, Vec<u8>)>,
     ) -> Result<(), StateError> {
-        // A node that was away holds most records already, and reading them takes a tenth of writing them.
+        // A returning node already has most records, and reading them costs a tenth of writing them.
         let mut missing: BTreeMap<_, _> = records.into_iter().map(|(key, value)| (keys::record(&key), value)).collect();
         self.in_batches(self.db.scan_prefix([keys::RECORD]), |batch, found| {
             let (key, old) = found.map_err(sled_error("reading"))?;
@@ -214,20 +206,14 @@ impl StateStore {
         Ok(())
     }
 
-    /// Everything committed so far survives a power cut when this returns: sled's flush, then our own fsyncs, because
-    /// sled's flush only starts the write-back (`sync_file_range`). Called before a snapshot or a log purge.
-    ///
-    /// # Errors
-    /// As [`StateStore::commit`].
+    /// Makes everything committed so far durable: sled's flush, then our own fsyncs, because sled's flush only starts
+    /// the write-back (`sync_file_range`). Called before a snapshot or a log purge.
     pub fn flush_durable(&self) -> Result<(), StateError> {
         self.db.flush().map_err(sled_error("flushing"))?;
         sync_tree(&RealDisk, &open::sled_dir(&self.dir)).map_err(io_error("syncing"))
     }
 
-    /// Makes everything durable and leaves the marker by which the next open knows that nothing is missing.
-    ///
-    /// # Errors
-    /// As [`StateStore::commit`]; the next open then rebuilds.
+    /// Makes everything durable and writes the clean-stop marker. After an error the next open rebuilds.
     pub fn close(self) -> Result<(), StateError> {
         self.flush_durable()?;
         let digest = self.digest()?;
@@ -238,10 +224,7 @@ impl StateStore {
         marker::write(&dir, &digest).map_err(io_error("writing the clean-stop marker"))
     }
 
-    /// Sets this store aside and opens an empty one in its place: the digest did not match.
-    ///
-    /// # Errors
-    /// As [`StateStore::open`].
+    /// Sets this store aside and opens an empty one; for a digest mismatch.
     pub fn set_aside(self, reason: String) -> Result<(StateStore, Opened), StateError> {
         let StateStore { dir, db, .. } = self;
         drop(db);
@@ -253,10 +236,7 @@ impl StateStore {
         Ok(stored.and_then(|digest| digest.as_ref().try_into().ok()).unwrap_or_default())
     }
 
-    /// Bytes the database takes on the disk, as sled counts them.
-    ///
-    /// # Errors
-    /// As [`StateStore::commit`].
+    /// The size of the database on disk, as sled counts it.
     pub fn size_on_disk(&self) -> Result<u64, StateError> {
         self.db.size_on_disk().map_err(sled_error("measuring"))
     }

@@ -1,7 +1,7 @@
-//! Opening the store: trusted, or set aside and started over.
+//! Opens the store, or sets it aside and starts over.
 //!
-//! In: a directory in any condition. Out: a usable store. sled is opened and read in full under `catch_unwind`: on
-//! files torn by a crash it panics inside `open` more often than it reports an error.
+//! sled is opened and read in full under `catch_unwind`: on files torn by a crash it panics more often than it returns
+//! an error.
 
 use std::any::Any;
 use std::io;
@@ -21,7 +21,7 @@ pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
     disk::create_dir_durably(&RealDisk, dir).map_err(io_error("creating the directory"))?;
     let found = RealDisk.exists(&sled_dir(dir)).map_err(io_error("looking for the database"))?;
     let clean = marker::read(dir).map_err(io_error("reading the clean-stop marker"))?;
-    // Gone before the first write of this run, durably: a crash from here on is an unclean stop.
+    // Removed durably before the first write, so that a crash from here on counts as an unclean stop.
     marker::remove(dir).map_err(io_error("removing the clean-stop marker"))?;
     match (found, clean) {
         (false, None) if numbers(dir, RESCUE).map_err(io_error("listing the directory"))?.is_empty() => {
@@ -41,7 +41,7 @@ pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
     }
 }
 
-/// Opens and reads everything; whatever goes wrong is a reason to start over.
+/// Opens and reads everything; any failure is a reason to start over.
 fn load(dir: &Path) -> Result<(StateStore, Loaded), String> {
     supervised(|| {
         let db = open_sled(&sled_dir(dir))?;
@@ -50,7 +50,7 @@ fn load(dir: &Path) -> Result<(StateStore, Loaded), String> {
     })
 }
 
-/// Runs what touches untrusted sled files; an error or a panic becomes text.
+/// Runs `work` on untrusted sled files, turning an error or a panic into text.
 fn supervised<T>(work: impl FnOnce() -> Result<T, StateError>) -> Result<T, String> {
     match panic::catch_unwind(AssertUnwindSafe(work)) {
         Ok(Ok(value)) => Ok(value),
@@ -90,7 +90,7 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, noting: Mutex::default() })
 }
 
-/// An empty store in an empty place.
+/// Creates an empty store.
 fn fresh(dir: &Path) -> Result<StateStore, StateError> {
     let made = panic::catch_unwind(AssertUnwindSafe(|| {
         let db = open_sled(&sled_dir(dir))?;
@@ -100,10 +100,10 @@ fn fresh(dir: &Path) -> Result<StateStore, StateError> {
     made.unwrap_or_else(|panic| Err(StateError::Panicked(panic_text(&*panic).to_owned())))
 }
 
-/// Moves what is there aside and starts with an empty store; `salvage` the outbox when the old one can be read.
+/// Moves the old store aside and starts with an empty one; with `salvage`, copies the outbox if it can be read.
 ///
-/// Outbox rows of purged log entries exist nowhere else on this node. What was moved keeps the name of something to be
-/// rescued until its rows are durable in the new store, so that a kill at any point leaves them to the next start.
+/// Outbox rows of purged log entries exist nowhere else on this node. So the old store keeps its `rescue-` name until
+/// its rows are durable in the new one, and after a kill the next start copies them again.
 pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(StateStore, Opened), StateError> {
     tracing::warn!(reason, dir = %dir.display(), "the state store is set aside and rebuilt from snapshot and log");
     set_aside(dir, if salvage { RESCUE } else { ASIDE }).map_err(io_error("setting the database aside"))?;
@@ -143,7 +143,7 @@ fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Their rows are safe now: they are only evidence, of which the newest two are kept.
+/// Renames rescued stores, which are now only evidence; the newest two are kept.
 fn rescued(dir: &Path, done: &[u64]) -> io::Result<()> {
     for number in done {
         RealDisk.rename(&numbered(dir, RESCUE, *number), &numbered(dir, ASIDE, *number))?;
@@ -166,12 +166,12 @@ fn numbered(dir: &Path, name: &str, number: u64) -> PathBuf {
     dir.join(format!("{name}{number}"))
 }
 
-/// sled's default is 1 GiB. The state lives in our own memory, and rows of the outbox are read once: what is kept here only
-/// makes a node grow for as long as it fills.
+/// sled's default is 1 GiB. The state is in our own memory and outbox rows are read once, so a larger cache would only
+/// grow the process.
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// A store whose outbox rows are not in the new one yet.
 const RESCUE: &str = "rescue-";
 /// A store that nothing needs any more.
 const ASIDE: &str = "aside-";
-/// The newest two, for whoever wants to know what happened; older ones only fill the disk.
+/// Two are kept for diagnosis; older ones only fill the disk.
 const ASIDES_KEPT: usize = 2;

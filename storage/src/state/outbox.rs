@@ -21,8 +21,7 @@ impl StateStore {
         Ok(rows)
     }
 
-    /// Up to `max` rows of the entries after `after`, up to and with `upto`, in log order; `None` in the place of a row
-    /// that is not what was written.
+    /// Up to `max` rows of the entries `(after, upto]`, in log order; `None` for a damaged row.
     pub fn outbox_scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
         let mut rows = Vec::new();
         if after >= upto {
@@ -30,7 +29,7 @@ impl StateStore {
         }
         let (mut bytes, mut from) = (0, after);
         while from < upto && rows.len() < max && bytes <= SCAN_BYTES_MAX {
-            // In parts, so that the state machine never waits for the whole of it.
+            // Locked in parts, so that the state machine never waits for the whole scan.
             let _alone = self.lock_noting();
             let part = SCAN_ROWS.min(max - rows.len());
             let mut found = 0;
@@ -51,7 +50,7 @@ impl StateStore {
         Ok(rows)
     }
 
-    /// The newest row, if it is what was written.
+    /// The newest row, unless it is damaged.
     pub fn outbox_last(&self) -> Result<Option<(u64, Vec<u8>)>, StateError> {
         let _alone = self.lock_noting();
         let last = self.db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
@@ -60,13 +59,13 @@ impl StateStore {
         Ok(keys::decode_row(index, &value).map(|row| (index, row.to_vec())))
     }
 
-    /// Removes rows up to and with log index `upto`: the archive has them.
+    /// Removes rows up to and including log index `upto`, once the archive has them.
     pub fn outbox_purge(&self, upto: u64) -> Result<(), StateError> {
         self.remove_rows(0, upto, &BTreeSet::new())
     }
 
-    /// Removes the rows of the entries after `after`, up to and with `upto`, but for those of `kept`: a segment has them,
-    /// durably. What this store says of itself is made smaller with the first of them.
+    /// Removes the rows of the entries `(after, upto]`, except `kept`, once a segment holds them durably. The coverage
+    /// shrinks with the first batch.
     pub fn outbox_take_spilled(&self, after: u64, upto: u64, kept: &BTreeSet<u64>) -> Result<(), StateError> {
         self.remove_rows(after, upto, kept)
     }
@@ -74,7 +73,7 @@ impl StateStore {
     fn remove_rows(&self, after: u64, upto: u64, kept: &BTreeSet<u64>) -> Result<(), StateError> {
         let mut from = after;
         while from < upto {
-            // Per batch, so that the state machine never waits for the whole of it.
+            // Locked per batch, so that the state machine never waits for the whole removal.
             let _noting = self.lock_noting();
             let mut batch = sled::Batch::default();
             let (mut rows, mut bytes, mut last) = (0, 0, None);
@@ -106,12 +105,12 @@ impl StateStore {
         Ok(())
     }
 
-    /// Rows waiting.
+    /// The number of rows.
     pub fn outbox_len(&self) -> u64 {
         self.outbox_rows.load(Ordering::Relaxed)
     }
 
-    /// Bytes they take.
+    /// The size of the rows in bytes.
     pub fn outbox_bytes(&self) -> u64 {
         self.outbox_bytes.load(Ordering::Relaxed)
     }
@@ -122,7 +121,7 @@ impl StateStore {
         let value = keys::encode_row(index, row);
         let bytes = value.len() as u64;
         batch.insert(&key, value);
-        // It must not be moved into a segment between this look and the write: it would be counted wrongly.
+        // The row must not be spilled between this check and the write, or it would be miscounted.
         let noting = self.lock_noting();
         let known = self.db.get(key).map_err(sled_error("reading the outbox"))?;
         Ok(AddedRow { bytes, replaced: known.map(|known| known.len() as u64), _noting: noting })
@@ -144,8 +143,8 @@ impl StateStore {
         Ok(())
     }
 
-    /// Also keeps scans and batches apart: sled 0.34 is known to hang where one thread iterates while another writes a batch
-    /// (its issues 1301 and 1412), and before rows were moved into segments only one thread ever did either.
+    /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
+    /// (its issues 1301 and 1412).
     pub(super) fn lock_noting(&self) -> MutexGuard<'_, ()> {
         self.noting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -159,7 +158,7 @@ pub(super) struct AddedRow<'a> {
     _noting: MutexGuard<'a, ()>,
 }
 
-/// The log index of an entry, and its row; `None` if that is not what was written.
+/// An entry's log index and its row; `None` if the row is damaged.
 pub type FoundRow = (u64, Option<Vec<u8>>);
 
 /// Number and bytes of the rows in a database.
@@ -173,17 +172,17 @@ pub(super) fn measure(db: &sled::Db) -> Result<(u64, u64), StateError> {
     Ok((rows, bytes))
 }
 
-/// What was carried over from an old store.
+/// The result of copying rows from an old store.
 pub(super) struct Copied {
-    /// How many rows.
+    /// The number of rows copied.
     pub(super) rows: u64,
-    /// Whether it is known whose row each of the others was.
+    /// Whether the log index of every row that was not copied is known.
     pub(super) whole: bool,
-    /// What the old store said of its rows ([`StateStore::outbox_coverage`]), without those that are damaged.
+    /// The old store's [`StateStore::outbox_coverage`], without the damaged rows.
     pub(super) coverage: Ranges,
 }
 
-/// Copies the good rows of an old store into a new one. One that is damaged is missing from what the old one said.
+/// Copies the intact rows of an old store into a new one. Damaged rows are removed from the coverage.
 pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateError> {
     let (mut rows, mut whole, mut coverage) = (0, true, coverage::coverage(old)?);
     for item in old.scan_prefix([keys::OUTBOX]) {
@@ -216,7 +215,7 @@ const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[cfg(test)]
 impl StateStore {
-    /// Makes a row something that was never written.
+    /// Corrupts a row.
     pub(crate) fn damage_row(&self, index: u64) {
         assert!(self.db.insert(keys::row(index), b"damaged".as_slice()).is_ok());
     }

@@ -1,4 +1,4 @@
-//! Which keys the rows of several clusters leave in whose hands.
+//! Which cluster holds which keys, according to the rows of several clusters.
 
 use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};

@@ -1,4 +1,4 @@
-//! An archive with some thousand rows of all kinds, and what must come out of it.
+//! A fixture: an archive with a few thousand rows of all kinds, and the expected results.
 
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock};
@@ -8,10 +8,10 @@ use consigner_storage::archive::{Archive, ArchivedCluster};
 
 use crate::common::{Door, Servers, begin, key};
 
-/// Entries of a life; each of the first ones has a row of another table.
+/// Entries of the fixture; the first ones cover every table.
 pub const ENTRIES: u64 = 1_500;
 
-/// Numbers that are the same in every run, and look like nothing in particular.
+/// A deterministic random number generator.
 pub struct Dice(pub u64);
 
 impl Dice {
@@ -21,7 +21,7 @@ impl Dice {
     }
 }
 
-/// What a cluster did: each validator's slots and targets rise, as the rules have it.
+/// A cluster's rows: each validator's slots and targets rise, as the rules require.
 pub fn life(entries: u64) -> Vec<ArchiveRow> {
     let mut dice = Dice(7);
     let mut rows = Vec::new();
@@ -58,7 +58,7 @@ fn any(dice: &mut Dice, index: u64) -> Change {
     }
 }
 
-/// Rows that raise watermarks beside signatures; their own log indices.
+/// Rows other than signatures that raise watermarks, with their own log indices.
 pub fn imports(first: u64) -> Vec<ArchiveRow> {
     let attestation = ImportedAttestation {
         max_source_epoch: 70_000,
@@ -82,7 +82,7 @@ pub fn floor() -> Floor {
     Floor { slot: 800_000, source: 60_000, target: 60_001 }
 }
 
-/// Writes rows in batches of about so many rows, whole entries only, up to `upto`; the mark behind them.
+/// Writes whole entries up to `upto` in batches of about the given size; returns the cursor after them.
 pub async fn write(
     archive: &mut Archive,
     lineage: &ArchivedCluster,
@@ -106,7 +106,7 @@ pub async fn write(
     before
 }
 
-/// A database with a whole life in it; its rows, and the mark behind them.
+/// A database filled with the fixture; returns its rows and the cursor after them.
 pub async fn archived(
     servers: &Servers,
     database: &'static str,
@@ -118,7 +118,7 @@ pub async fn archived(
     (archive, lineage, rows, mark)
 }
 
-/// What these rows and histories come to, by the rules' own reduction.
+/// The maxima of these rows and histories, as the rules compute them.
 pub fn expected<'a>(rows: impl IntoIterator<Item = &'a ArchiveRow>, more: &[HistoryImport]) -> Vec<HistoryImport> {
     let mut complete = consigner_rules::interchange::Complete::new(Root([9; 32]));
     for history in more {

@@ -1,4 +1,4 @@
-//! What is read back out of a real Postgres: rows, proofs, maxima, views. Skipped, visibly, where there is none.
+//! Reading from a real Postgres: rows, verification, maxima, views. Visibly skipped without one.
 #![cfg(feature = "postgres")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Rows come back as they were written, by range and by question.
+//! Rows come back as they were written, by range and by filter.
 
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{AgreedDuty, Change};
@@ -35,7 +35,7 @@ async fn rows_come_back_whole_and_in_order() {
     let middle = archive.rows_after(&lineage, 700, 800, 100_000).await.unwrap();
     assert!(!middle.is_empty() && middle.iter().all(|row| (701..=800).contains(&row.index)));
     questions(&mut archive, &lineage, &rows).await;
-    // Who reads cannot write; who asks for more than there is gets what there is.
+    // A reader cannot write; a range beyond the end returns what exists.
     assert!(archive.rows_after(&lineage, ENTRIES, u64::MAX, 10).await.unwrap().iter().all(|row| row.index > ENTRIES));
     let before = archive.head(&lineage).await.unwrap().unwrap();
     let mut after = before;

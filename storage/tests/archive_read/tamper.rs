@@ -1,4 +1,4 @@
-//! Whatever is changed by somebody who may change everything, the verification says so, and where.
+//! Verification detects and locates every change by an attacker with full database rights.
 
 use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
@@ -15,7 +15,7 @@ const ENTRIES: u64 = 150;
 const DATABASE: &str = "archive";
 const OTHERS: [&str; 3] = ["batches", "validators", "clusters"];
 
-/// An archive and a copy of its tables, from which it is mended before each deed.
+/// An archive and a copy of its tables, from which it is restored before each change.
 struct Bench {
     servers: Servers,
     archive: Archive,
@@ -41,7 +41,7 @@ impl Bench {
         self.servers.postgres.sql(DATABASE, text)
     }
 
-    /// Mends the tables, does the deed, and verifies.
+    /// Restores the tables, runs the statement `deed`, and verifies.
     async fn after(&mut self, tables: &[&str], deed: &str) -> Vec<Finding<RowLocation>> {
         let mend = |table: &&str| {
             format!(
@@ -67,7 +67,7 @@ impl Bench {
         assert!(named, "{deed}: {faults:#?}");
     }
 
-    /// Places of the rows of a table.
+    /// Index and ordinal of each row of a table.
     fn places(&self, table: Table) -> Vec<(u64, u32)> {
         let own = self.rows.iter().filter(|row| Projection::of(&row.change).table() == table);
         own.map(|row| (row.index, row.ordinal)).collect()
@@ -148,7 +148,7 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
         if !matches!(table, Table::PolicyEvents | Table::ClusterEvents) {
             bench.names(name, one, &swap).await;
         }
-        // Who owns the tables can take their key away.
+        // The owner of the tables can drop their primary key.
         let doubled = format!(
             "ALTER TABLE consigner.{name} DROP CONSTRAINT {name}_pkey;
              INSERT INTO consigner.{name} SELECT * FROM consigner.{name} {}",
@@ -173,7 +173,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
     for column in ["cluster_id", "network", "genesis_validators_root"] {
         let kind = if column == "network" { "text" } else { "bytea" };
         bench.sql(&format!("UPDATE consigner.clusters SET {column} = {}", other(column, kind)));
-        // As who verifies finds it, not as it was entered.
+        // Reloaded, as a verifier would read it.
         bench.lineage = bench.archive.lineages().await.unwrap().remove(0);
         let faults = bench.after(&[], "SELECT 1").await;
         let named = |fault: &Finding<RowLocation>| {
@@ -262,7 +262,7 @@ async fn batches_ends_and_strangers_are_named() {
         let told: Vec<String> = faults.iter().map(ToString::to_string).collect();
         assert!(told.iter().any(|fault| fault.contains(&named)), "{deed}: {named}: {told:#?}");
     }
-    // Who does not verify stumbles over an altered row all the same, and is told where it is.
+    // Plain reading also fails on an altered row, and names it.
     bench.after(&tables, "UPDATE consigner.key_events SET content = '\\x00'").await;
     let stumbled = bench.archive.rows_after(&bench.lineage, 0, u64::MAX, 10_000).await.unwrap_err();
     assert!(stumbled.to_string().contains("key_events, log index"), "{stumbled}");

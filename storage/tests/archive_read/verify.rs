@@ -1,4 +1,4 @@
-//! A sound archive is found sound: by the reader, through the pooler, and while the exporter goes on.
+//! An intact archive verifies: as the reader role, through the pooler, and while the exporter writes.
 
 use consigner_rules::Root;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
@@ -31,7 +31,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
         assert_eq!(told.last(), Some(&(report.rows, report.rows)));
         assert!(told.len() >= 5 && told.is_sorted());
     }
-    // The exporter writes in the middle of a verification: it is told at its first batch, and waits until it is written.
+    // The exporter writes during a verification: the first progress call triggers the write and waits for it.
     let mut head = mark;
     let runtime = tokio::runtime::Handle::current();
     for db in &readers {
@@ -56,7 +56,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
     marks(&servers, mark, rows.len() as u64).await;
 }
 
-/// What the cluster knows: a mark at any entry, another chain, an end that is not there.
+/// The cluster's cursor: at any entry, with another chain, and beyond the end.
 async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
     let (mut archive, lineage) = servers.entered(Door::Direct, "archive").await;
     let own = archive.rows_after(&lineage, 0, 777, 100_000).await.unwrap();

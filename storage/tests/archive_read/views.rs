@@ -14,7 +14,7 @@ use crate::support::postgres::{OWNER, PASSWORD, READER};
 
 const DATABASE: &str = "archive";
 
-/// Two lineages: a life with imports, and its successor after a restore, which lost something and has a floor.
+/// Two clusters: one with imports, and its restored successor, which has a gap and a floor.
 async fn two_lives(servers: &Servers) -> (Archive, [ArchivedCluster; 2], [Vec<ArchiveRow>; 2], Vec<HistoryImport>) {
     servers.migrated(DATABASE).await;
     let (mut archive, first) = servers.entered(Door::Pooler, DATABASE).await;
@@ -58,7 +58,7 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     assert_eq!(archive.maxima_of(&named).await.unwrap(), all, "a few rows of each tell the same");
     assert_eq!(archive.maxima_of(&named[2..3]).await.unwrap(), all[2..3], "and nothing of the others");
     assert_eq!(archive.maxima_of(&[key(200)]).await.unwrap(), [], "nothing of a stranger, a floor neither");
-    // By hand: a floor, an import above it, a signature above it, what a baseline stands for.
+    // Computed by hand: a floor, an import above it, a signature above it, and a baseline.
     let (slot, source, target) = (floor().slot, floor().source, floor().target);
     assert_eq!(marks(&all, key(5)), Some((Some(slot), Some((source, target)))));
     assert_eq!(marks(&all, key(100)), Some((Some(1_000_000), Some((70_000, 70_001)))));
@@ -79,7 +79,7 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     assert_eq!(theirs.len(), all.len());
     for history in &all {
         assert_eq!(marks(&theirs, history.public_key), marks(&all, history.public_key), "{}", history.public_key);
-        // A root is known, or unknown, which is more careful; never another one.
+        // A root is either correct or unknown, which is the safer case.
         let their = theirs.iter().find(|their| their.public_key == history.public_key).unwrap();
         let their_root = their.block.and_then(|block| block.signing_root);
         assert!(their_root.is_none() || their_root == history.block.and_then(|block| block.signing_root));
@@ -101,7 +101,7 @@ async fn read_as_web3signer(servers: &Servers) -> web3signer::SignerRecords {
     web3signer::read(&Web3SignerDb { url, password, server, deadline: DEADLINE }).await.unwrap()
 }
 
-/// The columns that the statements of Web3Signer name, with their types; and what its tables promise.
+/// The columns that Web3Signer's statements use, with their types, and the constraints of its tables.
 fn tables_are_of_version_12(servers: &Servers) {
     let sql = |text: &str| servers.postgres.sql(DATABASE, text);
     let columns = sql("SELECT table_name || '.' || column_name || ' ' || data_type FROM information_schema.columns

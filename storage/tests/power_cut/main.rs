@@ -1,9 +1,9 @@
-//! Simulated power cuts on a real kernel and a real file system (DESIGN 8, SAFETY 3.4).
+//! Simulated power cuts on a real kernel and a real file system.
 //!
-//! An ext4 image lies on an XFS with reflinks, both loop-mounted. While a writer acknowledges what it has made durable
-//! in log, state store and snapshots, the image is copied by one atomic reflink: every block written so far and nothing
-//! else. The copy is mounted (ext4 replays its journal) and opened: nothing acknowledged may be missing.
-//! The same test with the log's fsyncs taken away (a wrapper in this file's binary) must be seen to lose something.
+//! An ext4 image is stored on an XFS with reflinks, both loop-mounted. While a writer acknowledges what it has made
+//! durable in log, state store and snapshots, one atomic reflink copies the image: every block written so far and
+//! nothing else. The copy is mounted (ext4 replays its journal) and opened: nothing acknowledged may be missing. As a
+//! control, the same test without the log's fsyncs must lose something.
 //!
 //! Needs root, loop devices and mkfs.xfs with reflink; elsewhere it says SKIPPED and why. The binary runs itself:
 //! `power_cut writer DIR ACKS [no-barrier]` and `power_cut verify DIR ACKS`.
@@ -38,7 +38,7 @@ const PLANTED_RUNS: u32 = 4;
 /// How long a writer may take to its first acknowledgement, and a verification to its end.
 const DEADLINE: Duration = Duration::from_secs(180);
 
-/// What a cut did.
+/// The outcome of a cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cut {
     Clean,
@@ -102,9 +102,9 @@ fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
         assert!(writer.0.try_wait().unwrap().is_none(), "the writer ended");
         std::thread::sleep(Duration::from_millis(5));
     }
-    // The moment of the cut: somewhere between an early and a late one, never the same.
+    // Varies the moment of the cut between runs.
     std::thread::sleep(Duration::from_millis(150 + u64::from(run) * 211 % 700));
-    // Acknowledgements first: what they promise must be in the image.
+    // Copy the acknowledgements first: everything in them must be in the image.
     let promised = stage.keep(&acks);
     let copy = stage.copy_image();
     assert!(writer.0.try_wait().unwrap().is_none(), "the writer ended by itself");

@@ -1,5 +1,4 @@
-//! The stage: an XFS in a loop image, an ext4 image on it, both mounted; taken down again exactly as it was set up,
-//! also when the test fails.
+//! Mounts an XFS in a loop image and an ext4 image on it, and unmounts both even if the test fails.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -48,7 +47,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Sets the stage, or says what it lacks.
+    /// Sets up the mounts, or returns the missing prerequisite.
     pub fn build() -> Result<Stage, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("simulated power cuts need root (loop mounts)".into());
@@ -89,14 +88,14 @@ impl Stage {
         fs::write(self.acks(), "").unwrap();
     }
 
-    /// Keeps the acknowledgements of this moment.
+    /// Copies the current acknowledgements.
     pub fn keep(&self, acks: &Path) -> PathBuf {
         let kept = self.xfs.dir().join("acks.kept");
         fs::copy(acks, &kept).unwrap();
         kept
     }
 
-    /// The cut: one atomic instant of the image.
+    /// The power cut: an atomic copy of the image.
     pub fn copy_image(&self) -> PathBuf {
         let copy = self.xfs.dir().join("cut.img");
         let image = self.xfs.dir().join("img");

@@ -25,7 +25,7 @@ pub fn run(dir: &Path, acks: &Path) -> ExitCode {
     }
 }
 
-/// What is missing; an error when something does not open.
+/// Lists the missing data; fails if something does not open.
 fn verify(dir: &Path, acks: &Acks) -> Result<Vec<String>, String> {
     let data = DataDir::open(Arc::new(RealDisk), dir, ME).map_err(|error| format!("{error:?}"))?;
     let wal = data.open_wal(WalOptions::default()).map_err(|error| format!("{error:?}"))?;
@@ -75,8 +75,8 @@ fn check_entries(wal: &Wal) -> Result<(), String> {
     }
 }
 
-/// The state is rebuilt after a cut; how far its old database had come shows in the outbox rows carried over, which
-/// were written in the same batches as the records.
+/// The state is rebuilt after a cut. The outbox rows carried over show how far the old database got, since they were
+/// written in the same batches as the records.
 fn state_reaches(state: &StateStore, opened: &Opened) -> Result<Option<u64>, String> {
     if let Opened::Clean(loaded) = opened {
         return if loaded.records.is_empty() { Ok(None) } else { Err("a cut is no clean stop".into()) };

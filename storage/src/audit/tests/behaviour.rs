@@ -29,7 +29,7 @@ fn lines_are_numbered_and_verified_and_the_log_goes_on_after_a_restart() {
     assert_eq!(numbers(&disk), [1]);
 }
 
-/// What `docs/FORMATS.md` says, written down once more without the code under test.
+/// Reimplements `docs/FORMATS.md` without the code under test.
 #[test]
 fn the_documented_format_is_enough_to_check_a_line_and_a_checkpoint() {
     let disk = SimDisk::new(2);
@@ -80,7 +80,7 @@ fn the_documented_format_is_enough_to_check_a_line_and_a_checkpoint() {
     assert_eq!(keys, expected);
 }
 
-/// A line written by this version: it must be readable for ever.
+/// A line written by this version must stay readable.
 #[test]
 fn format_1_is_pinned() {
     let disk = SimDisk::new(3);
@@ -130,7 +130,7 @@ fn the_oldest_files_are_deleted_on_request_and_the_chain_says_so() {
     assert_eq!(report.first_seq, seq(&lines(&disk, kept[0])[0]));
     assert!(report.notices.iter().any(|notice| notice.what.contains("earlier files were deleted")), "{report:?}");
 
-    // Whoever deletes one more leaves no such line.
+    // A manual deletion leaves no such line.
     disk.remove(&path(kept[0])).unwrap();
     let failure = broken(&disk);
     assert_eq!((failure.location.file, failure.what.as_str()), (path(kept[0]), FILE_GONE));
@@ -165,7 +165,7 @@ fn a_hundred_thousand_lines_verify() {
 fn what_does_not_fit_in_the_queue_is_counted_and_the_count_is_a_line() {
     let disk = SimDisk::new(7);
     let log = open(&disk).unwrap();
-    // Faster than any disk: by far the most cannot be queued.
+    // Faster than any disk, so most lines cannot be queued.
     let mut sent = 0u64;
     while log.stats().left_out == 0 {
         (0..10_000).for_each(|number| log.append(entry(number)));

@@ -1,4 +1,4 @@
-//! Power cuts at every operation: what was acknowledged stays, what stays verifies.
+//! Power cuts at every operation: acknowledged lines survive, and the log verifies.
 
 use super::*;
 use std::sync::Mutex;
@@ -6,7 +6,7 @@ use std::sync::Mutex;
 /// Cuts per run of the test.
 const RUNS: u64 = 60;
 
-/// Lines sent in one life.
+/// Lines sent between two cuts.
 const LINES: u64 = 40;
 
 /// Sends lines until the machine is off; returns those acknowledged, and the anchor that the cluster had last.

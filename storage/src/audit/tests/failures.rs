@@ -1,4 +1,4 @@
-//! A disk that fails: nobody is told that a line is there which may not be, and the log goes on in a fresh file.
+//! Disk failures: no uncertain line is acknowledged, and the log continues in a fresh file.
 
 use super::*;
 use crate::disk::Fault as DiskFault;
@@ -35,7 +35,7 @@ fn a_full_disk_is_asked_again_until_there_is_room() {
     durably(&log, entry(1)).unwrap();
     disk.set_capacity(Some(disk.used() + 100));
     assert!(durably(&log, entry(2)).is_err());
-    // Refused at once while it fails, and what nobody waits for stays queued.
+    // While the disk fails, waiting callers are refused at once and other lines stay queued.
     eventually("several tries", || log.stats().write_errors > 3);
     assert!(matches!(durably(&log, entry(3)), Err(AuditError::Failing(_))));
     log.append(entry(4));

@@ -16,7 +16,7 @@ use super::{AuditEntry, AuditError, AuditLog, AuditOptions, Lookup};
 use crate::disk::{Disk, SimDisk, read_file};
 use crate::records::Finding;
 
-/// How long a test waits for what must come.
+/// Timeout for expected events.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 const FILE_GONE: &str = "this file is missing, and no line says that it was deleted; if you removed it, put it back or \
@@ -29,12 +29,12 @@ fn dir() -> &'static Path {
     Path::new("/audit")
 }
 
-/// Small files and few lines between checkpoints, so that a short test meets many of both.
+/// Small files and frequent checkpoints, so that a short test has many of both.
 fn small() -> AuditOptions {
     AuditOptions {
         rotate_bytes: 16 * 1024,
         checkpoint_lines: 10,
-        // By count alone: the clock of a loaded machine decides nothing.
+        // Checkpoints by count only, so that timing does not matter.
         checkpoint_every: Duration::from_secs(3600),
         retry_pause: Duration::from_millis(1),
         ..AuditOptions::new(dir().to_path_buf(), NODE, CLUSTER)
@@ -67,14 +67,14 @@ fn durably(log: &AuditLog, entry: AuditEntry) -> Result<u64, AuditError> {
     answered.recv_timeout(DEADLINE).expect("no answer within the deadline")
 }
 
-/// So many lines, each waited for.
+/// Writes this many lines, waiting for each.
 fn fill(log: &AuditLog, lines: u64) {
     for number in 0..lines {
         durably(log, entry(number)).unwrap();
     }
 }
 
-/// A closed log of so many lines.
+/// Writes and closes a log of this many lines.
 fn written(disk: &SimDisk, lines: u64) {
     let log = open(disk).unwrap();
     fill(&log, lines);
@@ -130,7 +130,7 @@ fn seq(line: &str) -> u64 {
     field(line, "seq").as_u64().unwrap()
 }
 
-/// The cluster's memory of where a log is.
+/// An anchor for the log's current end.
 fn anchor(log: &AuditLog) -> Anchor {
     let head = log.head();
     Anchor { node: NODE, public_key: head.public_key, sequence: head.sequence, hash: head.hash }

@@ -1,4 +1,4 @@
-//! Starts: after a stop, after a crash, and after somebody was there.
+//! Restarts after a stop, a crash, and tampering.
 
 use super::*;
 
@@ -32,7 +32,7 @@ fn a_file_that_was_only_begun_is_kept_aside() {
     assert!(verified(&disk).notices.iter().any(|notice| notice.what.contains("audit-00000002.jsonl.torn")));
 }
 
-/// Opens after a change: the log must go on, and say that something was wrong, for ever.
+/// Opens after a change: the log must continue, and permanently record the break.
 fn goes_on_after(seed: u64, change: impl FnOnce(&SimDisk), says: &str) {
     let disk = SimDisk::new(seed);
     written(&disk, 25);

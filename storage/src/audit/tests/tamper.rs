@@ -1,4 +1,4 @@
-//! Whatever somebody with the disk changes is found, and its place is named.
+//! Every change by an attacker with the disk is detected and located.
 
 use super::*;
 use crate::audit::builder::{RecordBuilder, RecordSigner};
@@ -27,7 +27,7 @@ fn head_at(line: &str) -> ChainHead {
     ChainHead { seq: seq(line), hash: hex::decode(field(line, "hash").as_str().unwrap()).unwrap().try_into().unwrap() }
 }
 
-/// Signs with the key that lies on the disk.
+/// Signs with the key on the disk.
 fn own_signer(disk: &SimDisk, node: u64) -> RecordSigner {
     RecordSigner { key: AuditKey::read(disk, dir()).unwrap().unwrap(), node, cluster: CLUSTER }
 }
@@ -38,7 +38,7 @@ fn compose(signer: RecordSigner, after: ChainHead, body: &Body) -> String {
     builder.text
 }
 
-/// Some files of lines, whole.
+/// An intact log of several files.
 fn whole(seed: u64) -> SimDisk {
     let disk = SimDisk::new(seed);
     written(&disk, 100);
@@ -47,7 +47,7 @@ fn whole(seed: u64) -> SimDisk {
     disk
 }
 
-/// File, line and number of the line that is named.
+/// File, line and sequence number of a finding.
 fn place(failure: &Finding<LineLocation>) -> (PathBuf, u64, Option<u64>) {
     (failure.location.file.clone(), failure.location.line, failure.location.seq)
 }
@@ -90,7 +90,7 @@ fn an_altered_line_is_named() {
     );
 }
 
-/// The hash of a line that somebody wrote by hand.
+/// Recomputes the hash of an edited line.
 fn rehash(line: &str) -> String {
     let head = &line[..line.len() - 76];
     format!("{head},\"hash\":\"{}\"}}\n", hex::encode(hash_of(head.as_bytes())))
@@ -156,7 +156,7 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
     inside.corrupt(&path(last), |bytes| bytes.truncate(bytes.len() - 5)).unwrap();
     let failure = broken(&inside);
     assert_eq!((place(&failure), failure.what), ((path(last), count as u64, Some(upto)), UNFINISHED.to_owned()));
-    // Not the last file, too.
+    // Also in a file that is not the last.
     disk.corrupt(&path(1), |bytes| bytes.truncate(bytes.len() - 5)).unwrap();
     let failure = broken(&disk);
     assert_eq!((failure.location.file, failure.what), (path(1), UNFINISHED.to_owned()));
@@ -238,7 +238,7 @@ fn a_replaced_key_file_or_head_is_named() {
     assert!(verified(&disk).notices.iter().any(|notice| notice.what.contains("key file was not compared")));
 }
 
-/// Somebody with the key can write a log that is whole; the cluster remembers the one that was.
+/// An attacker with the key can write a valid log, but the cluster's anchor names the original.
 #[test]
 fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     let disk = SimDisk::new(30);
@@ -262,7 +262,7 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     assert_eq!(failure.location.seq, Some(anchor.sequence));
     assert!(failure.what.starts_with("rewritten: the cluster knows this line"), "{failure}");
 
-    // Or begins anew, with fewer lines.
+    // Or starts over, with fewer lines.
     let emptied = SimDisk::new(31);
     written(&emptied, 2);
     emptied.corrupt(&dir().join(KEY), |bytes| *bytes = read_file(&disk, &dir().join(KEY)).unwrap()).unwrap();
@@ -289,7 +289,7 @@ fn a_line_of_another_node_does_not_fit() {
     assert_eq!(broken(&disk).what, "foreign: this line is of node 4, the lines before it are of node 3");
 }
 
-/// Whoever owns the disk names another node in every line, and signs with a key of his own.
+/// An attacker names another node in every line, and signs with a new key.
 #[test]
 fn a_log_rewritten_for_another_node_is_foreign() {
     let disk = SimDisk::new(34);
@@ -314,7 +314,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
     let failure = broken_with(&disk, &Expect { cluster: Some([8; 16]), ..Expect::default() });
     assert!(failure.what.starts_with("foreign: this is the log of cluster 0707"), "{failure}");
     check(&disk, &Expect { node: Some(NODE), cluster: Some(CLUSTER), ..anchored }).unwrap();
-    // A young cluster remembers nobody yet.
+    // A new cluster has no anchors yet.
     check(&disk, &Expect { anchors: Some(Vec::new()), ..Expect::default() }).unwrap();
 }
 
@@ -336,12 +336,12 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
         Err(VerifyError::Broken(failure)) => assert_eq!(failure.what, gone),
         other => panic!("must not hold: {other:?}"),
     }
-    // Nobody remembers node 4.
+    // Node 4 has no anchor.
     let other = Expect { node: Some(NODE + 1), ..expect };
     assert!(matches!(check(&disk, &other), Err(VerifyError::Audit(AuditError::Nothing(_)))));
 }
 
-/// A line behind the last one, chained and not signed, as anybody with the disk can write it.
+/// Appends a chained but unsigned line, as anybody with the disk can.
 fn append(disk: &SimDisk, number: u64, body: &Body) {
     let signer = RecordSigner { key: foreign_key(), node: NODE, cluster: CLUSTER };
     rewrite(disk, number, |lines| lines.push(compose(signer, head_at(lines.last().unwrap()), body)));
@@ -358,7 +358,7 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
     let failure = broken(&disk);
     assert_eq!(place(&failure), (path(last), at, Some(seq(lines(&disk, last).last().unwrap()))));
     assert_eq!(failure.what, UNSIGNED_DELETION.to_owned());
-    // With a line behind it, too.
+    // Also with a line after it.
     let other = disk.fork();
     append(&other, last, &Body::LeftOut { count: 1, reason: String::new() });
     let failure = broken(&other);

@@ -1,4 +1,4 @@
-//! Checks each line against those before it: its owner, its link, its signature, and who else remembers it.
+//! Checks each line: its owner, its link, its signature, and the head file and anchors that name it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +92,7 @@ impl Chain {
         Ok(())
     }
 
-    /// Checks what the last line leaves open.
+    /// The checks that remain after the last line.
     pub(super) fn finish(&mut self) -> Result<(), VerifyError> {
         if let Some((at, _)) = &self.deletion {
             return at.fault(UNSIGNED_DELETION);
@@ -137,7 +137,7 @@ impl Chain {
         let expected = head.seq + 1;
         let starts_file = at.line == 1;
         if starts_file && why == Some(CheckpointCause::Gap) && after == Some(head.seq) && seq > expected {
-            // The numbers in between went to the failed write.
+            // The failed write used the numbers in between.
             head.seq = seq - 1;
         }
         if why == Some(CheckpointCause::Break) && (seq == expected || starts_file && seq > expected) {
@@ -248,7 +248,7 @@ pub(super) fn rewritten(witness: &str, hash: [u8; 32]) -> String {
     format!("rewritten: {witness} knows this line with the hash {}", hex::encode(hash))
 }
 
-/// What an operator should know about a line that the log wrote about itself.
+/// The operator's notice for a line that the log wrote about itself.
 fn notice_of(fields: &Fields) -> Option<String> {
     let reason = &fields.reason;
     Some(match (fields.kind.as_str(), fields.why) {

@@ -53,7 +53,7 @@ pub(super) fn verify_on(
     Ok(chain.report)
 }
 
-/// A log without lines is a fault only if somebody remembers some.
+/// A log without lines is a fault only if an anchor or the head file names some.
 fn no_lines(dir: &Path, expect: &Expect, head: Option<HeadFile>) -> Result<VerifyReport, VerifyError> {
     let node = expect.node.or(head.map(|head| head.node));
     let anchors = expect.anchors.iter().flatten().filter(|anchor| Some(anchor.node) == node);
@@ -119,7 +119,7 @@ fn check_key_files(disk: &dyn Disk, dir: &Path, chain: &mut Chain) -> Result<(),
     Ok(())
 }
 
-/// Judges the anchors that no line was compared with.
+/// Checks the anchors that no line was compared with.
 fn check_anchors(dir: &Path, chain: &mut Chain) -> Result<(), VerifyError> {
     let Some(all) = &chain.expect.anchors else { return Ok(()) };
     let node = chain.report.node;
@@ -137,7 +137,7 @@ fn check_anchors(dir: &Path, chain: &mut Chain) -> Result<(), VerifyError> {
     for (seq, anchor) in std::mem::take(&mut chain.anchors) {
         check_reaches(chain, seq, CLUSTER_WITNESS)?;
         if seq >= chain.report.first_seq {
-            // No line has this number: it lies between a failed write and the fresh file.
+            // No line has this number: it falls between a failed write and the fresh file.
             return chain.last.with_seq(Some(seq)).fault(rewritten(CLUSTER_WITNESS, anchor.hash));
         }
         let what = format!("the cluster knows line {seq}, which is before the first line that is here");

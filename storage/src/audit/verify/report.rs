@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::audit::error::AuditError;
 use crate::records::Finding;
 
-/// A line as the cluster remembers it.
+/// A line's hash as stored in the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Anchor {
     /// The node that wrote it.
@@ -21,7 +21,7 @@ pub struct Anchor {
     pub hash: [u8; 32],
 }
 
-/// What is known about a log from elsewhere; `None` where nothing is.
+/// Expectations from outside the log; `None` where there is none.
 #[derive(Clone, Debug, Default)]
 pub struct Expect {
     /// The cluster's anchors, of all nodes.
@@ -38,7 +38,7 @@ pub struct Expect {
     pub from: Option<u64>,
 }
 
-/// What was verified.
+/// The summary of a successful verification.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct VerifyReport {
     /// The node that wrote the log.
@@ -67,7 +67,7 @@ pub struct VerifyReport {
     pub unsigned: u64,
     /// The newest anchor that was found in the chain.
     pub anchor: Option<u64>,
-    /// What is in order but worth knowing.
+    /// Findings that are not faults.
     pub notices: Vec<Finding<LineLocation>>,
 }
 

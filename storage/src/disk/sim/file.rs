@@ -15,7 +15,7 @@ pub(super) struct SimFile {
 }
 
 impl SimFile {
-    /// The file's own world, unless the process that opened it is gone.
+    /// The disk's state; fails if the simulated process that opened the file is gone.
     fn world(&self) -> io::Result<MutexGuard<'_, World>> {
         let world = self.disk.world();
         if world.life != self.life {
@@ -63,7 +63,7 @@ impl DiskFile for SimFile {
             return result;
         }
         let pending = std::mem::take(&mut inode.pending);
-        // What Linux does on an error: the pages are marked clean although they are not on the disk.
+        // Like Linux after an error: the pages are marked clean although they are not on the disk.
         result?;
         for op in pending {
             match op {

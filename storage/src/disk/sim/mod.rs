@@ -1,14 +1,14 @@
-//! A file system in memory that loses what a power cut may lose, and fails when it is told to.
+//! An in-memory [`Disk`] that simulates power cuts and injected failures.
 //!
-//! In and out as [`Disk`]. What it models, because the log's rules rest on it:
-//! - contents are durable after `sync_data`, names after `sync_dir`; [`SimDisk::power_cut`] keeps a seeded random part
-//!   of everything else: writes whole, not at all, by sector, or up to some byte; renames, creations and removals each
-//!   or not;
-//! - after a *failed* fsync the kernel calls the pages clean: they are still read back, a later fsync succeeds, and
-//!   they are not on the disk (the trap that "fsyncgate" made known);
-//! - a full disk: a write that needs new blocks writes what fits and fails.
+//! It models the behaviour that the log's rules depend on:
+//! - Contents are durable after `sync_data`, names after `sync_dir`. [`SimDisk::power_cut`] keeps a seeded random part
+//!   of everything else: each write whole, not at all, by sector, or up to some byte; each rename, creation and removal
+//!   whole or not at all.
+//! - After a *failed* fsync the kernel marks the pages clean: they can still be read and a later fsync succeeds, but
+//!   they are not on the disk ("fsyncgate").
+//! - On a full disk, a write that needs new blocks writes what fits and fails.
 //!
-//! Deliberately absent: permissions, links, concurrency of its own (one mutex).
+//! Permissions, links and concurrency (there is one mutex) are not modelled.
 
 mod file;
 mod world;
@@ -29,7 +29,7 @@ pub enum Fault {
     Write,
     /// A write to a file: its first half is written.
     ShortWrite,
-    /// An fdatasync: the pages are dropped from what is to be written, as Linux does.
+    /// An fdatasync: the dirty pages are never written, as on Linux.
     Sync,
     /// An fsync of a directory: the names stay unsynced.
     SyncDir,
@@ -66,12 +66,12 @@ impl SimDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The power fails and comes back: open files and locks are gone, and so is a random part of what was not synced.
+    /// Simulates a power cut: drops open files, locks, and a random part of the unsynced changes.
     pub fn power_cut(&self) {
         self.world().power_cut();
     }
 
-    /// The process dies and starts again: open files and locks are gone, the page cache stays.
+    /// Simulates a process restart: drops open files and locks, and keeps the page cache.
     pub fn process_restart(&self) {
         let mut world = self.world();
         world.life += 1;
@@ -80,13 +80,13 @@ impl SimDisk {
         world.dies_at = None;
     }
 
-    /// Every operation fails from `operations` operations on, until the next cut or restart.
+    /// Makes every operation fail after `operations` more, until the next cut or restart.
     pub fn die_after(&self, operations: u64) {
         let mut world = self.world();
         world.dies_at = Some(world.operations + operations);
     }
 
-    /// Operations that change something, so far.
+    /// The number of mutating operations so far.
     pub fn operations(&self) -> u64 {
         self.world().operations
     }
@@ -101,20 +101,17 @@ impl SimDisk {
         self.world().faults.contains_key(&fault)
     }
 
-    /// Bytes that all files together may have; `None`: no limit.
+    /// Limits the total size of all files; `None` for no limit.
     pub fn set_capacity(&self, bytes: Option<usize>) {
         self.world().capacity = bytes;
     }
 
-    /// Bytes all files have.
+    /// The total size of all files.
     pub fn used(&self) -> usize {
         self.world().used()
     }
 
-    /// Changes bytes behind everybody's back, in the cache and on the platter.
-    ///
-    /// # Errors
-    /// No such file.
+    /// Changes a file's bytes directly, both in the cache and on the disk.
     pub fn corrupt(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         let mut world = self.world();
         let inode = world.file(path)?;
@@ -125,7 +122,7 @@ impl SimDisk {
         Ok(())
     }
 
-    /// A copy of the disk as it is, page cache and all.
+    /// A copy of the disk, including the page cache.
     pub fn fork(&self) -> SimDisk {
         let world = self.world();
         let inodes = world.inodes.iter().map(|inode| Inode {

@@ -1,4 +1,4 @@
-//! What is on the simulated platter, what is only in its cache, and what a power cut leaves of that.
+//! The state of the simulated disk: durable data, cached data, and the effect of a power cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -14,9 +14,9 @@ pub(super) enum Pending {
 
 #[derive(Default, Debug)]
 pub(super) struct Inode {
-    /// On the platter.
+    /// The content on the disk.
     pub(super) durable: Vec<u8>,
-    /// As read back.
+    /// The content that reads return.
     pub(super) current: Vec<u8>,
     /// Written since the last sync, in order.
     pub(super) pending: Vec<Pending>,
@@ -41,15 +41,15 @@ pub(super) struct World {
     pub(super) durable_names: BTreeMap<PathBuf, Node>,
     pub(super) pending_names: Vec<NameOp>,
     pub(super) locks: BTreeSet<PathBuf>,
-    /// Counts restarts: handles of an earlier life are dead.
+    /// Counts restarts, which invalidate older handles.
     pub(super) life: u64,
     pub(super) random: u64,
-    /// Bytes all files together may have.
+    /// The limit on the total size of all files.
     pub(super) capacity: Option<usize>,
-    /// Which operation fails, and after how many more of its kind that do not.
+    /// Armed faults, each with the number of operations that succeed first.
     pub(super) faults: BTreeMap<Fault, u64>,
     pub(super) operations: u64,
-    /// Every operation fails from this one on: the machine is off.
+    /// The operation at which the machine turns off; it and all later ones fail.
     pub(super) dies_at: Option<u64>,
 }
 
@@ -92,7 +92,7 @@ impl World {
         fault.map_or(Ok(()), |fault| self.trip(fault))
     }
 
-    /// Whether the machine was switched off: nothing happens any more, not even the loss of a page.
+    /// Whether the machine is off: nothing changes any more, and no page is dropped either.
     pub(super) fn is_off(&self) -> bool {
         self.dies_at.is_some_and(|at| self.operations > at)
     }
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    /// Lets a random part of one unsynced operation reach the platter.
+    /// Applies a random part of one unsynced operation to the disk.
     fn tear(&mut self, number: usize, op: Pending) {
         let mode = self.random(4);
         let (offset, bytes) = match op {
@@ -171,7 +171,7 @@ impl World {
     }
 }
 
-/// The pieces of a write that lie in one sector each, as ranges of its bytes.
+/// Splits a write at sector boundaries, into ranges of its bytes.
 fn sectors(offset: usize, len: usize) -> Vec<(usize, usize)> {
     let mut pieces = Vec::new();
     let mut from = 0;
@@ -218,6 +218,6 @@ impl NameOp {
 }
 
 const SECTOR: usize = 512;
-/// Linux error numbers, as the kernel gives them.
+/// Linux error numbers.
 pub(super) const EIO: i32 = 5;
 pub(super) const ENOSPC: i32 = 28;

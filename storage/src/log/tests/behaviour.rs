@@ -1,4 +1,4 @@
-//! What the log does when nothing fails.
+//! The log without failures.
 
 use super::*;
 use crate::log::IndexRule;

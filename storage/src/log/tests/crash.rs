@@ -1,7 +1,7 @@
-//! Random histories with random crashes: what was acknowledged is there, and nothing that was never asked for.
+//! Random histories with random crashes: everything acknowledged survives, and nothing is invented.
 //!
-//! A failing run prints its seed; `CONSIGNER_STORAGE_SEED=N` runs that one alone. Calls, faults and cuts are then the
-//! same; how the writer thread groups the calls into frames is not, so a rare failure may need a few tries.
+//! A failing run prints its seed; `CONSIGNER_STORAGE_SEED=N` repeats it. Calls, faults and cuts are then the same, but
+//! their grouping into frames is not, so a rare failure may need a few tries.
 
 use super::*;
 use crate::disk::Fault;
@@ -11,7 +11,7 @@ const RUNS: u64 = 400;
 /// Crashes in a run: some thousand schedules in all.
 const LIVES: u64 = 10;
 
-/// What a log should say: rebuilt by applying calls in order.
+/// The expected content of the log, built by applying calls in order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Model {
     vote: Option<Bytes>,
@@ -107,7 +107,7 @@ fn make(wal: &Wal, call: Call, done: Done) {
     }
 }
 
-/// How a life of the log ends.
+/// Arms the failure that ends this run of the log.
 fn arm(disk: &SimDisk, random: &mut Random) {
     let after = random.below(60);
     match random.below(10) {
@@ -120,8 +120,8 @@ fn arm(disk: &SimDisk, random: &mut Random) {
     }
 }
 
-/// One life: calls until the log stops or enough were made. Returns the states after each call and how many calls
-/// were acknowledged.
+/// Makes calls until the log stops or enough were made. Returns the state after each call and the number of
+/// acknowledged calls.
 fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>, usize) {
     let mut states = vec![start];
     let answers = Arc::new(Mutex::new(Vec::new()));
@@ -149,12 +149,12 @@ fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>,
             make(wal, call, Box::new(move |result| note(&result)));
         }
     }
-    // Everything is answered once an empty call behind it is; a poisoned log answers it at once, the rest by and by.
+    // A final empty call completes after all others, except that a poisoned log fails it at once and the rest later.
     let _ = append(wal, Vec::new());
     (states, check_answers(&answers.lock().unwrap()))
 }
 
-/// The acknowledged calls are the first ones, in order; returns how many they are.
+/// Checks that the acknowledged calls are a prefix, in order; returns their number.
 fn check_answers(answers: &[(u64, bool)]) -> usize {
     let acknowledged: Vec<_> = answers.iter().filter(|(_, ok)| *ok).map(|(number, _)| *number).collect();
     let first: Vec<_> = (0..acknowledged.len() as u64).collect();

@@ -1,9 +1,9 @@
-//! Damage to a closed log: refused, or harmless; never wrong data (trap 2, trap 5).
+//! Damage to a closed log is refused or harmless, and never yields wrong data.
 
 use super::*;
 use crate::log::frame::SECTOR;
 
-/// A small log with all kinds of records in one segment, and what it says.
+/// A small log with all kinds of records in one segment.
 fn sample() -> SimDisk {
     let disk = disk(11);
     let wal = open(&disk).unwrap();
@@ -32,7 +32,7 @@ fn trap_2_every_flipped_bit_is_refused_or_harmless() {
     let whole = content(&open(&disk).unwrap());
     let end = used(&disk, &path);
     for place in 0..usize::try_from(MIN_SEGMENT_BYTES).unwrap() {
-        // Every bit where something was written, one bit of each byte where nothing was.
+        // Flips every bit of the written part, and one bit per byte of the rest.
         for bit in if place < end { 0..8 } else { 3..4 } {
             let copy = disk.fork();
             copy.corrupt(&path, |bytes| bytes[place] ^= 1 << bit).unwrap();

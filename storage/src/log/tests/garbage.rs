@@ -1,4 +1,4 @@
-//! Bytes that nobody wrote: decoding them never panics and never yields a log.
+//! Decoding random bytes never panics and never yields a log.
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -33,7 +33,7 @@ fn disk(seed: u64) -> SimDisk {
     disk
 }
 
-/// Small segments, so that a short test meets many of them.
+/// Small segments, so that a short test uses many.
 fn small() -> WalOptions {
     WalOptions { segment_bytes: MIN_SEGMENT_BYTES, ..WalOptions::default() }
 }
@@ -86,14 +86,14 @@ fn last_segment(disk: &SimDisk) -> PathBuf {
     segment::path(dir(), *segment::list(disk, dir()).unwrap().last().unwrap())
 }
 
-/// Where the frames of a segment end: behind the last sector that is not zero (frames end in one).
+/// The end of a segment's frames: the end of its last non-zero sector.
 fn used(disk: &SimDisk, path: &Path) -> usize {
     let bytes = read_file(disk, path).unwrap();
     let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     (last + 1).next_multiple_of(super::frame::SECTOR)
 }
 
-/// Collects what the fatal hook was told.
+/// Collects the messages of the fatal hook.
 fn hooked() -> (WalOptions, Arc<Mutex<Vec<String>>>) {
     let told = Arc::new(Mutex::new(Vec::new()));
     let hook = Arc::clone(&told);

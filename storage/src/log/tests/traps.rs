@@ -1,4 +1,4 @@
-//! The eight traps of DESIGN 8, one test or more each.
+//! Known pitfalls of write-ahead logs, with at least one test each.
 
 use std::sync::Arc;
 
@@ -126,7 +126,7 @@ fn trap_3_a_torn_tail_is_cut_exactly_and_kept_aside() {
 #[test]
 fn trap_3_any_set_of_unwritten_sectors_is_a_torn_tail() {
     let (disk, end) = three();
-    // Two sectors of the payload are zero by themselves.
+    // Two sectors of the payload are legitimately zero.
     let payload = [vec![7; 600], vec![0; 1600], vec![7; 300]].concat();
     let frame = next_frame(&disk, &payload);
     let sectors = frame.len() / SECTOR;
@@ -202,7 +202,7 @@ fn trap_3_a_wholly_written_last_frame_that_went_bad_is_corruption() {
     }
 }
 
-/// After the fault every call fails, the hook was told once, nothing more is acknowledged.
+/// After the fault every call fails, the hook was called once, and nothing more is acknowledged.
 fn is_poisoned(wal: &Wal, told: &std::sync::Mutex<Vec<String>>) {
     assert!(matches!(vote(wal, "later"), Err(WalError::Poisoned(_))));
     assert!(matches!(append(wal, vec![entry(9, 9)]), Err(WalError::Poisoned(_))));
@@ -227,7 +227,7 @@ fn trap_4_the_first_error_stops_the_log_and_the_next_start_rewrites_it() {
             drop(wal);
             assert!(exists(&disk, "suspect"), "{fault:?}: the mark");
             disk.process_restart();
-            // The kernel calls the lost pages clean; they are read back here and are not on the disk.
+            // The kernel marks the lost pages clean; they can be read here but are not on the disk.
             let served = all(&open(&disk).unwrap());
             assert!(served.len() >= 41);
             assert!(!exists(&disk, "suspect"));
@@ -291,8 +291,8 @@ fn trap_4_a_pending_callback_gets_the_error_too() {
     let (release, held) = mpsc::channel::<()>();
     let (answer, answers) = mpsc::channel();
     let (enter, entered) = mpsc::channel();
-    // The writer is held in the first callback while more calls queue up behind it. Queued before it is there, they could
-    // still share its first frame, which is lawfully durable.
+    // Blocks the writer in the first callback while more calls queue up. Calls queued earlier could share its first
+    // frame, which is legitimately durable.
     wal.append(
         entries(1, 0..1),
         Box::new(move |_| {
@@ -303,7 +303,7 @@ fn trap_4_a_pending_callback_gets_the_error_too() {
     entered.recv_timeout(DEADLINE).unwrap();
     for index in 1..20 {
         let answer = answer.clone();
-        // Too large for one frame all together: some calls fail with theirs, the others while they still wait.
+        // Together too large for one frame: some calls fail with their frame, the others while still queued.
         let large = vec![(at(1, index), bytes::Bytes::from(vec![7; 1 << 20]))];
         wal.append(large, Box::new(move |result| answer.send(result).unwrap()));
     }
