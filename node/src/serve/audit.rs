@@ -1,7 +1,7 @@
 //! The audit of a node: writes the lines that `api` produces, and anchors the end of their chain in the cluster.
 //!
-//! Whoever owns a node's disk also owns the key that signs its chain, but not what the other nodes remember. So the chain
-//! is anchored soon after every change, and every few minutes while lines are added.
+//! An attacker with a node's disk also has the key that signs its chain, but cannot change the anchors on other nodes.
+//! So the chain is anchored soon after every change, and every few minutes while lines are added.
 
 mod opening;
 
@@ -22,19 +22,19 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Changes come in bursts (an import of a thousand keys): one anchor for what comes within this time.
+/// Changes come in bursts (an import of a thousand keys); those within this delay share one anchor.
 const ANCHOR_DELAY: Duration = Duration::from_secs(2);
 
-/// How long an anchor may take before it is tried again later.
+/// Timeout of proposing an anchor; it is retried later.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the cluster may take to say what it remembers of this log; then it is asked again.
+/// Timeout of the barrier before reading this log's anchors; it is retried.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Between two tries while there is no leader.
+/// Pause between retries while there is no leader.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Between two attempts to open the log: somebody must free or mount a disk first.
+/// Pause between attempts to open the log: an operator must free or mount a disk first.
 const REOPEN_PAUSE: Duration = Duration::from_secs(30);
 
 const LINES: &str = "consigner_audit_lines_total";
@@ -53,7 +53,7 @@ pub struct NodeAudit {
     node: u64,
     /// A change was recorded.
     changed: Arc<Notify>,
-    /// The newest line that the cluster remembers.
+    /// The newest anchored line.
     anchored: AtomicU64,
 }
 
@@ -159,7 +159,7 @@ impl NodeAudit {
             }
             Ok(outcome) => {
                 tracing::error!(?outcome, sequence, "the audit was not anchored");
-                // Asked again when there are further lines.
+                // Retried once there are further lines.
                 true
             }
             Err(error) => {

@@ -68,7 +68,7 @@ impl LazyLog {
         self.left_out.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The log's counters, with what failed before it was open.
+    /// The log's counters, including failures before it was open.
     pub(super) fn stats(&self) -> AuditStats {
         let mut stats = self.log.get().map_or(AuditStats { failing: true, ..AuditStats::default() }, AuditLog::stats);
         stats.left_out += self.left_out.load(Ordering::Relaxed);
@@ -116,7 +116,8 @@ impl LazyLog {
     }
 }
 
-/// After each attempt, reports whether the start may go on. A fatal error ends the attempts if the start still listens.
+/// After each attempt, reports whether startup may continue. A fatal error ends the attempts if startup is still
+/// waiting.
 fn retry_until_open(
     options: &AuditOptions,
     owner: &Weak<LazyLog>,
@@ -159,7 +160,7 @@ mod tests {
     fn a_disk_that_cannot_be_used_is_tried_again_until_it_can() {
         let dir = tempfile::tempdir().unwrap();
         let (volume, record) = (dir.path().join("volume"), dir.path().join("volume/audit"));
-        // A file where the volume belongs.
+        // A file in place of the volume's directory.
         std::fs::write(&volume, "").unwrap();
         let slot = slot(&record).unwrap();
         assert!(slot.log().is_err_and(|reason| reason.contains("creating the directory")));
