@@ -1,4 +1,4 @@
-//! `consigner archive backfill`: has the leader refill a database that lost rows now, without waiting for its next try.
+//! `consigner archive backfill`: makes the leader refill a database that lost rows, without waiting for its next try.
 
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
@@ -13,7 +13,7 @@ use serde_json::json;
 pub(super) struct BackfillArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Write a gap without waiting for members that do not answer; also go on from a backup that fills an earlier gap
+    /// Write a gap without waiting for unreachable members; also continue from a backup that fills an earlier gap
     #[arg(long)]
     accept_gap: bool,
 }

@@ -11,7 +11,7 @@ use consigner_storage::archive::{Archive, ArchivedCluster, Gap};
 /// The name in `pg_stat_activity`.
 pub(super) const APPLICATION: &str = "consigner archive";
 
-/// Some megabytes.
+/// Rows per query: a few megabytes.
 const PAGE_ROWS: usize = 5_000;
 
 pub(super) struct Database {

@@ -35,7 +35,7 @@ pub(super) struct ExportArgs {
     to: Option<PathBuf>,
     #[command(flatten)]
     keys: KeysArgs,
-    /// The chain's genesis validators root, where segments do not hold it any more
+    /// The chain's genesis validators root, if the segments no longer hold it
     #[arg(long, value_name = "ROOT")]
     genesis_validators_root: Option<Root>,
     /// Print JSON for scripts
@@ -72,9 +72,9 @@ struct Export {
     count: usize,
     written: u64,
     known: Maxima,
-    /// What the file does not cover.
+    /// Records that the file lacks.
     missing: Vec<String>,
-    /// Until when it is known what was signed.
+    /// Notes on how recent the records are.
     notes: Vec<String>,
 }
 
@@ -203,7 +203,7 @@ async fn export_database(
             let from = gap.after.saturating_add(1);
             format!("cluster {cluster}: the rows of log indexes {from} to {} are lost ({})", gap.upto, gap.reason)
         }));
-        // Behind a gap, validators may be known from its baselines alone.
+        // After a gap, validators may be known only from its baselines.
         if export.missing.is_empty() {
             let unknown = origins.missing(cluster, |key| export.wants(key));
             export.missing.extend(unknown);
@@ -267,7 +267,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
     Ok(export)
 }
 
-/// Why the state of a disk may not know everything that was signed before its newest time.
+/// Reasons why a disk's state may lack signatures from before its last write.
 fn doubts(disk: &restore::Source) -> Vec<String> {
     let diverged = disk.diverged.map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
     let awaits = disk.state.awaiting_floor().then(|| {

@@ -19,7 +19,7 @@ pub(super) enum Kind {
     Attestation,
     /// Signed exits.
     Exit,
-    /// What was refused for ever.
+    /// Permanent refusals.
     Refusal,
     /// Keys added, removed; histories imported.
     Key,
@@ -54,19 +54,19 @@ pub(super) struct FilterArgs {
     /// Blocks at this slot: a number, or FROM-TO
     #[arg(long, value_name = "SLOT", value_parser = range, conflicts_with = "epoch")]
     slot: Option<RangeInclusive<u64>>,
-    /// Not before: a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d)
+    /// Start time: a date (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)
     #[arg(long, value_name = "TIME", value_parser = time_or_age)]
     since: Option<u64>,
-    /// Rows of these kinds, with commas
+    /// Rows of these kinds, comma-separated
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kind: Vec<Kind>,
-    /// What this client asked for: the name in its certificate, as the policy has it
+    /// Requests of this client: the name in its certificate, as in the policy
     #[arg(long, value_name = "NAME")]
     client: Option<String>,
-    /// What was asked of (or happened to) this node
+    /// Requests to this node, and events about it
     #[arg(long, value_name = "ID")]
     node: Option<u64>,
-    /// At most so many, the newest
+    /// Show at most this many rows, the newest
     #[arg(long, value_name = "COUNT", default_value_t = 1000,
         value_parser = clap::value_parser!(u16).range(1..=SHOWN_MAX as i64))]
     pub(super) last: u16,

@@ -17,14 +17,14 @@ const NAMED_MAX: usize = 100;
 
 const UNREACHABLE: &str = "the cluster cannot be asked what it knows";
 
-/// What the cluster knew before the archive was read.
+/// The cluster's state before the archive was read.
 #[derive(Debug)]
 pub(super) struct Live {
     client: ClusterClient,
     before: Maxima,
     /// The end of the archive that the cluster agreed on.
     pub(super) mark: Option<ArchiveCursor>,
-    /// Which cluster it is; nodes of older versions do not say.
+    /// The cluster id; older nodes do not report it.
     #[cfg(feature = "postgres")]
     pub(super) cluster_id: Option<String>,
 }
@@ -34,13 +34,13 @@ pub(super) struct Live {
 pub(super) struct Compared {
     /// Validators that were compared.
     pub(super) validators: usize,
-    /// Log index of the replicated mark.
+    /// Log index of the replicated archive cursor.
     pub(super) mark: Option<u64>,
-    /// What the cluster knows and the archive (with the rows behind it) does not.
+    /// Watermarks that are higher in the cluster than in the archive and the rows after it.
     pub(super) missing: Vec<String>,
-    /// What is in the archive and the cluster never knew.
+    /// Maxima that are higher in the archive than in the cluster.
     pub(super) invented: Vec<String>,
-    /// What could not be compared.
+    /// Parts that could not be compared.
     pub(super) notes: Vec<String>,
 }
 
@@ -89,7 +89,8 @@ impl Live {
         Ok(compared)
     }
 
-    /// Adds the rows after `after` from the node that has most of them. Returns the log index from which it has all.
+    /// Adds the rows after `after` from the most complete node. Returns the log index from which that node has all
+    /// rows.
     async fn add_newer_rows(&self, after: u64, read: &mut Maxima) -> Result<u64> {
         let mut best = None;
         let mut failure = CallError::NoEndpoint;
@@ -115,7 +116,7 @@ impl Live {
     }
 }
 
-/// What one node recorded after `after`, page by page, and from which log index each page says that it is complete.
+/// Fetches a node's records after `after`, and for each page the log index from which it is complete.
 async fn recorded_after(
     client: &ClusterClient,
     after: u64,

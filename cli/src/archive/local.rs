@@ -14,14 +14,14 @@ use std::path::{Path, PathBuf};
 
 const PAGE_ROWS: usize = 1_000;
 
-/// Below a data directory.
+/// Names inside a data directory.
 const LOCK: &str = "lock";
 const STATE: &str = "state";
 
 /// The store holds sealed keys too.
 const OWNER_ONLY: u32 = 0o700;
 
-/// What became of the newest rows, which only the store has.
+/// Whether the newest rows, which only the store has, were read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Tail {
     Read,
@@ -37,14 +37,14 @@ pub(super) struct ReadSummary {
     pub(super) rows: u64,
     /// Log index of the last entry that has a row; 0 if none has.
     pub(super) last: u64,
-    /// What is unreadable or missing.
+    /// Unreadable or missing rows.
     pub(super) faults: Vec<String>,
     pub(super) tail: Tail,
 }
 
 type Visitor<'a> = &'a mut dyn FnMut(ArchiveRow) -> Result<()>;
 
-/// Passes every row to `take`, in log order. Rows that a running node removes meanwhile are no faults.
+/// Passes every row to `take`, in log order. Rows that a running node removes meanwhile do not count as faults.
 pub(super) fn read_rows(archive: &LocalArchive, mut take: impl FnMut(ArchiveRow) -> Result<()>) -> Result<ReadSummary> {
     let mut summary = ReadSummary::default();
     if archive.dir.is_dir() {
@@ -92,7 +92,7 @@ impl ReadSummary {
     fn read_store(&mut self, data_dir: &Path, take: Visitor<'_>) -> Result<Tail> {
         let Some(copy) = StoreCopy::of(data_dir)? else { return Ok(Tail::Running) };
         let (store, _) = StateStore::open(&copy.0)?;
-        // Without a segment nothing says where the rows should start: retention or a snapshot may have taken some.
+        // Without a segment the first row is unknown: retention or a snapshot may have removed some.
         if let Some(since) =
             store.outbox_since()?.filter(|since| (1..*since).contains(&self.last) && *since != u64::MAX)
         {

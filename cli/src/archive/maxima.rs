@@ -76,7 +76,7 @@ impl Maxima {
         self.of.len()
     }
 
-    /// Of one validator, the floor included.
+    /// The maxima of one validator, including the floor.
     pub(super) fn get(&self, key: &PublicKey) -> Marks {
         let mut marks = self.of.get(key).copied().unwrap_or_default();
         if self.of.contains_key(key) {
@@ -85,12 +85,12 @@ impl Maxima {
         marks
     }
 
-    /// Only what rows and histories say of each.
+    /// Drops the floor.
     pub(super) fn without_floor(self) -> Self {
         Self { floor: [None; 3], ..self }
     }
 
-    /// By validator, the floor included.
+    /// The maxima of each validator, including the floor.
     pub(super) fn iter(&self) -> impl Iterator<Item = (PublicKey, Marks)> + '_ {
         self.of.keys().map(|key| (*key, self.get(key)))
     }

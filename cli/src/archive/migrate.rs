@@ -14,13 +14,13 @@ pub(super) struct MigrateArgs {
     /// Role of the nodes: may read and insert, and nothing else
     #[arg(long, value_name = "ROLE")]
     writer: Option<String>,
-    /// Role of those who look: may read
+    /// Role of the readers: may only read
     #[arg(long, value_name = "ROLE")]
     reader: Option<String>,
     /// Print the statements; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Let another cluster (its cluster.id) write here too: one that was restored and goes on for those that are here
+    /// Allow a restored cluster (its cluster.id) to write here too, as the successor of the existing ones
     #[arg(long, value_name = "CLUSTER_ID", conflicts_with = "dry_run")]
     adopt: Option<ClusterId>,
     /// Print JSON for scripts

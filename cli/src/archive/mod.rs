@@ -1,4 +1,4 @@
-//! `consigner archive`: what the cluster ever signed, in a database or in the segments of a node.
+//! `consigner archive`: the record of everything the cluster signed, in a database or in a node's segments.
 //!
 //! Only `migrate` and `backfill` change anything. A database needs the feature `postgres`; segments do not.
 
@@ -43,22 +43,22 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (what is missing is named)
 
 #[derive(Debug, Subcommand)]
 enum ArchiveCommand {
-    /// How far the archive has come, what waits for it, what went wrong last
+    /// Show the archive's progress, backlog and last error
     #[command(after_help = status::EXAMPLES)]
     Status(status::StatusArgs),
-    /// Prove that nothing is missing, altered or doubled, or say where
+    /// Verify that no row is missing, altered or duplicated, and locate any that is
     #[command(after_help = verify::EXAMPLES)]
     Verify(verify::VerifyArgs),
-    /// What was signed or refused: by validator, epoch, slot, client, node, time
+    /// Show signatures and refusals by validator, epoch, slot, client, node or time
     #[command(after_help = show::EXAMPLES)]
     Show(show::ShowArgs),
-    /// The complete interchange (EIP-3076), straight out of the archive; no cluster is needed
+    /// Export the complete interchange (EIP-3076) from the archive; needs no cluster
     #[command(after_help = export::EXAMPLES)]
     Export(export::ExportArgs),
-    /// Fill a database again that lost what it had confirmed
+    /// Refill a database that lost confirmed rows
     #[command(after_help = backfill::EXAMPLES)]
     Backfill(backfill::BackfillArgs),
-    /// Make or renew the tables, and give roles their rights
+    /// Create or upgrade the tables, and grant roles their rights
     #[command(after_help = migrate::EXAMPLES)]
     Migrate(migrate::MigrateArgs),
 }

@@ -5,14 +5,14 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, PublicKey};
 use std::collections::BTreeSet;
 
-/// Follows the rows of clusters, one after the other. The histories of a restored cluster came with its backup and are
-/// in no row of it, so the rows of the cluster before it are needed, too.
+/// Tracks the rows of successive clusters. A restored cluster got its histories from a backup, not from rows, so the
+/// rows of its predecessor are needed too.
 #[derive(Debug, Default)]
 pub(super) struct Origins {
     /// Whether a cluster that started from scratch was seen.
     has_first_cluster: bool,
     seen: BTreeSet<PublicKey>,
-    /// Validators that were signing, or came without a history, before any row had their history.
+    /// Validators that signed, or were added without a history, before any row held their history.
     unknown: BTreeSet<PublicKey>,
 }
 
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn rows_that_begin_with_a_cluster_lack_nothing() {
         assert_eq!(missing(&[born(), added(1), signed(1), added(2)]), None);
-        // The second cluster goes on with the keys of the first, and gets one more.
+        // The second cluster continues with the keys of the first, and adds one.
         assert_eq!(missing(&[born(), added(1), signed(1), signed(1), added(4), signed(4)]), None);
     }
 
@@ -102,7 +102,7 @@ mod tests {
         assert!(alone.contains("with rows: 2 (0x0101") && alone.contains(", 0x0202"), "{alone}");
         assert!(!alone.contains("0x0303") && !alone.contains("0x0808"), "told, or not asked for: {alone}");
         assert!(missing(&[]).unwrap().contains("without a row; export"));
-        // Another cluster than the one before it is there.
+        // The preceding rows belong to an unrelated cluster.
         let strange = missing(&[born(), added(1), signed(1), signed(5)]).unwrap();
         assert!(strange.contains("with rows: 1 (0x0505"), "{strange}");
     }

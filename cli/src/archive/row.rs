@@ -15,7 +15,7 @@ pub(super) struct ShownRow {
     ordinal: u32,
     time: String,
     time_ms: u64,
-    /// `signed`, `refused`, or what happened.
+    /// `signed`, `refused`, or the kind of event.
     what: String,
     /// `block`, `attestation`, `exit`; nothing for an event.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -34,7 +34,7 @@ pub(super) struct ShownRow {
     client: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<u64>,
-    /// Why it was refused; what an event is about.
+    /// The reason of a refusal, or the subject of an event.
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<String>,
 }
@@ -107,7 +107,7 @@ const fn duty(duty: AgreedDuty) -> &'static str {
     }
 }
 
-/// `0x93247f2209ab..`: enough to tell apart; --json has all of it.
+/// Abbreviates to `0x93247f2209ab..`; --json has the full value.
 fn short(hex: &str) -> String {
     match hex.get(..14) {
         Some(head) if hex.len() > 16 => format!("{head}.."),

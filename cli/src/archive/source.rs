@@ -11,29 +11,29 @@ use consigner_rules::primitives::ClusterId;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What a build without Postgres answers.
+/// The error of a build without Postgres.
 #[cfg(not(feature = "postgres"))]
 pub(super) const NOT_COMPILED: &str = "this program was built without Postgres (feature `postgres`)";
 
-/// Below a data directory.
+/// The subdirectory of a data directory.
 const SEGMENTS: &str = "archive";
 
 /// Whether the password exchange must be bound to the TLS channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Binding {
-    /// It must.
+    /// Fail without channel binding.
     Require,
-    /// If the server can; `PgBouncer` cannot.
+    /// Bind if the server supports it; `PgBouncer` does not.
     Prefer,
 }
 
 /// Flags that name a database.
 #[derive(Debug, Clone, Args)]
 pub(super) struct DbArgs {
-    /// The archive's database, without a password
+    /// URL of the archive's database, without a password
     #[arg(long, visible_alias = "db", value_name = "postgres://USER@HOST:PORT/DATABASE", conflicts_with = "config")]
     pub(super) url: Option<String>,
-    /// A node's configuration file, which says where its archive lies
+    /// A node's configuration file, which names its archive
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
     /// CA certificates that issued the database's certificate, PEM
@@ -48,16 +48,16 @@ pub(super) struct DbArgs {
     /// File with the database's password; only its owner (and group) may read it
     #[arg(long, value_name = "FILE", requires = "url", conflicts_with = "db_password_env")]
     db_password_file: Option<PathBuf>,
-    /// In place of the file: the name of an environment variable
+    /// Environment variable with the password, instead of a file
     #[arg(long, value_name = "NAME", requires = "url")]
     db_password_env: Option<String>,
     /// Bind the password exchange to the TLS channel; `require` with a password, `prefer` for PgBouncer
     #[arg(long, value_name = "HOW", requires = "url")]
     db_channel_binding: Option<Binding>,
-    /// Without TLS: whoever is in between can read and change everything
+    /// Connect without TLS: anyone on the network path can read and change everything
     #[arg(long, requires = "url", conflicts_with = "db_ca")]
     db_insecure_no_tls: bool,
-    /// Seconds for each call of the database
+    /// Timeout of each database call, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     db_deadline: u64,
 }
@@ -67,10 +67,10 @@ pub(super) struct DbArgs {
 pub(super) struct SourceArgs {
     #[command(flatten)]
     pub(super) db: DbArgs,
-    /// A node's data directory: its segments; and the newest rows, if the node does not run
+    /// A node's data directory: reads its segments, and its newest rows if the node is stopped
     #[arg(long, value_name = "DIR", conflicts_with_all = ["url", "config"])]
     pub(super) data_dir: Option<PathBuf>,
-    /// Only the rows of this cluster; with --data-dir whose segments they must be, if the directory does not say it
+    /// Only rows of this cluster; with --data-dir, the owner of the segments if the directory does not name it
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(super) lineage: Option<ClusterId>,
 }

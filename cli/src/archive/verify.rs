@@ -48,12 +48,12 @@ struct Verified {
     rows: u64,
     /// The log index at which they end.
     upto: u64,
-    /// The chain there.
+    /// The chain hash at that index.
     chain: Option<String>,
     faults: Vec<String>,
-    /// What is known to be lost.
+    /// Recorded losses.
     gaps: Vec<String>,
-    /// The cluster that was adopted in the place of this live one, and writes to the archive.
+    /// The cluster that was adopted to replace this live one, and writes to the archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced_by: Option<String>,
     notes: Vec<String>,
@@ -129,7 +129,7 @@ async fn verify_database(
     use super::database::Database;
     let Database { mut archive, lineages } = Database::open(config, args.source.lineage).await?;
     let mut verified = Vec::new();
-    // A live cluster that does not state its id is taken for the newest.
+    // A live cluster that does not report its id is assumed to be the newest.
     let live_id = live.and_then(|live| live.cluster_id.as_ref());
     let named = lineages.iter().position(|lineage| Some(&lineage.cluster_id.to_string()) == live_id);
     for (position, lineage) in lineages.iter().enumerate() {
@@ -159,7 +159,7 @@ async fn verify_database(
             ..Verified::default()
         };
         if let Some(live) = live {
-            // A restored cluster also knows what those before it signed.
+            // A restored cluster also knows what its predecessors signed.
             let knows_all = args.source.lineage.is_none() && is_newest;
             let known = if knows_all { vec![None] } else { lineages[..=position].iter().map(Some).collect() };
             let mut maxima = Maxima::default();

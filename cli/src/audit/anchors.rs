@@ -1,23 +1,21 @@
-//! What the nodes of a cluster remember of each other's audit.
+//! Fetches the audit anchors from the nodes of a cluster.
 
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_api::wire::{AnchorEntry, Data, path};
 use consigner_storage::audit::Anchor;
 use std::collections::BTreeMap;
 
-/// What was found out.
+/// The merged answers of all endpoints.
 #[derive(Debug, Clone, Default)]
 pub struct Anchors {
-    /// For each node and key the newest that any node remembers.
+    /// The newest anchor for each node and key.
     pub anchors: Vec<Anchor>,
     /// Nodes that did not answer, with the reason.
     pub silent: Vec<String>,
 }
 
-/// Asks every endpoint, because whoever owns a node's disk may own its answers, too; the newest anchor counts.
-///
-/// # Errors
-/// No endpoint answers, or two remember different lines of one number.
+/// Asks every endpoint, because an attacker with a node's disk may control its answers too; the newest anchor wins.
+/// Fails if no endpoint answers, or if two report different hashes for one line.
 pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut found = Anchors::default();
     let mut newest: BTreeMap<(u64, [u8; 32]), Anchor> = BTreeMap::new();

@@ -28,7 +28,7 @@ Exit codes: 0 done, the chain holds; 1 it does not (the place is named) or canno
 
 #[derive(Debug, Subcommand)]
 enum AuditCommand {
-    /// Prove that no line was removed, altered, moved or added, or say where
+    /// Verify that no line was removed, altered, moved or added, and locate any that was
     #[command(after_help = verify::EXAMPLES)]
     Verify(verify::VerifyArgs),
     /// Find lines: who did what, and why something was refused

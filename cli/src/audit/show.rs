@@ -21,13 +21,13 @@ pub(super) struct ShowArgs {
     /// Lines about this validator
     #[arg(long, value_name = "PUBKEY", value_parser = validator)]
     key: Option<String>,
-    /// Not before: a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d)
+    /// Start time: a date (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)
     #[arg(long, value_name = "TIME", value_parser = time_or_age)]
     since: Option<u64>,
-    /// Not after: as --since
+    /// End time, in the format of --since
     #[arg(long, value_name = "TIME", value_parser = time_or_age)]
     until: Option<u64>,
-    /// Lines with this operation, e.g. BLOCK_V2, key_delete; key_* for all that begin so
+    /// Lines with this operation, e.g. BLOCK_V2, key_delete; key_* matches a prefix
     #[arg(long, value_name = "NAME")]
     operation: Option<String>,
     /// Lines with this outcome: begun, done, unchanged, refused, failed
@@ -36,13 +36,13 @@ pub(super) struct ShowArgs {
     /// Lines of callers whose identity contains this
     #[arg(long, value_name = "TEXT")]
     identity: Option<String>,
-    /// Checkpoints and notes of the log itself, too
+    /// Include checkpoints and the log's own notes
     #[arg(long)]
     all: bool,
-    /// The newest so many; 0 for all of them
+    /// Show at most this many lines, the newest; 0 for all
     #[arg(long, value_name = "N", default_value_t = 1000)]
     last: usize,
-    /// Print the lines as JSON, one object each, unseen characters spelled as \uXXXX
+    /// Print one JSON object per line, with invisible characters escaped as \uXXXX
     #[arg(long)]
     json: bool,
 }
@@ -124,7 +124,7 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
     Ok(exit)
 }
 
-/// Renders a line for people.
+/// Formats a line for reading.
 pub(super) fn sentence(text: &str) -> String {
     let Ok(line) = serde_json::from_str::<Value>(text) else { return escaped(text) };
     let word = |name: &str| escaped(line[name].as_str().unwrap_or_default());

@@ -8,15 +8,15 @@ use consigner_devnet::deployment::Deployment;
 use consigner_storage::audit::Expect;
 use std::path::{Path, PathBuf};
 
-/// Below a data directory.
+/// The subdirectory of a data directory.
 const AUDIT: &str = "audit";
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct SourceArgs {
-    /// A node's data directory, or a directory that holds the lines themselves (a copy)
+    /// A node's data directory, or a copy of its audit directory
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
     pub(super) data_dir: Option<PathBuf>,
-    /// A node's configuration file, which says where they lie
+    /// A node's configuration file, which names its audit directory
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
 }
@@ -27,7 +27,7 @@ pub(super) struct Source {
     /// `node 1` in a development cluster.
     pub(super) name: Option<String>,
     pub(super) dir: PathBuf,
-    /// What the flags say about its writer.
+    /// The expected writer, according to the flags.
     pub(super) expect: Expect,
 }
 

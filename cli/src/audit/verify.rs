@@ -18,13 +18,13 @@ pub(super) struct VerifyArgs {
     source: SourceArgs,
     #[command(flatten)]
     access: AccessArgs,
-    /// Do not ask the cluster of --dir or --profile what it remembers
+    /// Do not ask the cluster of --dir or --profile for its anchors
     #[arg(long)]
     offline: bool,
     /// The key that must have signed the checkpoints: the 64 digits of `key.pub`, kept elsewhere
     #[arg(long, value_name = "HEX", value_parser = public_key)]
     public_key: Option<[u8; 32]>,
-    /// Begin with the first checkpoint at or after this line: for a log whose earlier damage is known
+    /// Start at the first checkpoint at or after this line, to skip known damage
     #[arg(long, value_name = "SEQ")]
     from: Option<u64>,
 }
@@ -63,7 +63,7 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     Ok(exit)
 }
 
-/// A broken log outweighs one that was named wrongly.
+/// A broken log takes precedence over a usage error.
 fn exit(logs: &[Verified]) -> Exit {
     let errors: Vec<&VerifyError> = logs.iter().filter_map(|(_, result)| result.as_ref().err()).collect();
     if errors.is_empty() {
