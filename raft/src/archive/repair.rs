@@ -10,8 +10,9 @@ use consigner_base::error::one_line;
 use consigner_storage::{Outbox, OutboxError, SegmentError};
 use std::time::{Duration, Instant};
 
-/// No new page is fetched after this long, so that purging and spilling get their turn.
-const TURN: Duration = Duration::from_secs(5);
+/// No new page is fetched after this long, so that purging and spilling get their turn. Twice the wait for a member
+/// that hangs, so that the others are still asked.
+const TURN: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Repairs for one turn, and returns the first hole that is left.
