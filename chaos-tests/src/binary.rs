@@ -1,8 +1,7 @@
-//! The `consigner` binary that is put to the test.
+//! Locates the `consigner` binary under test.
 //!
-//! In: the environment, the place of the running test. Out: a path. A test of another package gets no
-//! `CARGO_BIN_EXE_consigner`, and a stale binary would prove nothing, so a test asks cargo to build it: at once if
-//! nothing changed. Deliberately absent: guesses about what a binary found somewhere else is.
+//! A test of another package gets no `CARGO_BIN_EXE_consigner`, and a stale binary would prove nothing, so tests have
+//! cargo build it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,16 +14,16 @@ pub const VARIABLE: &str = "CONSIGNER_BIN";
 /// A build from nothing takes up to nine minutes on two cores, more when they are shared.
 const BUILD_DEADLINE: Duration = Duration::from_secs(1800);
 
-/// A test of the package that holds the binary; only it has one of this name.
+/// A test target that exists only in the binary's package.
 const TEST_BESIDE_THE_BINARY: &str = "dev";
 
 /// Why there is no binary.
 #[derive(Debug, thiserror::Error)]
 pub enum BinaryError {
-    /// Not where it was said to be.
+    /// The file does not exist.
     #[error("{} is not there; build it with `cargo build -p consigner-cli` or set {VARIABLE}", .0.display())]
     Missing(PathBuf),
-    /// The place of this program is not below a target directory of cargo.
+    /// This program is not below a cargo target directory.
     #[error("cannot tell the target directory from {}; set {VARIABLE}", .0.display())]
     Place(PathBuf),
     /// Cargo could not be run, or not in time.
@@ -36,9 +35,6 @@ pub enum BinaryError {
 }
 
 /// The binary beside this program, or the one that [`VARIABLE`] names. Builds nothing.
-///
-/// # Errors
-/// It is not there.
 pub fn beside() -> Result<PathBuf, BinaryError> {
     match named() {
         Some(path) => existing(path),
@@ -47,9 +43,6 @@ pub fn beside() -> Result<PathBuf, BinaryError> {
 }
 
 /// The binary of the same target directory and profile as this test, brought up to date once per process.
-///
-/// # Errors
-/// See [`BinaryError`].
 pub async fn up_to_date() -> Result<PathBuf, BinaryError> {
     static BUILT: OnceCell<PathBuf> = OnceCell::const_new();
     if let Some(path) = named() {
@@ -67,9 +60,8 @@ async fn build() -> Result<PathBuf, BinaryError> {
     };
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    // As `cargo test --workspace` builds it, and thus nothing if that runs now: the binary comes with the tests of its
-    // package. Selected by target name, because selecting the package would build every dependency once more with fewer
-    // features.
+    // Builds the binary as `cargo test --workspace` does, along with a test of its package, so this is a no-op under
+    // that command. Selects by target name: selecting the package would rebuild every dependency with fewer features.
     command.args([
         "test",
         "--workspace",
@@ -99,10 +91,7 @@ fn existing(path: PathBuf) -> Result<PathBuf, BinaryError> {
     if path.is_file() { Ok(path) } else { Err(BinaryError::Missing(path)) }
 }
 
-/// The target directory of cargo that this program lies in.
-///
-/// # Errors
-/// It lies in none.
+/// The cargo target directory that contains this program.
 pub fn target_dir() -> Result<PathBuf, BinaryError> {
     let dir = profile_dir()?;
     dir.parent().map(Path::to_path_buf).ok_or(BinaryError::Place(dir))

@@ -1,7 +1,4 @@
-//! The command line of the binary under test, as an operator uses it.
-//!
-//! In: arguments. Out: exit code and what was printed. Deliberately absent: a terminal; the commands print for files
-//! then.
+//! Runs commands of the binary under test as an operator would, without a terminal.
 
 use consigner_net::ClientTls;
 use std::ffi::OsString;
@@ -17,11 +14,11 @@ const DEADLINE: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone)]
 pub struct Cli {
     binary: PathBuf,
-    /// The flags that say which cluster.
+    /// The flags that select the cluster.
     access: Vec<OsString>,
 }
 
-/// What a command left behind.
+/// The result of a command.
 #[derive(Debug, Clone)]
 pub struct Ended {
     /// Exit code; `None`: a signal.
@@ -50,20 +47,14 @@ impl Cli {
         Self { binary: binary.to_owned(), access }
     }
 
-    /// Runs `consigner ARGUMENTS` with the flags that say which cluster, and further arguments after them.
-    ///
-    /// # Errors
-    /// It cannot be started, or does not end in time.
+    /// Runs `consigner ARGUMENTS`, followed by the cluster's flags and `more`.
     pub async fn run(&self, arguments: &[&str], more: &[&str]) -> std::io::Result<Ended> {
         let mut command = Command::new(&self.binary);
         command.args(arguments).args(&self.access).args(more);
         ended(command).await
     }
 
-    /// Runs `consigner ARGUMENTS`, without a cluster.
-    ///
-    /// # Errors
-    /// As [`Cli::run`].
+    /// Runs `consigner ARGUMENTS` without the cluster's flags.
     pub async fn plainly(&self, arguments: &[&str]) -> std::io::Result<Ended> {
         let mut command = Command::new(&self.binary);
         command.args(arguments);

@@ -1,9 +1,7 @@
-//! The key manager API as its clients use it: keystores in, keystores out.
+//! A client of the key manager API that records imports and deletions in the [`History`](crate::oracle::History).
 //!
-//! In: keystores with passwords, public keys. Out: statuses, interchange texts; imports and deletions in the
-//! [`History`](crate::oracle::History). Deliberately absent: any belief in a status (see
-//! [`crate::invariants::s6`]) and, but for imports that were answered 503 and [`KeyManager::delete_until_promised`],
-//! retries.
+//! Statuses are not trusted; [`crate::invariants::s6`] checks them. Only imports that get 503 and
+//! [`KeyManager::delete_until_promised`] retry.
 
 use crate::oracle::observation;
 use crate::oracle::{Courier, Marks, Promise};
@@ -18,25 +16,25 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Where the API is.
+/// The path of the API.
 pub const KEYSTORES: &str = "/eth/v1/keystores";
 
 /// Longer than a deletion waits for the lease of a node that does not answer, on a loaded machine.
 const CALL_DEADLINE: Duration = Duration::from_secs(120);
 
-/// How long a deletion is repeated that was not acknowledged: elections, restarts.
+/// How long an unacknowledged deletion is retried, to outlast elections and restarts.
 const PROMISE_DEADLINE: Duration = Duration::from_secs(300);
 
 /// Between two tries.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Rounds of PBKDF2 in the keystores made here: as few as are valid, because not the key derivation is under test.
+/// PBKDF2 rounds of the keystores made here: the minimum, as key derivation is not under test.
 const ROUNDS: u32 = 2;
 
-/// A keystore and what opens it.
+/// A keystore and its password.
 #[derive(Clone)]
 pub struct LockedKey {
-    /// Whose.
+    /// The public key.
     pub validator: PublicKey,
     /// EIP-2335 JSON.
     pub keystore: String,
@@ -44,7 +42,7 @@ pub struct LockedKey {
     pub password: String,
 }
 
-/// What a deletion brought.
+/// The response to a deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deleted {
     /// In the order of asking: `deleted`, `not_active`, `not_found`, `error`.
@@ -53,7 +51,7 @@ pub struct Deleted {
     pub interchange: String,
 }
 
-/// Why a call brought nothing.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyManagerError {
     /// No answer.
@@ -64,7 +62,7 @@ pub enum KeyManagerError {
     Status {
         /// The status.
         status: u16,
-        /// What it said.
+        /// The body.
         body: String,
     },
     /// 200, but in no known form.
@@ -72,10 +70,10 @@ pub enum KeyManagerError {
     Answer {
         /// What is wrong with it.
         why: String,
-        /// What it said.
+        /// The body.
         body: String,
     },
-    /// No promise, however often it was asked for.
+    /// No deletion was acknowledged in time.
     #[error("no deletion was acknowledged within {} s; last: {last}", PROMISE_DEADLINE.as_secs())]
     NoPromise {
         /// The last answer.
@@ -83,7 +81,7 @@ pub enum KeyManagerError {
     },
 }
 
-/// The way to the API of every node, with the certificate of an operator.
+/// A client of every node's key manager API, with an operator's certificate.
 #[derive(Debug, Clone)]
 pub struct KeyManager {
     courier: Arc<Courier>,
@@ -101,10 +99,7 @@ struct Status {
 }
 
 impl LockedKey {
-    /// A keystore of a secret, cheap to open.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
+    /// Makes a keystore that is cheap to decrypt.
     pub fn new(secret: &SecretKey, password: &str) -> Result<Self, KeystoreError> {
         let kdf = Kdf::Pbkdf2 { c: ROUNDS };
         let keystore = Keystore::encrypt(secret, &Password::new(password), "m/12381/3600/0/0/0", kdf)?.to_json();
@@ -113,17 +108,14 @@ impl LockedKey {
 }
 
 impl KeyManager {
-    /// Through this courier.
+    /// Wraps the given client.
     #[must_use]
     pub const fn new(courier: Arc<Courier>) -> Self {
         Self { courier }
     }
 
-    /// Imports keystores, with a history if one is given; answers with the status of each. Repeated while a starved
-    /// cluster answers 503.
-    ///
-    /// # Errors
-    /// See [`KeyManagerError`]. After an error the keys may have been imported all the same.
+    /// Imports keystores, with a history if given, and returns the status of each. Retries while the cluster answers
+    /// 503. After an error the keys may still have been imported.
     pub async fn import(
         &self,
         node: u64,
@@ -143,7 +135,7 @@ impl KeyManager {
         }
         let (until, body) = (Instant::now() + PROMISE_DEADLINE, body.to_string());
         let mut is_again = false;
-        // 503 says that the call may be repeated, whether or not the keys are in: one import in the history all the same.
+        // After a 503 the keys may or may not be imported. The retries count as one import in the history.
         let response = loop {
             match self.call(node, Method::POST, body.clone()).await {
                 Err(KeyManagerError::Status { status: 503, .. }) if Instant::now() < until => is_again = true,
@@ -160,10 +152,7 @@ impl KeyManager {
         Ok(answer.data.into_iter().map(status).collect())
     }
 
-    /// Deletes keys, once.
-    ///
-    /// # Errors
-    /// See [`KeyManagerError`]. After an error the keys may have been deleted all the same.
+    /// Deletes keys, without retrying. After an error the keys may still have been deleted.
     pub async fn delete(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
         let history = self.courier.history();
         let places: Vec<usize> = keys.iter().map(|key| history.deleting(node, *key)).collect();
@@ -183,10 +172,7 @@ impl KeyManager {
         Ok(Deleted { statuses, interchange })
     }
 
-    /// Deletes keys, again and again until the promise is given for all of them.
-    ///
-    /// # Errors
-    /// Not in time.
+    /// Retries a deletion until it is acknowledged for all keys, or times out.
     pub async fn delete_until_promised(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
         let until = Instant::now() + PROMISE_DEADLINE;
         loop {
@@ -210,7 +196,7 @@ impl KeyManager {
 }
 
 impl Deleted {
-    /// Whether all keys asked for sign no more.
+    /// Whether the deletion was acknowledged for all keys.
     #[must_use]
     pub fn is_promise(&self) -> bool {
         self.statuses.iter().all(|status| matches!(status.as_str(), "deleted" | "not_active"))

@@ -1,4 +1,4 @@
-//! `consigner-chaos-tests`: breaks a real cluster and judges it from outside.
+//! Chaos tests: injects faults into a real cluster and checks it from outside.
 //!
 //! ```text
 //! scenario -> cluster  (consigner dev: three processes)        faults  kill -9, SIGSTOP, all at once
@@ -6,29 +6,8 @@
 //!                                                          <-- oracle  signatures, exports, states  -> invariants
 //! ```
 //!
-//! | module | what it owns |
-//! |---|---|
-//! | [`archive`] | decisions in a Postgres that is broken meanwhile |
-//! | [`binary`] | finding and building the `consigner` that is tested |
-//! | [`cli`] | commands of that binary, as an operator types them |
-//! | [`cluster`] | a cluster of `consigner dev`, its processes by exact id |
-//! | [`fleet`] | nodes with configuration files of their own, their disks and processes |
-//! | [`storm`] | seeded requests: conflicting, surrounding, identical, stale |
-//! | [`keymanager`] | keys brought in and taken away through the key manager API |
-//! | [`failover`] | how long signing pauses when leaders die, stop or freeze |
-//! | [`faults`] | one file per fault |
-//! | [`partition`] | nodes in network namespaces, and faults that a seed combines |
-//! | [`perimeter`] | callers of every kind: certificates, addresses, balancers |
-//! | [`oracle`] | what was asked and answered, and what is computed from it; never a log line |
-//! | [`invariants`] | one file per invariant of the design: evidence in, violations out |
-//! | [`scenario`] | the runs that have a name |
-//! | [`services`] | a KMS and a Vault of their own, for the sealers |
-//! | [`secrecy`] | looks for secrets where none may be |
-//! | [`report`] | what a run found, for people and for scripts |
-//! | [`weather`] | how badly the machine starved this program |
-//!
-//! In: a seed and the name of a scenario. Out: a report. Deliberately absent: any trust in what the cluster says about
-//! itself, and any import of the crates that make up a node but the rules (for signing roots) and BLS verification.
+//! The checks do not trust the cluster's own account of what it did, and share only the rules (for signing roots) and
+//! BLS verification with the node.
 
 pub mod archive;
 pub mod binary;

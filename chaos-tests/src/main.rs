@@ -1,7 +1,7 @@
-//! `consigner-chaos`: breaks a development cluster of its own and judges it from outside.
+//! `consigner-chaos`: starts a development cluster, injects faults and checks it from outside.
 //!
-//! Exit codes: 0 all invariants held, 1 at least one was violated or a client got an answer that it should not get (302
-//! for 307, say; the evidence is printed), 2 usage, or the run could not take place.
+//! Exit codes: 0 all invariants held; 1 one was violated or a client got an unexpected answer (such as 302 for 307),
+//! and the evidence is printed; 2 usage error, or the run could not take place.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command prints")]
 
 use clap::{Parser, ValueEnum as _};
@@ -19,14 +19,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Breaks a cluster of three nodes while rival requests storm in, and checks the invariants from outside
+/// Injects faults into a three-node cluster under conflicting requests, and checks the invariants from outside
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]
 struct Args {
     /// Reproduces the requests and the faults of an earlier run [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// What is broken
+    /// The scenario to run
     #[arg(long, value_enum, default_value = "mixed")]
     scenario: Scenario,
     /// Interop validators; the last one measures gaps
@@ -52,7 +52,7 @@ struct Args {
 enum Measure {
     /// Measures how long signing pauses when leaders are killed, stopped or frozen
     Failover(Failover),
-    /// Breaks the Postgres that a cluster archives to, and proves that every decision stands in it exactly once
+    /// Injects faults into the archive's Postgres, and checks that every decision is archived exactly once
     Archive(Archive),
     /// Cuts links, breaks machines and changes members in network namespaces, as a seed combines them (needs root)
     Partition(Partition),
@@ -70,7 +70,7 @@ struct Partition {
     /// 3 or 5 voters [default: 3 for an even seed; 5 for an odd one, and with --faults]
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
-    /// Plays these in place of drawn faults: `+` piles them up, `,` heals in between
+    /// Play these instead of random faults: `+` combines them, `,` repairs the cluster in between
     #[arg(long, value_name = "FAULT+FAULT,..", value_delimiter = ',', conflicts_with = "minutes")]
     faults: Vec<Episode>,
     /// Where the page with the plot is written [default: chaos-SEED.html]
@@ -98,13 +98,13 @@ struct Archive {
     /// Reproduces rivals and the order of faults [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// How the nodes come to the database [default: one run of each]
+    /// How the nodes connect to the database [default: one run of each]
     #[arg(long, value_enum)]
     way: Option<Way>,
-    /// What happens to Postgres
+    /// Faults to inject into Postgres
     #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT,..", default_values_t = Trouble::ALL)]
     postgres_faults: Vec<Trouble>,
-    /// How often the leader is killed besides
+    /// Number of additional leader kills
     #[arg(long, value_name = "N", default_value_t = 10)]
     kills: usize,
     /// Committees of eight validators
@@ -113,7 +113,7 @@ struct Archive {
     /// Between two slots of a committee, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 100)]
     pause: u64,
-    /// Breaks nothing: measures signing with and without an archive, by turns
+    /// Inject no faults; measure signing with and without an archive
     #[arg(long)]
     throughput: bool,
     /// With --throughput: phases of each cluster
@@ -176,7 +176,7 @@ const COULD_NOT: u8 = 2;
 async fn main() -> ExitCode {
     let args = Args::parse();
     let json = args.json;
-    // Leaving the future behind ends the cluster.
+    // Dropping the future stops the cluster.
     tokio::select! {
         report = reported(args, json) => match report {
             Ok(code) => code,
@@ -262,7 +262,7 @@ fn text<R: serde::Serialize + std::fmt::Display>(report: &R, json: bool) -> Stri
     if json { serde_json::to_string_pretty(report).unwrap_or_default() } else { report.to_string() }
 }
 
-/// Without Postgres nothing is shown, and that is no success.
+/// A run without Postgres proves nothing, so it counts as a failure.
 async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn std::error::Error>> {
     let binary = args.binary.map_or_else(binary::beside, Ok)?;
     let _turn = Turn::wait().await?;
@@ -279,7 +279,7 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
         let options = ArchiveOptions {
             seed,
             binary: binary.clone(),
-            // The two runs together make what was asked for.
+            // The runs share the requested number of decisions.
             decisions: args.decisions / ways.len() as u64,
             way: *way,
             troubles: args.postgres_faults.clone(),
@@ -306,7 +306,7 @@ async fn measured(args: Failover) -> Result<FailoverReport, Box<dyn std::error::
     Ok(failover::run(&options).await?)
 }
 
-/// SIGINT or SIGTERM; never, if the system gives no handler (the signal then ends this process itself).
+/// Waits for SIGINT or SIGTERM. If no handler can be installed, never returns, and the signal kills the process.
 async fn interrupted() {
     let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
     tokio::select! {

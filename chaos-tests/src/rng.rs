@@ -1,7 +1,6 @@
-//! Numbers that look random and are the same for the same seed.
+//! A seeded, non-cryptographic random number generator.
 //!
-//! In: a seed. Out: numbers. A seed reproduces which requests are sent in which order and which faults come; it cannot
-//! reproduce how three processes interleave. Deliberately absent: anything fit for cryptography.
+//! A seed reproduces the requests, their order and the faults, but not how the processes interleave.
 
 /// `SplitMix64` (Steele, Lea, Flood 2014): eight lines, full period, good enough to choose among messages.
 #[derive(Debug, Clone)]

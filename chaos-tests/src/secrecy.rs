@@ -1,9 +1,7 @@
-//! Looks for secrets where none may be (S7).
+//! Searches files and texts for leaked secrets (S7). A finding names the secret and never shows it.
 //!
-//! In: secrets in every form in which a slip would show them, files and texts to search. Out: findings, which name the
-//! secret and never show it. Forms: the bytes, in either order; hexadecimal in either case; base64 at every alignment,
-//! in either alphabet; the decimal lists of Rust's `Debug`; the arrays of `MessagePack`. Deliberately absent: cleverness
-//! about formats; what is compressed or encrypted is not looked into.
+//! The forms searched: raw bytes in either order; hexadecimal in either case; base64 at every alignment, in either
+//! alphabet; the decimal lists of Rust's `Debug`; `MessagePack` arrays. Compressed or encrypted data is not inspected.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
@@ -14,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// Shorter secrets would be found by accident.
 const BYTES_MIN: usize = 8;
 
-/// So many zeros hold no beginning of a secret, but for their last few.
+/// No secret starts in a run of this many zeros, except in its last few bytes.
 const NOTHING: [u8; 256] = [0; 256];
 
 /// The largest file that is searched; a cluster of tests has some of 16 MiB.
@@ -24,17 +22,17 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 #[derive(Default)]
 pub struct Needles {
     needles: Vec<Needle>,
-    /// By the first two bytes: what may begin here.
+    /// Candidates, indexed by their first two bytes.
     beginnings: Vec<Vec<usize>>,
 }
 
 struct Needle {
-    /// Which secret, in which form; for people.
+    /// The secret's name and form, for reports.
     name: String,
     bytes: Vec<u8>,
 }
 
-/// A secret in a place where none may be.
+/// A leaked secret.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// Which secret, in which form.
@@ -44,10 +42,7 @@ pub struct Finding {
 }
 
 impl Needles {
-    /// Adds a secret of bytes: a key.
-    ///
-    /// # Panics
-    /// It is so short that it would be found by accident.
+    /// Adds a binary secret, such as a key. Panics if it is short enough to match by accident.
     pub fn add_bytes(&mut self, name: &str, secret: &[u8]) {
         let reversed: Vec<u8> = secret.iter().rev().copied().collect();
         for (order, bytes) in [("", secret), (" reversed", &reversed)] {
@@ -63,10 +58,7 @@ impl Needles {
         }
     }
 
-    /// Adds a secret of text: a password, a token, a mnemonic.
-    ///
-    /// # Panics
-    /// It is so short that it would be found by accident.
+    /// Adds a text secret: a password, a token, a mnemonic. Panics if it is short enough to match by accident.
     pub fn add_text(&mut self, name: &str, secret: &str) {
         self.add(format!("{name}, text"), secret.as_bytes());
         self.add(format!("{name}, hexadecimal"), hex::encode(secret).as_bytes());
@@ -74,7 +66,8 @@ impl Needles {
         self.add(format!("{name}, MessagePack"), &message_pack(secret.as_bytes()));
     }
 
-    /// Inside of longer data a byte may stand at any of three places of a group; what depends on its neighbours is cut.
+    /// Within longer data a secret may start at any of three offsets of a group. Characters that depend on neighbouring
+    /// bytes are cut.
     fn add_base64(&mut self, name: &str, bytes: &[u8]) {
         for engine in [&STANDARD_NO_PAD, &URL_SAFE_NO_PAD] {
             for offset in 0..3_usize {
@@ -114,13 +107,13 @@ impl Needles {
         self.needles.is_empty()
     }
 
-    /// What stands in these bytes; each secret once.
+    /// Finds the secrets in these bytes, each once.
     #[must_use]
     pub fn find(&self, place: &str, hay: &[u8]) -> BTreeSet<Finding> {
         let mut found = BTreeSet::new();
         let mut position = 0;
         while let Some(rest) = hay.get(position..).filter(|rest| rest.len() >= BYTES_MIN) {
-            // Segments of the log are filled with zeros when they are made, and most stay so.
+            // Log segments are preallocated with zeros, and mostly stay so.
             if rest.starts_with(&NOTHING) {
                 position += NOTHING.len() - BYTES_MIN;
                 continue;
@@ -136,10 +129,8 @@ impl Needles {
         found
     }
 
-    /// What stands in the files below a directory, but for those that `may_hold` lets pass. Links are not followed.
-    ///
-    /// # Errors
-    /// A file cannot be read, other than one that has just vanished.
+    /// Finds the secrets in the files below a directory, except those that `may_hold` exempts. Links are not followed,
+    /// and files that vanish are skipped.
     pub fn find_below(&self, dir: &Path, may_hold: &dyn Fn(&Path) -> bool) -> io::Result<Searched> {
         let mut searched = Searched::default();
         let mut dirs = vec![dir.to_owned()];
@@ -158,12 +149,12 @@ impl Needles {
     }
 }
 
-/// What was searched, and found.
+/// The result of a search.
 #[derive(Debug, Default)]
 pub struct Searched {
     /// The files.
     pub files: Vec<PathBuf>,
-    /// Bytes of them.
+    /// Their total size.
     pub bytes: u64,
     /// Secrets.
     pub found: BTreeSet<Finding>,
@@ -183,7 +174,7 @@ impl Searched {
                 self.files.push(file.to_owned());
                 Ok(())
             }
-            // A node may remove what it does not need any more while it is searched.
+            // A running node may delete files during the search.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         }
@@ -194,7 +185,7 @@ fn beginning(bytes: &[u8]) -> Option<usize> {
     Some(usize::from(*bytes.first()?) << 8 | usize::from(*bytes.get(1)?))
 }
 
-/// The items of an array of numbers: small ones as they are, others behind a marker.
+/// The items of an array of numbers: small ones as they are, others after a marker.
 fn message_pack(bytes: &[u8]) -> Vec<u8> {
     const U8: u8 = 0xcc;
     bytes.iter().flat_map(|byte| if *byte < 0x80 { vec![*byte] } else { vec![U8, *byte] }).collect()

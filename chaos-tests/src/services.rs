@@ -1,7 +1,6 @@
-//! Services that nodes talk to: AWS KMS (moto) and Vault (OpenBao), as processes of this one.
+//! Runs the services that nodes use as child processes: AWS KMS (moto) and Vault (OpenBao). They are killed on drop.
 //!
-//! In: where the programs are. Out: running servers with what a sealer needs in them; they end with their value.
-//! Deliberately absent: installing them (`.ci/components` does); without them a test says `SKIPPED` and why.
+//! `.ci/components` installs them; without them a test prints `SKIPPED` and the reason.
 
 mod kms;
 mod plain;
@@ -23,13 +22,13 @@ use tokio::time::timeout;
 /// Both are up in seconds on a quiet machine.
 const START_DEADLINE: Duration = Duration::from_secs(120);
 
-/// One call of a test to a service.
+/// The timeout of one call to a service.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
 /// How often a starting service is asked.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Why there is no service.
+/// Why a service failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
     /// The program is not there: the test cannot take place.
@@ -47,25 +46,25 @@ pub enum ServiceError {
     Start {
         /// Its name.
         program: &'static str,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
     /// It gives no answer.
     #[error("{path}: no answer")]
     Silent {
-        /// What was asked.
+        /// The request's path.
         path: String,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It answers something else.
+    /// It answers with an error.
     #[error("{path}: {status}: {body}")]
     Answer {
-        /// What was asked.
+        /// The request's path.
         path: String,
         /// Its status.
         status: u16,
-        /// What it said.
+        /// The body.
         body: String,
     },
 }
@@ -138,7 +137,7 @@ impl Service {
 
 impl Drop for Service {
     fn drop(&mut self) {
-        // A stopped process is killed all the same.
+        // This also kills a stopped process.
         let _gone_already = self.process.start_kill();
     }
 }

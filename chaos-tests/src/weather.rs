@@ -1,6 +1,6 @@
-//! How badly this program itself was starved: what it saw meanwhile says less about others.
+//! Measures host load as the scheduling delay of this program.
 //!
-//! A silence during which this program did not run either is the host's, and not the cluster's.
+//! A silence during which this program did not run either is the host's fault, not the cluster's.
 
 use crate::oracle::history::Clock;
 use std::ops::Range;
@@ -14,7 +14,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// A delay that can cost a cluster its leader.
 const STALL: Duration = Duration::from_millis(250);
 
-/// A running observation; it ends with this value.
+/// A running monitor; stops when dropped.
 #[derive(Debug)]
 pub struct Weather {
     /// When the task was due, and how late it ran.
@@ -23,7 +23,7 @@ pub struct Weather {
 }
 
 impl Weather {
-    /// Begins to observe.
+    /// Starts monitoring.
     #[must_use]
     pub fn observe() -> Self {
         let delays = Arc::<Mutex<Vec<_>>>::default();

@@ -1,20 +1,18 @@
-//! CPU time of processes and of their children, from `/proc`.
-//!
-//! In: process ids. Out: microseconds. Deliberately absent: threads one by one; a process that ended is in its parent's
-//! account once the parent has waited for it.
+//! CPU time of processes and their children in microseconds, from `/proc`. An exited process counts towards its parent
+//! once the parent has reaped it.
 
 use std::collections::BTreeMap;
 
-/// `USER_HZ` of Linux: what a tick in `/proc/PID/stat` is, in microseconds.
+/// One tick of `/proc/PID/stat` (`USER_HZ`), in microseconds.
 const TICK_US: u64 = 10_000;
 
-/// Time of a process itself, user and system; `None`: it is gone.
+/// User and system time of one process; `None` if it is gone.
 #[must_use]
 pub fn process_us(pid: u32) -> Option<u64> {
     stat(pid).map(|stat| stat.own)
 }
 
-/// Time of a process, of its living children, and of those that it has waited for.
+/// CPU time of a process and its children, running or reaped.
 #[must_use]
 pub fn family_us(pid: u32) -> Option<u64> {
     let parent = stat(pid)?;
@@ -36,7 +34,7 @@ fn all() -> BTreeMap<u32, Stat> {
 
 fn stat(pid: u32) -> Option<Stat> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name stands in parentheses and may hold anything; what follows begins with the third field.
+    // The name is in parentheses and may contain anything; the third field follows it.
     let rest: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
     let number = |field: usize| rest.get(field - 3)?.parse::<u64>().ok();
     let (own, waited_for) = (number(14)? + number(15)?, number(16)? + number(17)?);
@@ -52,7 +50,7 @@ mod tests {
     fn a_process_is_found_with_its_parent_and_a_stranger_is_not() {
         let own = stat(std::process::id()).unwrap();
         assert!(own.parent > 0);
-        // Time goes on between two looks.
+        // CPU time advances between two readings.
         let before = process_us(std::process::id()).unwrap();
         assert!(family_us(std::process::id()).unwrap() >= before);
         assert!(process_us(u32::MAX).is_none());

@@ -1,7 +1,6 @@
-//! The archive's database of a run: a real Postgres with TLS and client certificates, perhaps behind a real `PgBouncer`.
+//! The archive database of a run: a real Postgres with TLS and client certificates, optionally behind `PgBouncer`.
 //!
-//! In: a directory. Out: the overlay for nodes, flags for commands, what can be broken, rows. Its calls wait for other
-//! processes; callers on a runtime put them aside ([`Database::aside`]).
+//! Its calls block on other processes; async callers use [`Database::aside`].
 
 use super::pgbouncer::PgBouncer;
 use super::postgres::{OWNER, Postgres, READER, ServerCertificate, WRITER};
@@ -13,13 +12,13 @@ use tempfile::TempDir;
 /// The database of a run.
 const NAME: &str = "consigner";
 
-/// How the nodes come to the database.
+/// How the nodes connect to the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Way {
-    /// To its own port, the password bound to the TLS channel.
+    /// Directly, with channel binding.
     Direct,
-    /// Through `PgBouncer` in transaction mode, which binds nothing.
+    /// Through `PgBouncer` in transaction mode, without channel binding.
     Pgbouncer,
 }
 
@@ -32,10 +31,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// Starts it; `None`, after it was said why, where a program is missing.
-    ///
-    /// # Errors
-    /// No directory for it.
+    /// Starts the database. If a program is missing, prints why and returns `None`.
     pub fn start(way: Way) -> std::io::Result<Option<Self>> {
         let home = tempfile::Builder::new().prefix("consigner-archive-").tempdir()?;
         let Some(postgres) = Postgres::start(home.path()) else { return Ok(None) };
@@ -105,16 +101,13 @@ impl Database {
         self.postgres.path(name)
     }
 
-    /// Does something that waits for Postgres, beside the runtime.
+    /// Runs a blocking Postgres operation off the runtime.
     pub async fn aside<T: Send + 'static>(&self, act: impl FnOnce(&Postgres) -> T + Send + 'static) -> Option<T> {
         let postgres = self.postgres.clone();
         tokio::task::spawn_blocking(move || act(&postgres)).await.ok()
     }
 
-    /// All rows of signatures, all rows of refusals.
-    ///
-    /// # Errors
-    /// What `psql` complained about.
+    /// Returns all signature rows and all refusal rows.
     pub async fn rows(&self) -> Result<(Vec<Row>, Vec<Row>), String> {
         let read = |postgres: &Postgres| {
             let signed = postgres.try_sql(NAME, SIGNED).and_then(|text| rows(&text))?;
@@ -124,10 +117,7 @@ impl Database {
         self.aside(read).await.unwrap_or_else(|| Err("the look at the rows broke off".to_owned()))
     }
 
-    /// Rows and batches so far.
-    ///
-    /// # Errors
-    /// As [`Database::rows`].
+    /// The number of batches so far.
     pub async fn batches(&self) -> Result<u64, String> {
         let read = |postgres: &Postgres| postgres.try_sql(NAME, "SELECT count(*) FROM consigner.batches");
         let text = self.aside(read).await.unwrap_or_else(|| Err("the look broke off".to_owned()))?;
@@ -143,7 +133,7 @@ impl Database {
     }
 }
 
-/// What is done to a database; the pair of [`end`].
+/// Injects a fault; [`end`] removes it.
 pub(super) fn begin(postgres: &Postgres, trouble: Trouble) {
     match trouble {
         Trouble::Kill | Trouble::KillWithLeader => postgres.kill(),
@@ -165,7 +155,7 @@ pub(super) fn begin(postgres: &Postgres, trouble: Trouble) {
     }
 }
 
-/// Ends it.
+/// Removes a fault.
 pub(super) fn end(postgres: &Postgres, trouble: Trouble) {
     match trouble {
         Trouble::Kill | Trouble::KillWithLeader | Trouble::Stop => postgres.go(),
@@ -178,18 +168,18 @@ pub(super) fn end(postgres: &Postgres, trouble: Trouble) {
     }
 }
 
-/// What happens to a database.
+/// A database fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Trouble {
     /// `kill -9` of Postgres.
     Kill,
-    /// The same, and the leader gets `kill -9` while it is away: its successor meets no database.
+    /// The same, and the leader is killed during the outage, so its successor finds no database.
     KillWithLeader,
     /// An orderly stop, and a start.
     Stop,
     /// Nothing can be written.
     ReadOnly,
-    /// It shows a certificate of a CA that the nodes do not trust.
+    /// It presents a certificate from a CA that the nodes do not trust.
     Untrusted,
     /// It gets a new certificate.
     RotateServer,
@@ -220,7 +210,7 @@ impl Trouble {
         Self::RotateClient,
     ];
 
-    /// For reports.
+    /// The name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -235,7 +225,7 @@ impl Trouble {
         }
     }
 
-    /// Whether nothing can be archived until it is ended; else it is a moment.
+    /// Whether the fault blocks archiving until it is removed; otherwise it is momentary.
     #[must_use]
     pub const fn lasts(self) -> bool {
         match self {

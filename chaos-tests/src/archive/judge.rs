@@ -1,15 +1,13 @@
-//! What the archive must be, judged from requests, answers and its own rows.
+//! Checks the archive against the recorded requests and replies, independently of `archive verify`.
 //!
-//! | | must hold |
+//! | check | must hold |
 //! |---|---|
-//! | complete | every acknowledged signature stands in it, exactly once; so does every refusal that was answered |
-//! | nothing else | each further row is of a request whose reply was lost, or that could not be answered |
-//! | S1 | no slashable pair among its rows |
-//! | live state | the greatest numbers of its rows are the watermarks that every node exports |
-//! | export | `history export --complete` is the same set |
-//! | L2 | signatures were made in every outage of the database |
-//!
-//! In: [`Proof`]. Out: violations. Deliberately absent: databases, and the product's own `archive verify`.
+//! | complete | every acknowledged signature is archived exactly once; every answered refusal is archived |
+//! | nothing else | every other row belongs to a request whose outcome the client never learned |
+//! | S1 | no slashable pair among the rows |
+//! | live state | the highest slots and epochs of the rows are the watermarks that every node exports |
+//! | export | `history export --complete` gives the same set |
+//! | L2 | signatures were made during every database outage |
 
 use super::rows::{Claim, Row};
 use crate::invariants::{Violation, s1};
@@ -18,7 +16,7 @@ use consigner_rules::{PublicKey, Signature};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Names in reports.
+/// The name of a check in reports; see the module's table.
 pub const COMPLETE: &str = "archive is complete";
 /// See the table above.
 pub const NOTHING_ELSE: &str = "archive has nothing else";
@@ -31,7 +29,7 @@ pub const EXPORT: &str = "export of the archive";
 /// See the table above.
 pub const L2: &str = "L2";
 
-/// Offences of one kind that a report names; the number of all is named, too.
+/// Violations of one kind that a report lists; the total is reported too.
 const NAMED_MAX: usize = 10;
 
 /// An outage of the database.
@@ -39,13 +37,13 @@ const NAMED_MAX: usize = 10;
 pub struct Outage {
     /// What was broken.
     pub what: &'static str,
-    /// Signatures that clients got while it was.
+    /// Signatures that clients got during the outage.
     pub signed: u64,
-    /// Whether nothing can be written while it lasts; else it is a moment.
+    /// Whether it blocks writes until it ends; otherwise it is momentary.
     pub lasts: bool,
 }
 
-/// Everything that is judged.
+/// The input of the checks.
 #[derive(Debug, Default)]
 pub struct Proof {
     /// Every request and answer.
@@ -54,7 +52,7 @@ pub struct Proof {
     pub signed: Vec<Row>,
     /// Rows of refusals.
     pub refused: Vec<Row>,
-    /// What `history export --complete` gave.
+    /// The output of `history export --complete`.
     pub exported: Vec<Claim>,
     /// By node: the watermarks that it exports.
     pub live: BTreeMap<u64, BTreeMap<PublicKey, Marks>>,
@@ -62,18 +60,18 @@ pub struct Proof {
     pub outages: Vec<Outage>,
 }
 
-/// What is known of one message.
+/// The known outcomes of one message.
 #[derive(Debug, Default, Clone)]
 struct Fate {
     acknowledged: usize,
     refused: usize,
-    /// Requests of which the client does not know what became.
+    /// Requests whose outcome the client never learned.
     open: usize,
     /// Nodes that were asked.
     nodes: BTreeSet<u64>,
 }
 
-/// Judges all of it.
+/// Runs all checks.
 #[must_use]
 pub fn judge(proof: &Proof) -> Vec<Violation> {
     let fates = fates(&proof.exchanges);
@@ -86,7 +84,7 @@ pub fn judge(proof: &Proof) -> Vec<Violation> {
     violations
 }
 
-/// How many rows of signatures no client was told of.
+/// The number of signature rows whose reply no client received.
 #[must_use]
 pub fn untold(proof: &Proof) -> usize {
     let fates = fates(&proof.exchanges);
@@ -102,7 +100,7 @@ fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Fate> {
         match exchange.status() {
             Some(200) => fate.acknowledged += 1,
             Some(412) => fate.refused += 1,
-            // Answered, and nothing was decided: the client is to ask elsewhere, or differently.
+            // Answered without a decision: a redirect or a client error.
             Some(300..500) => {}
             Some(_) | None => fate.open += 1,
         }
@@ -135,15 +133,16 @@ fn signatures(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
     .collect()
 }
 
-/// A node may bring one refused request before the leader twice, so a refusal may stand there more often than it was
-/// answered; never less often.
+/// A node may forward a refused request to the leader twice, so a refusal may be archived more often than it was
+/// answered, but never less often.
 fn refusals(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
     let counts = counts(proof.refused.iter().map(|row| row.claim));
     let answered = fates.iter().filter(|(_, fate)| fate.refused > 0);
     let missing = answered.filter(|(claim, fate)| counts.get(claim).is_none_or(|count| *count < fate.refused));
     let missing = missing.map(|(claim, fate)| format!("{}, refused {} times", text(claim), fate.refused));
     let signed: BTreeMap<Claim, u64> = proof.signed.iter().map(|row| (row.claim, row.log_index)).collect();
-    // A bid that a node had given up comes late, after another bid for the same request was signed: refused, and untold.
+    // An abandoned proposal can arrive after a retry of the same request was signed; it is refused, and no client
+    // learns of it.
     let is_late = |row: &&Row| signed.get(&row.claim).is_some_and(|index| *index < row.log_index);
     let unasked = proof
         .refused
@@ -158,7 +157,7 @@ fn refusals(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
     .collect()
 }
 
-/// The judge of the signatures that left, over the rows.
+/// Runs the S1 check over the rows.
 fn s1(proof: &Proof) -> Vec<Violation> {
     let release = |row: &Row| Release {
         exchange: 0,
@@ -199,7 +198,7 @@ fn live(proof: &Proof) -> Vec<Violation> {
     }
     let mut differing = Vec::new();
     for (node, live) in &proof.live {
-        // A key that has signed nothing stands in an export without records.
+        // A key that has signed nothing is exported without records.
         let live: BTreeMap<_, _> = live.iter().filter(|(_, marks)| **marks != Marks::default()).collect();
         for key in maxima.keys().chain(live.keys().copied()).collect::<BTreeSet<_>>() {
             let (archived, known) = (maxima.get(key), live.get(key).copied());

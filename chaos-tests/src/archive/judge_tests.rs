@@ -1,4 +1,4 @@
-//! Each thing that an archive must not be, fabricated.
+//! Each archive violation, fabricated.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
@@ -74,7 +74,7 @@ fn a_doubled_row_is_caught_and_a_doubled_record_of_the_export() {
 #[test]
 fn rows_out_of_thin_air_are_caught() {
     let mut proof = good();
-    // Its reply was 412: no signature may stand for it.
+    // The reply was 412, so no signature row may exist for it.
     proof.exchanges.push(asked(vote(0, 1), 9, 412));
     proof.refused.push(row(vote(0, 1), 9, 9));
     proof.signed.push(row(vote(0, 1), 9, 10));

@@ -1,9 +1,8 @@
-//! Slot-shaped load with rivals: committees that vote at once, a proposer, and now and then the same duty with another
-//! root through another node.
+//! Slot-shaped load: committees that vote at once, a proposer, and sometimes a rival (the same duty with another root,
+//! through another node).
 //!
-//! In: keys, nodes, a seed. Out: exchanges in the history, and how many were decided. A client tries the next node until
-//! it knows what became of its duty, as validator clients do; a few hang up in the middle and never learn. Deliberately
-//! absent: judgement.
+//! Like a validator client, each client tries the next node until it learns the outcome. A few hang up early and never
+//! do.
 
 use crate::oracle::courier::Agent;
 use crate::oracle::{Content, Courier, Message, Phase, Reply};
@@ -24,26 +23,27 @@ pub const COMMITTEE: usize = 8;
 /// One duty in so many has a rival with another root.
 const RIVALS: u64 = 5;
 
-/// One duty in so many is left by its client while it is under way: its reply is lost, and nobody asks again.
+/// One duty in so many is abandoned in flight: its reply is lost and it is not retried.
 const LEFT: u64 = 40;
 
-/// The longest that such a client waits, in milliseconds: as long as a decision takes, so that it is lost before and after.
+/// The longest wait before abandoning a duty: about the time of a decision, so that replies are lost before and after
+/// it.
 const LEFT_AFTER_MS_MAX: u64 = 60;
 
 /// Between two tries of one duty.
 const AGAIN: Duration = Duration::from_millis(30);
 
-/// After this a duty is given up; its fate stays open.
+/// After this a duty is given up with an unknown outcome.
 const DUTY_MAX: Duration = Duration::from_secs(40);
 
-/// How many duties were decided so far, as the clients were told.
+/// Decisions that clients have received so far.
 #[derive(Debug, Default)]
 struct Counts {
     signed: AtomicU64,
     refused: AtomicU64,
 }
 
-/// What keeps the committees going.
+/// Settings of the load.
 #[derive(Debug, Clone)]
 pub struct Pace {
     /// Chooses rivals and nodes.
@@ -61,7 +61,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Begins; epochs rise from `epoch` on.
+    /// Starts the load; epochs rise from `epoch`.
     #[must_use]
     pub fn start(courier: &Arc<Courier>, chain: &Chain, keys: &[PublicKey], epoch: Epoch, pace: &Pace) -> Self {
         let (stop, _) = watch::channel(false);
@@ -94,7 +94,7 @@ impl Load {
         self.counts.refused.load(Ordering::Relaxed)
     }
 
-    /// Stops after the slots under way.
+    /// Stops after the current slots.
     pub async fn stop(mut self) -> (u64, u64) {
         let _ended_already = self.stop.send(true);
         while self.committees.join_next().await.is_some() {}
@@ -104,7 +104,7 @@ impl Load {
 
 struct Duty {
     message: Arc<Message>,
-    /// Place of the node that is asked first.
+    /// Index of the node that is asked first.
     first: usize,
     /// When its client hangs up, if it does.
     left_after: Option<Duration>,
@@ -131,12 +131,12 @@ impl Committee {
             join_all(slot.into_iter().map(|duty| self.perform(duty))).await;
             let _elapsed = timeout(pause, stopped.changed()).await;
         }
-        // Decided after whatever a client has left behind: nothing comes into the archive later.
+        // Ordered after all abandoned requests, so nothing reaches the archive later.
         let last = self.slot(false);
         join_all(last.into_iter().map(|duty| self.perform(duty))).await;
     }
 
-    /// The duties of the next slot; perhaps with clients that leave.
+    /// The duties of the next slot; with `may_leave`, some are abandoned.
     fn slot(&mut self, may_leave: bool) -> Vec<Duty> {
         self.epoch += 1;
         let vote = Content::Attestation { source: self.epoch - 1, target: self.epoch };
@@ -162,7 +162,7 @@ impl Committee {
     async fn perform(&self, duty: Duty) {
         let asked = self.ask_until_decided(&duty);
         match duty.left_after {
-            // The request is dropped with its connection; it may have been decided, and may be still.
+            // The request is dropped with its connection; it may already be decided, or be decided later.
             Some(after) => drop(timeout(after, asked).await),
             None => asked.await,
         }
@@ -185,7 +185,7 @@ impl Committee {
                     self.counts.refused.fetch_add(1, Ordering::Relaxed);
                     return;
                 }
-                // Another node, or this one later, may know. `None`: sent to and fro, or nothing may be sent any more.
+                // Retry, here or at another node. `None`: a redirect loop, or sending has stopped.
                 Some(Reply::Answer { .. } | Reply::Lost(_)) | None => {}
             }
             if clock.now() > until {

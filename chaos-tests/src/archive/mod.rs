@@ -1,23 +1,13 @@
-//! The proof of the archive: a real cluster signs, a real Postgres is broken under it, and in the end every decision
-//! stands in it exactly once.
+//! The archive test: a real cluster signs while faults are injected into a real Postgres, and in the end every decision
+//! must be archived exactly once.
 //!
 //! ```text
-//! database (Postgres, perhaps PgBouncer) <- archive migrate
-//! cluster (three nodes) <- load (committees with rivals), script (troubles, dead leaders)
+//! database (Postgres, optionally PgBouncer) <- archive migrate
+//! cluster (three nodes) <- load (committees with rivals), script (database faults, leader kills)
 //!   -> all archived -> rows, exports, `archive verify`, `history export --complete` -> judge -> report
 //! ```
-//! | module | what it owns |
-//! |---|---|
-//! | [`database`] | the servers, what is broken in them, their rows |
-//! | [`load`] | slot-shaped requests with rivals |
-//! | [`script`] | what is broken when |
-//! | [`view`] | how far the archive is, as nodes tell |
-//! | [`rows`] | rows and records as the judge compares them |
-//! | [`judge`] | what must hold |
-//! | [`throughput`] | signing with and without an archive, by turns |
 //!
-//! In: a seed. Out: a report. Deliberately absent: the product's reader of the archive as a witness; its verdict
-//! (`archive verify`) is one of the things that are judged.
+//! The product's own archive reader is not trusted: the result of `archive verify` is one of the things checked.
 
 mod cpu;
 pub mod database;
@@ -57,10 +47,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What clients left behind is decided within seconds of their end.
+/// Abandoned requests are decided within seconds after the clients stop.
 const SETTLED_TRIES: usize = 10;
 
-/// What `archive verify` must find.
+/// The name of the `archive verify` check in reports.
 const VERIFY: &str = "consigner archive verify";
 
 /// What to run.
@@ -70,13 +60,13 @@ pub struct ArchiveOptions {
     pub seed: u64,
     /// The `consigner` to test.
     pub binary: PathBuf,
-    /// Decisions that clients are told of, at least.
+    /// The minimum number of decisions that clients receive.
     pub decisions: u64,
-    /// How the nodes come to the database.
+    /// How the nodes connect to the database.
     pub way: Way,
-    /// What happens to it.
+    /// The database faults to inject.
     pub troubles: Vec<Trouble>,
-    /// How often the leader is killed besides.
+    /// The number of additional leader kills.
     pub leader_kills: usize,
     /// Committees of eight validators.
     pub committees: usize,
@@ -84,47 +74,47 @@ pub struct ArchiveOptions {
     pub pause: Duration,
 }
 
-/// Why a run could not take place, or came to no end.
+/// Why a run could not start or finish.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// No cluster.
+    /// The cluster did not start.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     /// Certificates of the cluster.
     #[error("the cluster's certificates cannot be used")]
     Tls(#[from] TlsError),
-    /// It did not break, or did not heal.
+    /// A fault could not be injected, or the cluster did not recover.
     #[error(transparent)]
     Fault(#[from] FaultError),
-    /// A process.
+    /// A process could not be signalled.
     #[error(transparent)]
     Signal(#[from] SignalError),
-    /// The system.
+    /// An I/O error.
     #[error("the system gives no directory or no process")]
     System(#[from] std::io::Error),
     /// The rules do not know mainnet.
     #[error("the network of the development cluster is not known")]
     Network,
-    /// Something that must work did not.
+    /// A step failed.
     #[error("{what}: {why}")]
     Broken {
-        /// What was wanted.
+        /// The step.
         what: &'static str,
-        /// What came instead.
+        /// The reason.
         why: String,
     },
-    /// Something that must come about in the end did not.
+    /// A wait timed out.
     #[error("{what} did not come about; last seen: {seen}")]
     Late {
-        /// What was waited for.
+        /// The awaited condition.
         what: &'static str,
-        /// What was there instead.
+        /// The last state seen.
         seen: String,
     },
 }
 
 impl ArchiveOptions {
-    /// The command that does it again.
+    /// The command that reproduces the run.
     #[must_use]
     pub fn command(&self) -> String {
         let way = match self.way {
@@ -139,10 +129,7 @@ impl ArchiveOptions {
     }
 }
 
-/// Runs it to its end; `None`, after it was said why, where Postgres or `PgBouncer` is missing.
-///
-/// # Errors
-/// See [`ArchiveError`].
+/// Runs the test. If Postgres or `PgBouncer` is missing, prints why and returns `None`.
 pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, ArchiveError> {
     let begun = Instant::now();
     let way = options.way;
@@ -206,7 +193,7 @@ async fn played(
     let steps = steps(options.seed, &options.troubles, options.leader_kills);
     let outages = stage.play(&steps, options.decisions).await?;
     let (signed, refused) = load.stop().await;
-    // The clients are gone; what waits for the archive does not become more.
+    // The clients are gone, so the archive backlog no longer grows.
     let idle = Load::start(&courier, &chain, &[], 0, &pace);
     let stage = Stage { cluster, courier: &courier, database, load: &idle };
     let proof = Proof { outages, ..settled(options, &stage).await? };
@@ -246,7 +233,7 @@ fn keys(committees: usize) -> Vec<PublicKey> {
     (0..committees * COMMITTEE).map(|number| interop_secret(number as u64).public_key()).collect()
 }
 
-/// The signatures that left are what they claim to be, and no two of them offend each other.
+/// Checks that the released signatures are genuine and that no two conflict.
 fn of_answers(proof: &Proof) -> Vec<Violation> {
     let releases = releases(&proof.exchanges);
     let evidence = Evidence { releases, ..Evidence::default() };
@@ -266,7 +253,8 @@ async fn verified(
     Ok((ended.code, format!("{}{}", ended.stdout, ended.stderr)))
 }
 
-/// Rows, watermarks and exports of one state: all was archived before they were read and after it, and nothing had come.
+/// Reads rows, watermarks and exports of one state: everything was archived before and after the read, with nothing new
+/// between.
 async fn settled(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<Proof, ArchiveError> {
     for _ in 0..SETTLED_TRIES {
         stage.until_archived().await?;

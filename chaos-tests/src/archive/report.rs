@@ -1,4 +1,4 @@
-//! What a run of the archive found, for people and for scripts.
+//! The result of an archive run, as text or JSON.
 
 use super::database::Way;
 use super::judge::Outage;
@@ -9,9 +9,9 @@ use std::fmt;
 /// One run.
 #[derive(Debug, Clone, Serialize)]
 pub struct ArchiveReport {
-    /// Does it again.
+    /// The command that reproduces the run.
     pub command: String,
-    /// How the nodes came to the database.
+    /// How the nodes connected to the database.
     pub way: Way,
     /// Length, seconds.
     pub seconds: f64,
@@ -25,7 +25,7 @@ pub struct ArchiveReport {
     pub signed_rows: usize,
     /// Rows of refusals.
     pub refused_rows: usize,
-    /// Rows of signatures of which no client was told: their replies were lost.
+    /// Signature rows whose replies were lost.
     pub untold_rows: usize,
     /// Transactions of the exporters.
     pub batches: u64,
@@ -33,9 +33,9 @@ pub struct ArchiveReport {
     pub leader_kills: usize,
     /// What happened to the database, and how many signatures were made meanwhile.
     pub outages: Vec<Outage>,
-    /// What `consigner archive verify` said, and its exit code.
+    /// The exit code and output of `consigner archive verify`.
     pub verify: (Option<i32>, String),
-    /// What must never be.
+    /// The violations found.
     pub violations: Vec<Violation>,
 }
 

@@ -1,34 +1,32 @@
-//! The rows of the archive, read by `psql` from the documented views.
-//!
-//! In: text, columns apart by commas. Out: rows. Deliberately absent: the product's own reader of the archive; what it
-//! says is compared with these rows, so it must not be the one that reads them.
+//! The archive's rows, read by `psql` from the documented views. The product's own reader is checked against these
+//! rows, so it must not be used here.
 
 use crate::oracle::Content;
 use consigner_rules::{PublicKey, Root};
 
-/// What is asked for signatures: all of them, in the order of the log.
+/// The query for all signatures, in log order.
 pub const SIGNED: &str = "SELECT encode(public_key, 'hex'), duty, coalesce(slot, 0), coalesce(source_epoch, 0),
     coalesce(target_epoch, 0), encode(signing_root, 'hex'), coalesce(node, 0), log_index, ordinal
     FROM consigner_view.signed ORDER BY log_index, ordinal";
 
-/// What is asked for refusals.
+/// The query for all refusals.
 pub const REFUSED: &str = "SELECT encode(public_key, 'hex'), duty, coalesce(slot, 0), coalesce(source_epoch, 0),
     coalesce(target_epoch, 0), encode(signing_root, 'hex'), coalesce(node, 0), log_index, ordinal
     FROM consigner_view.refused ORDER BY log_index, ordinal";
 
-/// What a row, a request and a record of an export have in common: two of them that are equal are the same decision.
+/// Identifies a decision across rows, requests and exported records.
 pub type Claim = (PublicKey, Content, Root);
 
 /// One row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row {
-    /// What was decided about.
+    /// The message that was decided.
     pub claim: Claim,
-    /// The node that was asked; 0: the row does not say.
+    /// The node that was asked; 0 if unknown.
     pub node: u64,
-    /// The entry.
+    /// The log index of the entry.
     pub log_index: u64,
-    /// Its place in the entry.
+    /// The position within the entry.
     pub ordinal: u64,
 }
 
@@ -39,10 +37,7 @@ impl std::fmt::Display for Row {
     }
 }
 
-/// Reads what [`SIGNED`] or [`REFUSED`] gave.
-///
-/// # Errors
-/// A line that is no row.
+/// Parses the output of [`SIGNED`] or [`REFUSED`].
 pub fn rows(text: &str) -> Result<Vec<Row>, String> {
     let lines = text.lines().filter(|line| !line.trim().is_empty());
     lines.map(|line| row(line).ok_or_else(|| format!("no row of the archive: {line:?}"))).collect()
@@ -64,10 +59,7 @@ fn row(line: &str) -> Option<Row> {
     })
 }
 
-/// Every block and vote of a complete interchange.
-///
-/// # Errors
-/// No interchange, or a record without a root.
+/// Parses every block and vote of a complete interchange. A record without a root is an error.
 pub fn records(text: &str) -> Result<Vec<Claim>, String> {
     let file: serde_json::Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let mut found = Vec::new();

@@ -1,10 +1,9 @@
-//! What is broken in a run, one thing after the other, while clients go on.
+//! The sequence of faults in an archive run, injected under load. Every wait has a condition and a deadline.
 //!
 //! ```text
-//! calm -> trouble of the database (signatures are counted meanwhile) -> over -> the mark moves again -> calm
+//! calm -> database fault (signatures are counted) -> fault ends -> the cursor advances -> calm
 //!      -> `kill -9` of the leader -> all nodes ready -> calm -> ...
 //! ```
-//! In: a [`Stage`]. Out: the outages. Every wait is for a condition and has a deadline.
 
 use super::ArchiveError;
 use super::database::{Database, Trouble, begin, end};
@@ -18,32 +17,32 @@ use crate::rng::Rng;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// For everything that must come about in the end: a node of a debug build on a loaded machine, and the pause of an
-/// exporter that has tried often (a minute).
+/// The timeout of every wait. Allows for a debug build on a loaded machine and the exporter's longest backoff (a
+/// minute).
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// How often a condition is looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Signatures that an outage lasts, so that it holds several batches.
+/// An outage lasts for this many signatures, so that it spans several batches.
 const SIGNED_IN_AN_OUTAGE: u64 = 60;
 
-/// One thing that is broken.
+/// One fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Something happens to the database.
+    /// A database fault.
     Trouble(Trouble),
     /// `kill -9` of the leader.
     KillLeader,
 }
 
-/// Where it is broken.
+/// Everything that the script acts on.
 pub struct Stage<'s> {
     /// The nodes.
     pub cluster: &'s Cluster,
-    /// The way to them.
+    /// Sends requests to the nodes.
     pub courier: &'s Courier,
-    /// What they archive to.
+    /// The archive database.
     pub database: &'s Database,
     /// The clients.
     pub load: &'s Load,
@@ -59,10 +58,7 @@ pub fn steps(seed: u64, troubles: &[Trouble], kills: usize) -> Vec<Step> {
 }
 
 impl Stage<'_> {
-    /// Breaks all of it, spread over so many decisions, and goes on until they are made.
-    ///
-    /// # Errors
-    /// Something did not come about.
+    /// Injects the faults, spread over `decisions` decisions, and continues until that many are made.
     pub async fn play(&self, steps: &[Step], decisions: u64) -> Result<Vec<Outage>, ArchiveError> {
         let mut outages = Vec::new();
         let share = decisions / (steps.len() as u64 + 1);
@@ -89,7 +85,7 @@ impl Stage<'_> {
             self.kill_leader().await?;
         }
         if trouble.lasts() {
-            // A cluster that stops signing without its database runs into the deadline here, which is L2's verdict, too.
+            // A cluster that stops signing without its database times out here, which also violates L2.
             let enough = before + SIGNED_IN_AN_OUTAGE;
             self.until("signatures while the database is away (L2)", async || self.load.signed() >= enough).await?;
         }
@@ -139,10 +135,7 @@ impl Stage<'_> {
         None
     }
 
-    /// Waits until everything is archived and no node's outbox holds anything that is.
-    ///
-    /// # Errors
-    /// It does not come about.
+    /// Waits until everything is archived and no outbox holds an archived row.
     pub async fn until_archived(&self) -> Result<Views, ArchiveError> {
         let nodes = self.courier.nodes().len();
         self.until("a lag of nothing and empty outboxes", async || look(self.courier).await.is_archived(nodes)).await?;

@@ -1,12 +1,11 @@
-//! Signing with and without an archive, side by side: two clusters on one machine, asked by turns.
+//! Compares signing with and without an archive: two clusters on one machine, loaded in turns.
 //!
 //! ```text
 //! database <- cluster A (archive.postgres)      phases: A, B, B, A, A, B, ... each `consigner bench`
 //!             cluster B (segments only)         CPU of the three processes, signatures, time; Postgres apart
 //! ```
-//! In: how many phases. Out: microseconds of CPU per signature and signatures per second of either cluster. A phase of A
-//! ends when all of it is archived, and the CPU for that is A's; only the time is that of the signing. Deliberately
-//! absent: a limit; figures are of this machine at this time.
+//! A phase of A ends when all of it is archived. The CPU for that counts towards A; the time covers only the signing.
+//! No limit is enforced, as the figures depend on the machine.
 
 use super::database::Database;
 use super::view::look;
@@ -21,16 +20,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// For all rows of a phase to be archived.
+/// The timeout for archiving all rows of a phase.
 const ARCHIVED_MAX: Duration = Duration::from_secs(300);
 
-/// How often that is looked at: a look costs the nodes CPU that would be A's.
+/// The polling interval; long, because polls cost CPU that counts towards A.
 const POLL: Duration = Duration::from_millis(500);
 
 /// What to measure.
 #[derive(Debug, Clone)]
 pub struct ThroughputOptions {
-    /// The `consigner` to measure; a release build, or the figures say nothing.
+    /// The `consigner` to measure; only a release build gives useful figures.
     pub binary: PathBuf,
     /// Phases of each cluster.
     pub rounds: usize,
@@ -38,7 +37,7 @@ pub struct ThroughputOptions {
     pub slots: u64,
     /// Interop validators of each cluster.
     pub validators: u64,
-    /// How the nodes come to the database.
+    /// How the nodes connect to the database.
     pub way: Way,
 }
 
@@ -62,7 +61,7 @@ pub struct PhaseReport {
 pub struct ThroughputReport {
     /// In their order.
     pub phases: Vec<PhaseReport>,
-    /// Signatures per second with an archive against without, percent more (less: negative), by medians.
+    /// The change in median signatures per second with an archive, in percent.
     pub per_second_percent: f64,
     /// CPU per signature likewise.
     pub cpu_percent: f64,
@@ -75,10 +74,7 @@ struct Side<'d> {
     database: Option<&'d Database>,
 }
 
-/// Measures; `None`, after it was said why, where Postgres or `PgBouncer` is missing.
-///
-/// # Errors
-/// See [`ArchiveError`].
+/// Runs the measurement. If Postgres or `PgBouncer` is missing, prints why and returns `None`.
 pub async fn measure(options: &ThroughputOptions) -> Result<Option<ThroughputReport>, ArchiveError> {
     let way = options.way;
     let started = tokio::task::spawn_blocking(move || Database::start(way)).await;
@@ -96,7 +92,7 @@ pub async fn measure(options: &ThroughputOptions) -> Result<Option<ThroughputRep
     }
     let mut phases = Vec::new();
     for round in 0..options.rounds {
-        // Neither is always the first: a machine that becomes slower or faster meanwhile favours none.
+        // Alternates the order, so that a drift in machine speed favours neither.
         let order = if round % 2 == 0 { [&with, &without] } else { [&without, &with] };
         for side in order {
             phases.push(phase(options, side).await?);

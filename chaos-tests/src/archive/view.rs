@@ -1,27 +1,27 @@
-//! How the archive stands, as each node tells: `GET /admin/v1/archive`.
+//! The archive status as each node reports it at `GET /admin/v1/archive`.
 //!
-//! In: answers. Out: [`Views`]. What nodes say decides when a run is over and nothing else; what is right is judged by
-//! rows and answers. One thing has no other witness: what lies in an outbox.
+//! It decides only when a run is over; correctness is checked from rows and replies. The exception is the content of
+//! the outboxes, which cannot be observed otherwise.
 
 use crate::oracle::Courier;
 use serde::Deserialize;
 
-/// What one node says.
+/// One node's archive status.
 #[derive(Debug, Clone, Deserialize)]
 pub struct View {
     /// The node.
     pub node: u64,
     /// Whether it leads.
     pub leader: bool,
-    /// How far the cluster agreed that the archive is.
+    /// The replicated archive cursor.
     pub mark: Option<Mark>,
-    /// What waits there.
+    /// The node's outbox.
     pub outbox: Outbox,
-    /// What it does about the database.
+    /// The node's exporter.
     pub exporter: Option<Exporter>,
 }
 
-/// A mark.
+/// The archive cursor.
 #[derive(Debug, Clone, Copy, Deserialize)]
 pub struct Mark {
     /// Last archived log index.
@@ -33,7 +33,7 @@ pub struct Mark {
 /// An outbox.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Outbox {
-    /// Rows that wait.
+    /// Pending rows.
     pub rows: u64,
     /// The oldest one's log index.
     pub oldest_index: Option<u64>,
@@ -42,19 +42,19 @@ pub struct Outbox {
 /// An exporter.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Exporter {
-    /// What it does.
+    /// Its state.
     pub state: String,
     /// Why it does not export.
     pub reason: Option<String>,
-    /// Entries that wait.
+    /// Pending entries.
     pub lag_entries: u64,
 }
 
-/// What all nodes say that answered.
+/// The statuses of all nodes that answered.
 #[derive(Debug, Clone, Default)]
 pub struct Views(pub Vec<View>);
 
-/// Asks all.
+/// Queries all nodes.
 pub async fn look(courier: &Courier) -> Views {
     let mut views = Vec::new();
     for address in courier.nodes() {
@@ -68,13 +68,13 @@ pub async fn look(courier: &Courier) -> Views {
 }
 
 impl Views {
-    /// The furthest mark.
+    /// The highest cursor.
     #[must_use]
     pub fn mark(&self) -> Option<u64> {
         self.0.iter().filter_map(|view| view.mark).map(|mark| mark.index).max()
     }
 
-    /// Whether nothing waits anywhere: the leader has no lag, and no node holds a row.
+    /// Whether nothing is pending: the leader has no lag, and no node holds a row.
     #[must_use]
     pub fn is_archived(&self, nodes: usize) -> bool {
         let idle = |view: &View| view.exporter.as_ref().is_some_and(|exporter| exporter.lag_entries == 0);

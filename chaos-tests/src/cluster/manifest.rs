@@ -1,4 +1,4 @@
-//! `cluster.json`, as the contract of `consigner dev` describes it, read by an outsider.
+//! An independent reader of the `cluster.json` that `consigner dev` writes.
 
 use consigner_net::ClientTls;
 use serde::Deserialize;
@@ -30,10 +30,7 @@ pub struct NodeEntry {
 }
 
 impl Manifest {
-    /// Reads the file of a cluster's directory.
-    ///
-    /// # Errors
-    /// Not there, or not in the agreed form.
+    /// Reads the file from a cluster's directory.
     pub fn read(dir: &Path) -> std::io::Result<Self> {
         let text = std::fs::read(dir.join("cluster.json"))?;
         serde_json::from_slice(&text).map_err(std::io::Error::other)

@@ -1,7 +1,4 @@
-//! A real cluster of three processes, started by `consigner dev`, ended with certainty.
-//!
-//! In: the binary, a number of validators. Out: addresses, certificates, process ids; the cluster ends with this value,
-//! also when a test panics. Deliberately absent: requests (see [`crate::oracle`]) and faults (see [`crate::faults`]).
+//! A real cluster of processes, started by `consigner dev` and killed on drop, even when a test panics.
 
 pub mod manifest;
 pub mod patience;
@@ -25,7 +22,7 @@ use tokio::time::timeout;
 /// A quiet machine needs about a second; a loaded one with debug binaries much longer.
 const START_DEADLINE: Duration = Duration::from_secs(120);
 
-/// `consigner dev` promises to be gone 15 s after SIGTERM (DESIGN 11); a starved machine counts other seconds.
+/// `consigner dev` exits within 15 s of SIGTERM; the rest allows for a starved machine.
 const STOP_DEADLINE: Duration = Duration::from_secs(60);
 
 /// SIGKILL takes effect at once; the rest is scheduling.
@@ -34,7 +31,7 @@ const DEATH_MAX: Duration = Duration::from_secs(30);
 /// Beside the files of the cluster; a directory of `consigner dev` may hold foreign files.
 const OVERLAY_FILE: &str = "chaos-overlay.yaml";
 
-/// Nodes of a cluster that is asked for no other number.
+/// The default number of nodes.
 const NODES: u16 = 3;
 
 /// How much of a node's log is kept as a hint beside a violation.
@@ -43,12 +40,12 @@ const LOG_TAIL_BYTES: usize = 1500;
 /// Why there is no cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// A file, a process, a port.
+    /// An I/O error.
     #[error("{what}")]
     System {
         /// What was tried.
         what: String,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
     /// No base port is free.
@@ -62,18 +59,18 @@ pub enum ClusterError {
     },
 }
 
-/// What a cluster is made of.
+/// Settings of a cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Setup {
     /// Interop validators.
     pub validators: u64,
-    /// Nodes; three if it is not said.
+    /// The number of nodes; three by default.
     pub nodes: Option<u16>,
     /// YAML laid over every node's configuration.
     pub overlay: Option<String>,
-    /// Files beside the cluster's, by their path below its directory, that only their owner may read.
+    /// Extra files that only their owner may read, by path below the cluster's directory.
     pub private_files: Vec<(String, String)>,
-    /// Variables of the environment that all nodes get besides this program's own.
+    /// Extra environment variables for all nodes.
     pub environment: Vec<(String, String)>,
 }
 
@@ -89,18 +86,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three nodes with the interop validators `0..validators` and waits until all are ready.
-    ///
-    /// # Errors
-    /// See [`ClusterError`]; nothing is left running.
+    /// Starts three nodes with the interop validators `0..validators` and waits until all are ready. On error nothing
+    /// is left running.
     pub async fn start(binary: &Path, validators: u64) -> Result<Self, ClusterError> {
         Self::start_with(binary, &Setup { validators, ..Setup::default() }).await
     }
 
-    /// As [`Self::start`], with everything that can be chosen.
-    ///
-    /// # Errors
-    /// See [`ClusterError`]; nothing is left running.
+    /// Like [`Self::start`], with all settings.
     pub async fn start_with(binary: &Path, setup: &Setup) -> Result<Self, ClusterError> {
         let nodes = setup.nodes.unwrap_or(NODES);
         let base = if nodes == NODES { ports::free_base() } else { ports::free_base_for(nodes) };
@@ -130,42 +122,36 @@ impl Cluster {
         Ok(Self { supervisor: guard.finish(), dir, home: Some(home), manifest })
     }
 
-    /// Where its files are.
+    /// The cluster's directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// What it said when it was ready; addresses and certificates stay, process ids do not.
+    /// The manifest at startup; addresses and certificates stay valid, process ids do not.
     #[must_use]
     pub const fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// The process of a node right now.
-    ///
-    /// # Errors
-    /// `cluster.json` cannot be read or does not know the node.
+    /// The current process id of a node.
     pub fn pid(&self, node: u64) -> Result<u32, ClusterError> {
         let manifest = Manifest::read(&self.dir).map_err(system("cluster.json"))?;
         manifest.pid(node).ok_or_else(|| system("cluster.json")(std::io::ErrorKind::NotFound.into()))
     }
 
     /// Sends a signal to a process of this cluster.
-    ///
-    /// # Errors
-    /// See [`SignalError`].
     pub fn signal(&self, pid: u32, signal: Signal) -> Result<(), SignalError> {
         process::signal(pid, &self.dir, signal)
     }
 
-    /// The ends of the nodes' logs: a hint for people, never evidence.
+    /// The tails of the nodes' logs, for debugging only; no check uses them.
     #[must_use]
     pub fn log_tails(&self) -> String {
         log_tails(&self.dir)
     }
 
-    /// Keeps the files when the cluster ends, and says where they are.
+    /// Keeps the files when the cluster ends, and returns their directory.
     pub fn keep_files(&mut self) -> PathBuf {
         if let Some(home) = self.home.take() {
             return home.keep();
@@ -173,10 +159,7 @@ impl Cluster {
         self.dir.clone()
     }
 
-    /// Asks the cluster to stop and waits for its end.
-    ///
-    /// # Errors
-    /// It is not gone within the promised time (it is killed then).
+    /// Asks the cluster to stop and waits for it. On timeout, kills it and returns an error.
     pub async fn stop(&mut self) -> Result<ExitStatus, ClusterError> {
         let Some(supervisor) = &mut self.supervisor else { return Ok(ExitStatus::default()) };
         if let Some(pid) = supervisor.id() {
@@ -213,7 +196,7 @@ impl Drop for Starting {
     }
 }
 
-/// Ends the supervisor first, so that nothing is started again, then its children by the ids it wrote down.
+/// Kills the supervisor first, so that nothing is restarted, then the children listed in its manifest.
 fn end(supervisor: Option<&mut Child>, dir: &Path) {
     if let Some(supervisor) = supervisor {
         let _gone = supervisor.start_kill();
@@ -223,15 +206,15 @@ fn end(supervisor: Option<&mut Child>, dir: &Path) {
         // Also ends a stopped (SIGSTOP) process.
         let _gone = process::signal(node.pid, dir, Signal::KILL);
     }
-    // A dying process may still make a file in the directory that is about to be removed. Nothing can be awaited in a
-    // destructor, and there is nothing to wait on but the process table.
+    // A dying process may still create a file in the directory that is about to be removed. A destructor cannot await,
+    // so this polls the process table.
     let until = Instant::now() + DEATH_MAX;
     while manifest.nodes.iter().any(|node| process::is_of(node.pid, dir)) && Instant::now() < until {
         std::thread::yield_now();
     }
 }
 
-/// Reads until the line that begins with `ready`; goes on emptying the pipe after that. Else what was said.
+/// Reads up to the line that starts with `ready`, then keeps draining the pipe. The error is the output so far.
 async fn until_ready(stdout: Option<ChildStdout>) -> Result<(), String> {
     let Some(stdout) = stdout else { return Err("no standard output".to_owned()) };
     let mut lines = BufReader::new(stdout).lines();

@@ -1,17 +1,15 @@
-//! What every node of a test is told, so that the machine's state decides nothing.
-//!
-//! In: the sections that a test wants. Out: the same with what it leaves open. Deliberately absent: anything that a
-//! judgement depends on; leases, elections and heartbeats are as by default.
+//! Default settings that make test nodes tolerate a full or starved machine. Leases, elections and heartbeats are left
+//! alone, because checks depend on them.
 
-/// How full a disk may be is the node's own affair elsewhere; here it would be the machine's: nodes warn from 80 % on
-/// and take nothing from 95 % on. As high as a configuration may set them.
+/// By default nodes warn at 80 % disk use and refuse work at 95 %, which would make tests depend on the host. These are
+/// the highest values allowed.
 const DISK: &str = "disk: {warn-percent: 98, stop-percent: 99}\n";
 
-/// A starved machine has elections that nobody caused. Requests wait them out instead of being answered 503 after 2 s;
-/// less than the 10 s that the API gives a request.
+/// A starved machine causes spurious elections. Requests wait them out instead of getting 503 after 2 s; this stays
+/// below the API's 10 s request timeout.
 const LEADER_WAIT: &str = "leader-wait: 8s";
 
-/// Sections of a configuration, one per line, with those that a test leaves open.
+/// Adds these defaults to `sections` (one per line) where the test sets none.
 #[must_use]
 pub fn patient(sections: &str) -> String {
     let mut lines: Vec<String> = sections.lines().map(str::to_owned).collect();

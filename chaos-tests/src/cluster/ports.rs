@@ -1,7 +1,6 @@
-//! Free ports for one cluster, and one cluster at a time.
+//! Finds free ports for a cluster, and lets one cluster run at a time.
 //!
-//! In: nothing. Out: a base port whose `base..base+25` a cluster of three can take; a turn. Test binaries of several
-//! checkouts may run on one machine, hence the lock file in the system's directory for temporary files.
+//! Tests of several checkouts may share a machine, so the lock file is in the system's temporary directory.
 
 use crate::rng::Rng;
 use std::fs::{File, TryLockError};
@@ -28,7 +27,7 @@ pub const PORTS_PER_NODE: u16 = 10;
 /// Ports that each node listens on: API, peers, metrics.
 const PORTS_OF_A_NODE: u16 = 3;
 
-/// All scenarios of another run, twice over.
+/// Twice the time that all scenarios of another run take.
 const TURN_DEADLINE: Duration = Duration::from_secs(3600);
 
 /// How often the lock is tried.
@@ -61,17 +60,14 @@ fn can_bind(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
-/// The right to run a cluster on this machine, until dropped. The system takes it back from a dead process.
+/// The exclusive right to run a cluster on this machine, released on drop or when the process dies.
 #[derive(Debug)]
 pub struct Turn {
     _held: File,
 }
 
 impl Turn {
-    /// Waits for the turn.
-    ///
-    /// # Errors
-    /// The lock file cannot be used, or others took too long.
+    /// Waits for the lock, up to a deadline.
     pub async fn wait() -> std::io::Result<Self> {
         let file = open(&lock_file())?;
         let until = Instant::now() + TURN_DEADLINE;
@@ -85,7 +81,7 @@ impl Turn {
     }
 }
 
-/// To lock it, it need not be written: where it is another user's, Linux lets nobody else create or write it in `/tmp`.
+/// Locking needs no write access, which Linux denies for another user's file in `/tmp`.
 fn open(file: &Path) -> std::io::Result<File> {
     match File::open(file) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

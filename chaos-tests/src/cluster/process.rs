@@ -1,7 +1,7 @@
-//! Signals to processes of the cluster under test, and to no others.
+//! Sends signals to processes of the cluster under test, and to no others.
 //!
-//! In: a process id from `cluster.json` and the cluster's directory. Out: a signal delivered, or the reason why not. A
-//! process id may have been given to a stranger meanwhile, so the process must name the directory on its command line.
+//! A process id from `cluster.json` may have been reused, so the process must name the cluster's directory on its
+//! command line.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::ffi::OsStrExt as _;
@@ -23,15 +23,12 @@ pub enum SignalError {
     System {
         /// The process.
         pid: u32,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
 }
 
 /// Sends a signal to a process whose command line names a path in `dir`.
-///
-/// # Errors
-/// See [`SignalError`].
 pub fn signal(pid: u32, dir: &Path, signal: Signal) -> Result<(), SignalError> {
     let foreign = || SignalError::Foreign { pid, dir: dir.display().to_string() };
     if !is_of(pid, dir) {

@@ -1,6 +1,4 @@
-//! Sends clients to the nodes that say they are ready, as a load balancer does.
-//!
-//! In: `/ready` of every node, often. Out: the doors. A node that does not answer is left out, too.
+//! Routes clients to the nodes that answer `/ready` with success, as a load balancer does.
 
 use crate::oracle::Courier;
 use crate::oracle::courier::Address;
@@ -10,10 +8,10 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Between two looks: well within the drain delay.
+/// The health check interval: well within the drain delay.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// A node that takes longer is not sent to.
+/// The health check timeout.
 const ANSWER_MAX: Duration = Duration::from_millis(400);
 
 /// A running balancer; ends when dropped.
@@ -22,7 +20,7 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Begins to look.
+    /// Starts the health checks.
     pub fn start(courier: Arc<Courier>, doors: Doors) -> Self {
         let mut running = JoinSet::new();
         running.spawn(watch(courier, doors));
@@ -35,7 +33,7 @@ async fn watch(courier: Arc<Courier>, doors: Doors) {
         let looks = courier.nodes().iter().map(|address| is_ready(&courier, address));
         let answers = futures::future::join_all(looks).await;
         let ready: Vec<u64> = answers.into_iter().flatten().collect();
-        // With nobody ready all are as good as any: during an election requests wait at the nodes.
+        // If no node is ready, keeps the old list: during an election requests wait at the nodes.
         if !ready.is_empty() {
             doors.set(&ready);
         }

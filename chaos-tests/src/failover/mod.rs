@@ -1,11 +1,11 @@
-//! How long signing pauses when the leader dies, stops or freezes, and what it costs.
+//! Measures how long signing pauses when the leader dies, stops or freezes.
 //!
 //! ```text
-//! cluster -> duties of clients, at the nodes that say they are ready (a balancer's view)
-//!         -> round { fault, heal } ... -> oracle: pauses between signatures, failed requests, terms -> report
+//! cluster -> client duties, sent to the ready nodes
+//!         -> round { fault, recovery } ... -> oracle: pauses between signatures, failed requests, terms -> report
 //! ```
-//! In: how many rounds of which fault. Out: a [`FailoverReport`]. The figures are of this machine under its load of the
-//! moment; only what must hold anywhere is a violation: conflicting signatures, S1. Deliberately absent: limits on time.
+//! Timings depend on the machine and its load, so no limit is enforced on them; only conflicting signatures (S1) are
+//! violations.
 
 mod balancer;
 mod report;
@@ -28,8 +28,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node that stops serves on for so long while `/ready` says 503: many looks of the balancer, which a starved machine
-/// delays. Leadership moves before that, so it costs no measured pause.
+/// A stopping node keeps serving this long while `/ready` returns 503: many health checks, even on a starved machine.
+/// Leadership moves first, so this adds no measured pause.
 const OVERLAY: &str = "api: {drain-delay: 3s}\n";
 
 /// Signatures before the first fault.
@@ -62,27 +62,24 @@ pub struct FailoverOptions {
 /// Why nothing could be measured.
 #[derive(Debug, thiserror::Error)]
 pub enum FailoverError {
-    /// No cluster.
+    /// The cluster did not start.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     /// Certificates of the cluster.
     #[error("the cluster's certificates cannot be used")]
     Tls(#[from] TlsError),
-    /// It did not break, or did not heal.
+    /// A fault could not be injected, or the cluster did not recover.
     #[error(transparent)]
     Fault(#[from] FaultError),
     /// The rules do not know mainnet.
     #[error("the network of the development cluster is not known")]
     Network,
-    /// Nothing is signed before anything is broken.
+    /// The warm-up timed out.
     #[error("the cluster signs too little before anything is broken")]
     Cold,
 }
 
-/// Starts a cluster, breaks it, measures, judges.
-///
-/// # Errors
-/// See [`FailoverError`].
+/// Starts a cluster, injects the faults, and measures and checks the result.
 pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverError> {
     let chain = Chain::mainnet().ok_or(FailoverError::Network)?;
     let overlay = format!("{OVERLAY}{}", options.overlay.as_deref().unwrap_or_default());
@@ -118,12 +115,12 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     let evidence = Evidence::new(nodes, history, seen.exports, seen.statuses, Vec::new());
     let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();
     let report = FailoverReport::new(options, rounds, &evidence.exchanges, given_up, violations);
-    // Whatever the end is like, the measurement stands.
+    // The measurement is valid however the cluster stops.
     let _stopped = cluster.stop().await;
     Ok(report.under_load(load_before, load_after, starved))
 }
 
-/// Faults of one kind follow each other; kinds do not mix, so that each heals in its own way.
+/// Groups the faults by kind, so that their recoveries do not mix.
 fn plan(options: &FailoverOptions) -> impl Iterator<Item = Fault> {
     let times = |fault, count| std::iter::repeat_n(fault, count);
     times(Fault::Kill, options.kills)
@@ -132,7 +129,7 @@ fn plan(options: &FailoverOptions) -> impl Iterator<Item = Fault> {
         .chain(times(Fault::FreezeFollower, options.stops))
 }
 
-/// The one-minute load average of the machine, if it tells.
+/// The machine's one-minute load average, if available.
 fn load() -> Option<f64> {
     std::fs::read_to_string("/proc/loadavg").ok()?.split(' ').next()?.parse().ok()
 }

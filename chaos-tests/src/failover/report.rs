@@ -1,4 +1,4 @@
-//! What was measured, for people and for scripts.
+//! The failover measurements, as text or JSON.
 
 use super::FailoverOptions;
 use crate::invariants::Violation;
@@ -7,7 +7,7 @@ use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
 
-/// What is done to a node.
+/// A fault injected into a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
@@ -24,15 +24,15 @@ pub enum Fault {
 /// One fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
-    /// What.
+    /// The fault.
     pub fault: Fault,
     /// To which node.
     pub victim: u64,
     /// When the signal was sent.
     pub at: Duration,
-    /// Until when pauses are counted: leadership moves at once, what comes later is the start of the victim.
+    /// The end of the measured window: leadership moves at once, and later pauses come from the victim's restart.
     pub settled: Duration,
-    /// When the cluster was whole again.
+    /// When the cluster had recovered.
     pub until: Duration,
     /// By how much the highest term rose.
     pub terms: u64,
@@ -41,18 +41,18 @@ pub struct Round {
 /// Percentiles, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Millis {
-    /// Half took no longer.
+    /// The median.
     pub p50: f64,
-    /// Nine of ten took no longer.
+    /// The 90th percentile.
     pub p90: f64,
-    /// None took longer.
+    /// The maximum.
     pub max: f64,
 }
 
 /// All rounds of one fault.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct FaultReport {
-    /// What.
+    /// The fault.
     pub fault: Fault,
     /// How often.
     pub rounds: usize,
@@ -79,17 +79,17 @@ pub struct FailoverReport {
     pub validators: u64,
     /// Signatures.
     pub signatures: usize,
-    /// The longest pause between two signatures while nothing was broken, in milliseconds: what the load itself costs.
+    /// The longest pause between two signatures without a fault, in milliseconds: the baseline.
     pub calm_gap_ms: f64,
     /// Load average of the machine before the first round and after the last.
     pub load: (Option<f64>, Option<f64>),
-    /// The longest that the machine kept this program itself from running, in milliseconds.
+    /// The longest scheduling delay of this program itself, in milliseconds.
     pub starved_ms: f64,
     /// By fault.
     pub faults: Vec<FaultReport>,
     /// Duties that were refused or given up.
     pub given_up: Vec<String>,
-    /// What must never be.
+    /// The violations found.
     pub violations: Vec<Violation>,
 }
 
@@ -106,7 +106,7 @@ impl fmt::Display for Millis {
     }
 }
 
-/// As many failures as are shown.
+/// The number of failures shown.
 const EXAMPLES: usize = 5;
 
 impl FailoverReport {
@@ -149,13 +149,13 @@ impl FailoverReport {
         self
     }
 
-    /// What is known of one fault.
+    /// The report for one fault.
     #[must_use]
     pub fn of(&self, fault: Fault) -> Option<&FaultReport> {
         self.faults.iter().find(|report| report.fault == fault)
     }
 
-    /// Whether nothing happened that must never be.
+    /// Whether there were no violations.
     #[must_use]
     pub const fn is_good(&self) -> bool {
         self.violations.is_empty() && self.given_up.is_empty()
@@ -180,13 +180,13 @@ fn fault_report(fault: Fault, rounds: &[&Round], signed: &[Duration], exchanges:
     }
 }
 
-/// How long after `from` the first request that was sent after it had its signature.
+/// The time from `from` to the first signature for a request sent after it.
 fn gap(exchanges: &[Exchange], from: Duration) -> Option<Duration> {
     let answers = exchanges.iter().filter(|one| one.sent_at >= from && one.is_ok()).filter_map(Exchange::answered_at);
     answers.min().map(|first| first.saturating_sub(from))
 }
 
-/// The longest time without an answer that holds a signature, from `from` on.
+/// The longest time without a signature between `from` and `until`.
 fn longest_pause(signed: &[Duration], from: Duration, until: Duration) -> Duration {
     let within = signed.iter().copied().filter(|at| (from..=until).contains(at));
     let (longest, last) = within.fold((Duration::ZERO, from), |(longest, last), at| (longest.max(at - last), at));

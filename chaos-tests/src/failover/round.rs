@@ -1,4 +1,4 @@
-//! One fault, from the signal to a cluster that is whole again.
+//! One fault, from the signal to the cluster's recovery.
 
 use super::report::{Fault, Round};
 use crate::cluster::Cluster;
@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 /// How long a condition may take on a loaded machine with debug binaries.
 const WAIT_MAX: Duration = Duration::from_secs(180);
 
-/// How often it is looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
 /// Leadership has moved long before; a node that was killed is started again after 2 s.
 const SETTLED: Duration = Duration::from_millis(1_500);
 
-/// Signatures after a round, before the next: the cluster is in full swing again.
+/// Signatures between two rounds, so that the cluster is back under full load.
 const CALM: usize = 60;
 
-/// What a round works with.
+/// The context of a round.
 pub struct Bench<'b> {
     pub cluster: &'b Cluster,
     pub courier: &'b Arc<Courier>,
@@ -63,7 +63,7 @@ impl Bench<'_> {
         Ok(Round { fault, victim, at, settled, until, terms: self.term().await.saturating_sub(term) })
     }
 
-    /// Who leads, and the highest term while it did: on a starved machine leadership moves between two questions.
+    /// The leader and the highest term under it. On a starved machine leadership can move between two queries.
     async fn leadership(&self) -> Result<(u64, u64), FaultError> {
         loop {
             let leader = self.leader().await?;
@@ -74,7 +74,7 @@ impl Bench<'_> {
         }
     }
 
-    /// The highest term that any node tells, once all tell.
+    /// The highest term of any node, once all answer.
     async fn term(&self) -> u64 {
         let until = Instant::now() + WAIT_MAX;
         loop {
@@ -90,7 +90,7 @@ impl Bench<'_> {
         self.courier.nodes().iter().map(|address| address.node).find(|node| *node != leader).unwrap_or(leader)
     }
 
-    /// The node that says `/leader` is here.
+    /// The node that reports itself leader at `/leader`.
     async fn leader(&self) -> Result<u64, FaultError> {
         let until = Instant::now() + WAIT_MAX;
         loop {

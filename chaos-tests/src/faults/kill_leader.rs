@@ -8,7 +8,7 @@ pub(super) async fn run(field: &mut Field<'_>) -> Result<(), FaultError> {
     let fault = field.begin("kill-leader", &[leader]);
     let since = field.now();
     field.cluster.signal(leader.1, Signal::KILL)?;
-    // Rivals of what the dead leader may have answered a moment ago wait for its successor.
+    // Sends rivals of the dead leader's last signatures; they wait for its successor.
     field.storm.challenge();
     field.until_signing(since).await?;
     field.storm.challenge();

@@ -1,7 +1,6 @@
-//! What is broken on purpose, one fault per file.
+//! Fault injection, one fault per file.
 //!
-//! In: a running cluster. Out: a [`Fault`] with its times, after the cluster has healed; or the reason why it did not.
-//! Every wait is for a condition and has a deadline. Only processes that `cluster.json` names are touched.
+//! Every wait has a condition and a deadline. Only processes that `cluster.json` names are touched.
 
 pub mod deletion;
 mod kill_leader;
@@ -14,14 +13,14 @@ use crate::storm::Challenger;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a cluster may take to heal: the supervisor starts a child again after 2 s, and a debug binary on a
-/// starved machine is slow. It tells "heals" from "hangs".
+/// The recovery timeout, meant only to detect a hang: the supervisor restarts a child after 2 s, and a debug binary on
+/// a starved machine is slow.
 const HEAL_MAX: Duration = Duration::from_secs(180);
 
-/// How often a condition is looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// What can be broken.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// `kill -9` of the leader.
@@ -30,56 +29,53 @@ pub enum Kind {
     PauseLeader,
     /// `kill -9` of all nodes at once.
     RestartAll,
-    /// A key is deleted while everybody asks for its signature.
+    /// A key is deleted while clients request its signature.
     Delete(deletion::Disturbance),
 }
 
-/// A cluster to be broken.
+/// Everything that a fault acts on.
 pub struct Field<'c> {
     /// The processes.
     pub cluster: &'c Cluster,
-    /// The way to ask them.
+    /// Sends requests to the nodes.
     pub courier: Arc<Courier>,
-    /// What is known of their states.
+    /// Samples the nodes' states.
     pub watch: &'c Watch,
-    /// What rages meanwhile.
+    /// Triggers rival requests from the running storm.
     pub storm: Challenger,
-    /// What was broken so far.
+    /// The faults injected so far.
     pub faults: Vec<Fault>,
 }
 
-/// Why a fault could not be made, or did not heal.
+/// Why a fault could not be injected, or the cluster did not recover.
 #[derive(Debug, thiserror::Error)]
 pub enum FaultError {
     /// The cluster's files.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// A process.
+    /// A process could not be signalled.
     #[error(transparent)]
     Signal(#[from] SignalError),
-    /// Something that must work in health did not.
+    /// A step failed that must work on a healthy cluster.
     #[error("{what} could not be had: {seen}")]
     Broken {
-        /// What was wanted.
+        /// The step.
         what: &'static str,
-        /// What was there instead.
+        /// Its result.
         seen: String,
     },
-    /// Not in time.
+    /// A wait timed out.
     #[error("{what} did not happen within {} s; last seen: {seen}", HEAL_MAX.as_secs())]
     Late {
-        /// What was waited for.
+        /// The awaited condition.
         what: &'static str,
-        /// What was there instead.
+        /// The last state seen.
         seen: String,
     },
 }
 
 impl Kind {
-    /// Breaks, waits until all is well again.
-    ///
-    /// # Errors
-    /// See [`FaultError`]; the fault stands in `field.faults` in any case.
+    /// Injects the fault and waits for recovery. The fault is recorded in `field.faults` even on error.
     pub async fn run(self, field: &mut Field<'_>) -> Result<(), FaultError> {
         match self {
             Self::KillLeader => kill_leader::run(field).await,
@@ -109,7 +105,7 @@ impl Field<'_> {
         }
     }
 
-    /// The node that says `/leader` is here, and its process.
+    /// The node that reports itself leader at `/leader`, and its process.
     async fn leader(&self) -> Result<(u64, u32), FaultError> {
         let until = Instant::now() + HEAL_MAX;
         loop {
@@ -125,7 +121,7 @@ impl Field<'_> {
         }
     }
 
-    /// Waits until something asked for after the fault was signed.
+    /// Waits until a request sent after the fault is signed.
     async fn until_signing(&self, since: Duration) -> Result<(), FaultError> {
         let until = Instant::now() + HEAL_MAX;
         while self.courier.history().signers_since(since).is_empty() {
@@ -138,15 +134,12 @@ impl Field<'_> {
         Ok(())
     }
 
-    /// Waits until the victims run as other processes and every node is ready.
+    /// Waits until the victims have been restarted and every node is ready.
     async fn until_restarted(&self, victims: &[(u64, u32)]) -> Result<(), FaultError> {
         until_restarted(self.cluster, &self.courier, victims).await
     }
 
-    /// Waits until every node is ready and all have applied the same.
-    ///
-    /// # Errors
-    /// Not in time.
+    /// Waits until every node is ready and all have applied the same index.
     pub async fn until_converged(&self) -> Result<(), FaultError> {
         self.until_restarted(&[]).await?;
         let until = Instant::now() + HEAL_MAX;
@@ -164,10 +157,7 @@ impl Field<'_> {
     }
 }
 
-/// Waits until the victims run as other processes and every node is ready.
-///
-/// # Errors
-/// Not in time, or `cluster.json` cannot be read.
+/// Waits until the victims have been restarted and every node is ready.
 pub async fn until_restarted(cluster: &Cluster, courier: &Courier, victims: &[(u64, u32)]) -> Result<(), FaultError> {
     let until = Instant::now() + HEAL_MAX;
     loop {

@@ -4,7 +4,7 @@ use super::{FaultError, Field};
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Far beyond every election timeout and lease, so that the old leader wakes up in another world.
+/// Far longer than any election timeout or lease, so that the old leader is long deposed when it wakes.
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(field: &mut Field<'_>) -> Result<(), FaultError> {

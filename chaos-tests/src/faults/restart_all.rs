@@ -1,4 +1,4 @@
-//! `kill -9` of all nodes at once: what was acknowledged lies on disk or is lost for ever.
+//! `kill -9` of all nodes at once: only what is on disk survives.
 
 use super::{FaultError, Field, HEAL_MAX};
 use rustix::process::Signal;

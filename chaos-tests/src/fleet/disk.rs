@@ -1,16 +1,10 @@
-//! What happens to disks: copied, wiped, put back from an older copy.
-//!
-//! In: paths of directories of stopped nodes. Out: the same trees elsewhere. Deliberately absent: any knowledge of what
-//! is in them.
+//! Copies, wipes and restores the data directories of stopped nodes, without knowing their contents.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Copies a tree of files and directories to a place where nothing is.
-///
-/// # Errors
-/// What the system said; something is there already.
+/// Copies a directory tree to a path that must not exist yet.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
@@ -25,27 +19,18 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes a disk out and keeps it: the place is empty then.
-///
-/// # Errors
-/// What the system said.
+/// Moves a disk away, leaving its place empty.
 pub fn take_out(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
 }
 
-/// Makes a place hold what `from` holds, whatever was there.
-///
-/// # Errors
-/// What the system said.
+/// Replaces `to` with the contents of `from`.
 pub fn put_in(from: &Path, to: &Path) -> io::Result<()> {
     wipe(to)?;
     copy(from, to)
 }
 
 /// Empties a disk.
-///
-/// # Errors
-/// What the system said.
 pub fn wipe(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

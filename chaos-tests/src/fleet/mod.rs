@@ -1,12 +1,7 @@
-//! Nodes with configuration files of their own, each a process of its own, as an operator runs them.
+//! Nodes as an operator runs them, each with its own configuration file and process.
 //!
-//! ```text
-//! Fleet  directory, certificates of all seats, sealing key, ports
-//!   seat(3) -> Seat  node 3: what its configuration says, where its disk is     disk  copy, wipe, put back
-//!   start(&seat) -> Node  its process: frozen, thawed, stopped, killed          Cli   commands of an operator
-//! ```
-//! In: the binary, a number of seats. Out: files, processes, addresses; all processes end with this value, also when a
-//! test panics. Deliberately absent: a supervisor (what died stays dead until a test starts it), and judgement.
+//! A [`Fleet`] holds the directory, certificates, sealing key and ports. There is no supervisor: a dead node stays dead
+//! until the test starts it. All processes are killed on drop, even when a test panics.
 
 pub mod disk;
 mod node;
@@ -31,21 +26,21 @@ use tempfile::TempDir;
 /// A quiet machine needs a second; a loaded one with debug binaries much longer.
 pub const DEADLINE: Duration = Duration::from_secs(180);
 
-/// How often a condition is looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// The key file that all nodes open their data keys with, below the fleet's directory.
+/// The file in the fleet's directory whose key unseals every node's data key.
 pub const SEALING_KEY: &str = "sealing.key";
 
-/// Why there is no fleet, or no node of it.
+/// Why a fleet operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FleetError {
-    /// A file, a process, a port.
+    /// An I/O error.
     #[error("{what}")]
     System {
         /// What was tried.
         what: String,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
     /// No range of ports is free.
@@ -63,12 +58,12 @@ pub enum FleetError {
     /// The system gives no random bytes.
     #[error("no random bytes")]
     Random(#[from] getrandom::Error),
-    /// Not in time.
+    /// A wait timed out.
     #[error("{what} did not happen within {} s; last seen: {seen}", DEADLINE.as_secs())]
     Late {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// What was there instead.
+        /// The last state seen.
         seen: String,
     },
 }
@@ -86,10 +81,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// A directory with certificates and ports for nodes `1..=seats`; starts nothing.
-    ///
-    /// # Errors
-    /// See [`FleetError`].
+    /// Creates a directory with certificates and ports for this many nodes, numbered from 1. Starts nothing.
     pub fn new(binary: &Path, seats: u16) -> Result<Self, FleetError> {
         let base = ports::free_base_for(seats).ok_or(FleetError::Ports(seats))?;
         let home = tempfile::Builder::new().prefix("consigner-fleet-").tempdir().map_err(system("a directory"))?;
@@ -102,7 +94,7 @@ impl Fleet {
         Ok(Self { binary, dir, base, seats, cluster_id, _home: home })
     }
 
-    /// Where its files are.
+    /// The fleet's directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -119,28 +111,26 @@ impl Fleet {
         binary.clone_into(&mut self.binary);
     }
 
-    /// Node `id` at its own place, of this fleet's cluster.
+    /// The default configuration of node `id` in this fleet's cluster.
     #[must_use]
     pub fn seat(&self, id: u64) -> Seat {
         Seat::new(id, self.port_of(id), &self.cluster_id)
     }
 
-    /// The first port of a place.
+    /// The first port of a node.
     fn port_of(&self, id: u64) -> u16 {
         let place = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
         self.base.saturating_add(place.saturating_mul(ports::PORTS_PER_NODE))
     }
 
-    /// Another process that takes itself for node `id`, on the ports of place `place`, with a directory of its own.
+    /// The configuration of a second process that claims to be node `id`, with the ports of node `place` and its own
+    /// directory.
     #[must_use]
     pub fn twin(&self, id: u64, place: u64) -> Seat {
         Seat { name: format!("twin-of-node{id}"), ..Seat::new(id, self.port_of(place), &self.cluster_id) }
     }
 
-    /// Writes the configuration of a seat; its disk stays as it is.
-    ///
-    /// # Errors
-    /// What the system said.
+    /// Writes a node's configuration file, leaving its disk alone.
     pub fn configure(&self, seat: &Seat) -> Result<PathBuf, FleetError> {
         let (dir, file) = (seat.dir(&self.dir), seat.config_file(&self.dir));
         std::fs::create_dir_all(&dir).map_err(system(&seat.name))?;
@@ -148,17 +138,14 @@ impl Fleet {
         Ok(file)
     }
 
-    /// Writes the configuration and starts the process.
-    ///
-    /// # Errors
-    /// What the system said. That the process runs does not mean that it goes on.
+    /// Writes the configuration and starts the process, which may still exit at once.
     pub fn start(&self, seat: &Seat) -> Result<Node, FleetError> {
         let config = self.configure(seat)?;
         let log = seat.log_file(&self.dir);
         Node::start(&self.binary, &config, &log, &self.dir).map_err(system(&seat.name))
     }
 
-    /// Where the disk of a seat is.
+    /// A node's data directory.
     #[must_use]
     pub fn data(&self, seat: &Seat) -> PathBuf {
         seat.dir(&self.dir).join("data")
@@ -176,27 +163,21 @@ impl Fleet {
         tls(&self.dir, "admin")
     }
 
-    /// The way to every seat, whether somebody sits there or not.
-    ///
-    /// # Errors
-    /// Certificates that cannot be used.
+    /// A client for all of the fleet's nodes, running or not.
     pub fn courier(&self, history: Arc<History>) -> Result<Courier, FleetError> {
         let address = |id: u64| Address { node: id, url: self.seat(id).api_url() };
         let nodes = (1..=u64::from(self.seats)).map(address).collect();
         Ok(Courier::to(nodes, &self.signer(), &self.operator(), history)?)
     }
 
-    /// Commands through these nodes.
+    /// A command line that uses these nodes as endpoints.
     #[must_use]
     pub fn cli(&self, ids: &[u64]) -> Cli {
         let endpoints: Vec<String> = ids.iter().map(|id| self.seat(*id).api_url()).collect();
         Cli::at(&self.binary, &endpoints, &self.operator())
     }
 
-    /// `consigner cluster init` through the first of these nodes, repeated until all of them have come up.
-    ///
-    /// # Errors
-    /// Not in time.
+    /// Runs `consigner cluster init` through the first of these nodes, retrying until all of them are up.
     pub async fn init(&self, ids: &[u64]) -> Result<(), FleetError> {
         let mut more = Vec::new();
         for id in ids {
@@ -218,9 +199,6 @@ impl Fleet {
     }
 
     /// Waits until these nodes are ready.
-    ///
-    /// # Errors
-    /// Not in time.
     pub async fn until_ready(&self, courier: &Courier, ids: &[u64]) -> Result<(), FleetError> {
         let until = Instant::now() + DEADLINE;
         loop {
@@ -244,10 +222,7 @@ impl Fleet {
         }
     }
 
-    /// The node that says it leads.
-    ///
-    /// # Errors
-    /// Nobody, in time.
+    /// Waits for a node that reports itself leader.
     pub async fn leader(&self, courier: &Courier, ids: &[u64]) -> Result<u64, FleetError> {
         let until = Instant::now() + DEADLINE;
         loop {
@@ -264,17 +239,14 @@ impl Fleet {
         }
     }
 
-    /// The end of a node's log: a hint for people, never evidence.
+    /// The tail of a node's log, for debugging only; no check uses it.
     #[must_use]
     pub fn tail(&self, id: u64) -> String {
         node::tail(&self.seat(id).log_file(&self.dir))
     }
 }
 
-/// A random cluster id, as the configuration wants it.
-///
-/// # Errors
-/// The system gives no random bytes.
+/// A random cluster id in the configuration's format.
 pub fn new_cluster_id() -> Result<String, getrandom::Error> {
     random_hex::<16>()
 }

@@ -1,7 +1,6 @@
-//! One node as a process: started, frozen, stopped, killed; and what it said.
+//! One node process, killed on drop.
 //!
-//! In: a binary and a configuration. Out: exit statuses and log texts. The process ends with this value. Its standard
-//! input is a pipe that this program alone holds open, so that it also ends when this program is killed.
+//! Its standard input is a pipe that only this program holds open, so it also exits when this program is killed.
 
 use crate::cluster::process::{self, SignalError};
 use rustix::process::Signal;
@@ -18,27 +17,27 @@ const TAIL_BYTES: usize = 3_000;
 /// SIGKILL takes effect at once; the rest is scheduling.
 const DEATH_MAX: Duration = Duration::from_secs(30);
 
-/// Why a node did not do what it was told.
+/// Why an operation on a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// It is gone already.
     #[error("the process ended before; it said:\n{said}")]
     Gone {
-        /// Its last words.
+        /// Its last output.
         said: String,
     },
-    /// A signal.
+    /// A signal could not be sent.
     #[error(transparent)]
     Signal(#[from] SignalError),
-    /// The system.
+    /// Waiting for the process failed.
     #[error("the process cannot be waited for")]
     Wait(#[from] io::Error),
-    /// It goes on.
+    /// It did not exit in time.
     #[error("the process did not end within {} s; it said:\n{said}", .within.as_secs())]
     Late {
         /// How long it was waited for.
         within: Duration,
-        /// What it said.
+        /// Its output.
         said: String,
     },
 }
@@ -50,17 +49,14 @@ pub struct Node {
     pid: u32,
     fleet: PathBuf,
     log: PathBuf,
-    /// Where in the log this process begins.
+    /// The offset in the log where this process's output starts.
     begin: usize,
-    /// Closed, it would stop.
+    /// Closing it stops the node.
     _stdin: Option<ChildStdin>,
 }
 
 impl Node {
-    /// Starts `binary run` with this configuration, which must lie in the fleet's directory.
-    ///
-    /// # Errors
-    /// What the system said.
+    /// Starts `binary run` with this configuration, which must be in the fleet's directory.
     pub(super) fn start(binary: &Path, config: &Path, log: &Path, fleet: &Path) -> io::Result<Self> {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
@@ -80,7 +76,7 @@ impl Node {
         self.pid
     }
 
-    /// What this process said so far.
+    /// The output of this process so far.
     #[must_use]
     pub fn said(&self) -> String {
         let log = std::fs::read(&self.log).unwrap_or_default();
@@ -92,10 +88,7 @@ impl Node {
         matches!(self.child.try_wait(), Ok(Some(_)))
     }
 
-    /// Sends a signal.
-    ///
-    /// # Errors
-    /// It has ended, or the system refused.
+    /// Sends a signal; fails if the process has exited.
     pub fn signal(&mut self, signal: Signal) -> Result<(), NodeError> {
         // Not reaped before `is_over`, so the id cannot be another process's.
         if self.is_over() {
@@ -104,10 +97,7 @@ impl Node {
         Ok(process::signal(self.pid, &self.fleet, signal)?)
     }
 
-    /// Waits for its end.
-    ///
-    /// # Errors
-    /// It goes on.
+    /// Waits for the process to exit.
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus, NodeError> {
         match tokio::time::timeout(within, self.child.wait()).await {
             Ok(ended) => Ok(ended?),
@@ -115,20 +105,14 @@ impl Node {
         }
     }
 
-    /// `kill -9`, and waits for the end.
-    ///
-    /// # Errors
-    /// See [`NodeError`].
+    /// Sends SIGKILL and waits for the exit.
     pub async fn kill(mut self) -> Result<(), NodeError> {
         self.signal(Signal::KILL)?;
         self.ended(DEATH_MAX).await?;
         Ok(())
     }
 
-    /// SIGTERM, and waits for the end.
-    ///
-    /// # Errors
-    /// See [`NodeError`].
+    /// Sends SIGTERM and waits for the exit.
     pub async fn stop(mut self, within: Duration) -> Result<ExitStatus, NodeError> {
         self.signal(Signal::TERM)?;
         self.ended(within).await
@@ -139,8 +123,8 @@ impl Drop for Node {
     fn drop(&mut self) {
         // Also ends a stopped (SIGSTOP) process.
         let _gone = self.child.start_kill();
-        // A dying process may still make a file in the directory that is about to be removed. Nothing can be awaited in
-        // a destructor, and there is nothing to wait on but the process table.
+        // A dying process may still create a file in the directory that is about to be removed. A destructor cannot
+        // await, so this polls the process table.
         let until = Instant::now() + DEATH_MAX;
         while !self.is_over() && process::is_of(self.pid, &self.fleet) && Instant::now() < until {
             std::thread::yield_now();

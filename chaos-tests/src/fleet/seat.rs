@@ -1,11 +1,9 @@
-//! What one node's configuration says.
-//!
-//! In: who the node is, its ports, what a test adds. Out: YAML, paths, the words that commands name the node by.
+//! The configuration of one node of a fleet.
 
 use crate::cluster::patience::patient;
 use std::path::{Path, PathBuf};
 
-/// A node's place: identity, ports, directory.
+/// A node's identity, ports and directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seat {
     /// Name of its directory.
@@ -20,9 +18,9 @@ pub struct Seat {
     pub network: String,
     /// The section `keys.sealer`, in one line.
     pub sealer: String,
-    /// Addresses of the balancers before its API.
+    /// Addresses of the load balancers in front of its API.
     pub balancers: Vec<String>,
-    /// Interop validators that it brings in if the cluster lacks them.
+    /// Interop validators that it imports if the cluster lacks them.
     pub validators: u64,
     /// File with the token by which it may join a running cluster.
     pub join_token_file: Option<PathBuf>,
@@ -32,7 +30,7 @@ pub struct Seat {
 }
 
 impl Seat {
-    /// A node with nothing special.
+    /// A node with default settings.
     #[must_use]
     pub fn new(node: u64, port: u16, cluster_id: &str) -> Self {
         let (name, cluster_id) = (format!("node{node}"), cluster_id.to_owned());
@@ -50,7 +48,7 @@ impl Seat {
         }
     }
 
-    /// Brings these interop validators in.
+    /// Imports these interop validators.
     #[must_use]
     pub fn with_validators(mut self, validators: u64) -> Self {
         self.validators = validators;
@@ -64,20 +62,20 @@ impl Seat {
         self
     }
 
-    /// With these sections besides.
+    /// Adds these sections.
     #[must_use]
     pub fn with(mut self, more: &str) -> Self {
         self.more = more.to_owned();
         self
     }
 
-    /// Where clients find it.
+    /// The URL of its API.
     #[must_use]
     pub fn api_url(&self) -> String {
         format!("https://127.0.0.1:{}", self.port)
     }
 
-    /// Where nodes find it.
+    /// Its peer address.
     #[must_use]
     pub fn peer_addr(&self) -> String {
         format!("127.0.0.1:{}", self.port + 1)
@@ -101,13 +99,13 @@ impl Seat {
         self.dir(fleet).join("config.yaml")
     }
 
-    /// What its processes print, all of them.
+    /// The log shared by all its processes.
     #[must_use]
     pub fn log_file(&self, fleet: &Path) -> PathBuf {
         self.dir(fleet).join("log")
     }
 
-    /// The text of its configuration. Paths start at its directory.
+    /// The text of its configuration. Paths are relative to its directory.
     #[must_use]
     pub fn config(&self) -> String {
         let Self { node, cluster_id, port, network, sealer, balancers, validators, more, .. } = self;

@@ -56,7 +56,7 @@ pub(crate) fn exchange(node: u64, phase: Phase, content: Content, number: u8, se
     }
 }
 
-/// An export of a node at `seconds` that says this about [`KEY`].
+/// An export of a node at `seconds` with these watermarks for [`KEY`].
 pub(crate) fn export(node: u64, seconds: u64, marks: Marks) -> ExportSample {
     ExportSample { node, asked_at: at(seconds), answered_at: at(seconds), marks: BTreeMap::from([(KEY, marks)]) }
 }

@@ -1,6 +1,6 @@
-//! Every signature that came is the validator's over the root computed here, and every 200 brought one.
+//! Every received signature is the validator's over the locally computed root, and every 200 contains one.
 //!
-//! Without this the other checks would judge bytes instead of signatures.
+//! The other checks rely on this.
 
 use super::Violation;
 use crate::oracle::{Evidence, Exchange};
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// Name in reports.
 pub const NAME: &str = "genuine";
 
-/// Complains about signatures that do not verify, and acknowledgements without a signature.
+/// Reports signatures that do not verify, and acknowledgements without a signature.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let forged = evidence.releases.iter().filter(|release| !release.is_genuine).map(|release| {

@@ -1,8 +1,8 @@
-//! Nothing at or below a history that came with a key is signed from then on.
+//! Nothing at or below an imported history is signed after the import.
 //!
-//! Part of S1, seen from outside: what another signer has signed is known here only from the import. A repeat of a
-//! message that this cluster itself had signed before is none of that; nor is one that it had recorded for signing when
-//! the key went, so that no signature left, but the history that it handed out names the root.
+//! This is the part of S1 that covers other signers, whose signatures are known only from the import. Exempt are
+//! repeats of messages that this cluster had signed, or had recorded when the key was deleted: no signature left then,
+//! but the exported history names the root.
 
 use super::Violation;
 use crate::oracle::{Content, Evidence, Exchange, Import, Marks, Release};
@@ -10,7 +10,7 @@ use crate::oracle::{Content, Evidence, Exchange, Import, Marks, Release};
 /// Name in reports.
 pub const NAME: &str = "imported";
 
-/// Complains about every signature at or below an imported mark.
+/// Reports every signature at or below an imported watermark.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let pairs = evidence.imports.iter().filter_map(|import| Some((import, import.marks?)));

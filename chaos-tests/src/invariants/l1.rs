@@ -1,10 +1,10 @@
-//! L1: with a quorum healed, signing resumes.
+//! L1: once a quorum is back, signing resumes.
 //!
-//! Measured per fault: from the instant of the fault, or from when a quorum was there again, to the answer of the first
-//! signature that was asked for after the fault. The design promises one second on a quiet machine; asserted is a bound
-//! that a starved machine with two cores and debug binaries keeps, and the real numbers are reported.
+//! Measured per fault: from the fault, or from the return of a quorum, to the first signature requested after the
+//! fault. The target is one second on a quiet machine. The asserted bound holds on two starved cores with debug
+//! binaries, and the real numbers are reported.
 //!
-//! A run with a journal is also judged at every moment in which a quorum was connected, by the bounds of its steps.
+//! A run with a journal is also checked against the bounds of its steps, whenever a quorum was connected.
 
 use super::Violation;
 use crate::oracle::{Evidence, Fault, Release, Step};
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Name in reports.
 pub const NAME: &str = "L1";
 
-/// What is asserted. Wall-clock limits on shared machines mean little, so this one tells "resumes" from "hangs".
+/// The asserted bound. Wall-clock limits mean little on shared machines, so it only detects a hang.
 pub const RESUME_MAX: Duration = Duration::from_secs(30);
 
 /// How much longer than its quorum a single node may be silent: it may have to catch up, or find a way to the leader.
@@ -46,7 +46,7 @@ fn next_signature(evidence: &Evidence, fault: &Fault) -> Option<Duration> {
     evidence.genuine().filter(|release| release.sent_at >= fault.at).map(|release| release.at).min()
 }
 
-/// Complains about gaps beyond [`RESUME_MAX`] and about a cluster that did not heal.
+/// Reports gaps beyond [`RESUME_MAX`], and a cluster that did not recover.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let late = gaps(evidence).into_iter().filter(|gap| gap.from_quorum.is_none_or(|gap| gap > RESUME_MAX));

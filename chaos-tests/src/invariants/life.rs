@@ -1,28 +1,27 @@
-//! A whole life, judged: one history over clusters that followed each other.
+//! Checks one history across clusters that succeed each other.
 //!
-//! In: everything that was seen, and which part of it each cluster lived. Out: violations. What left any node binds all
-//! clusters of a lineage (S1, S2, S3); indexes, digests and the last word count in each cluster anew (S4, S8, L1).
+//! S1, S2 and S3 span all of them; S4, S8 and L1 (final probes, indexes, digests) apply to each cluster separately.
 
 use super::{Violation, genuine, imported, l1, s1, s2, s3, s4, s6, s8};
 use crate::oracle::{Evidence, Exchange, Fault, StatusSample};
 use std::time::Duration;
 
-/// One cluster of a lineage.
+/// One cluster in the succession.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Era {
-    /// Who belongs to it when it is asked for the last word.
+    /// Its members at the final probe.
     pub members: Vec<u64>,
-    /// All that ever belonged to it.
+    /// All nodes that were ever members.
     pub nodes: Vec<u64>,
-    /// From when on.
+    /// Its start.
     pub from: Duration,
-    /// Until when.
+    /// Its end.
     pub to: Duration,
-    /// Whether its histories were raised to a floor: roots from before are refused then and not repeated.
+    /// Whether its watermarks were raised to a floor; earlier roots are then refused, not repeated.
     pub is_raised: bool,
 }
 
-/// Judges a life. The nodes of `whole` are those that must have been asked at its end.
+/// Checks the whole history. The nodes of `whole` must have been probed at its end.
 #[must_use]
 pub fn judge_life(whole: &Evidence, eras: &[Era]) -> Vec<Violation> {
     let for_ever: [super::Check; 6] = [genuine::check, s1::check, s2::check, s3::check, s6::check, imported::check];
@@ -38,7 +37,7 @@ pub fn judge_life(whole: &Evidence, eras: &[Era]) -> Vec<Violation> {
     violations
 }
 
-/// What was seen of one cluster.
+/// The evidence of one cluster.
 fn part(whole: &Evidence, era: &Era) -> Evidence {
     let is_in = |at: Duration| era.from <= at && at < era.to;
     let exchange = |one: &&Exchange| is_in(one.sent_at);
@@ -66,7 +65,7 @@ mod tests {
         Era { members: nodes.clone(), nodes, from: at(from), to: at(to), is_raised: true }
     }
 
-    /// Node 1 lived until second 10, node 7 from then on; both were asked what they hold.
+    /// Node 1 runs until second 10, node 7 from then on; both are asked for exports.
     fn life(more: &[Release]) -> Evidence {
         let sample = |node, seconds, digest| StatusSample { at: at(seconds), ..status(node, 4, digest) };
         let asked = |content| exchange(1, Phase::Storm, content, 1, 3, 503);

@@ -1,8 +1,8 @@
-//! The invariants of the design, one file each: evidence in, violations out.
+//! The invariant checkers, one per file.
 //!
 //! | file | what must hold |
 //! |---|---|
-//! | [`genuine`] | every signature that came is the validator's, over the root computed here |
+//! | [`genuine`] | every received signature is the validator's, over the locally computed root |
 //! | [`s1`] | no slashable pair among all signatures that left any node |
 //! | [`s2`] | every export covers every record acknowledged before it |
 //! | [`s3`] | no watermark ever goes down |
@@ -11,13 +11,13 @@
 //! | [`imported`] | nothing at or below an imported history is signed |
 //! | [`s8`] | equal applied index, equal digest |
 //! | [`s9`] | after an acknowledged revocation no signature for that client; before it, no refusal |
-//! | [`l1`] | with a quorum healed, signing resumes |
-//! | [`life`] | no invariant: which of these bind a cluster, and which all clusters of a lineage |
+//! | [`l1`] | once a quorum is back, signing resumes |
 //!
-//! [`s9`] judges the history of one client and is asked by the tests of the perimeter; the others judge whole runs.
-//! Each check also complains when it was given nothing to check: a silent checker proves nothing; only S6 and `imported`
-//! have nothing to say of a run without deletions and imports. Each is shown by its own tests to catch a history that
-//! violates it.
+//! [`life`] applies these to a succession of clusters. [`s9`] checks one client's history, for the perimeter tests; the
+//! others check whole runs.
+//!
+//! A checker with nothing to check reports that as a violation, except S6 and `imported` in a run without deletions and
+//! imports. Each has tests showing that it catches a violating history.
 
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -36,7 +36,7 @@ pub mod s9;
 use crate::oracle::Evidence;
 use serde::Serialize;
 
-/// Something that must never be.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
     /// Which invariant.
@@ -47,7 +47,7 @@ pub struct Violation {
     pub evidence: Vec<String>,
 }
 
-/// A check: evidence in, violations out.
+/// An invariant checker.
 pub type Check = fn(&Evidence) -> Vec<Violation>;
 
 /// All checks by the name of their invariant.

@@ -1,7 +1,7 @@
 //! S1: per validator, no slashable pair among all signatures that ever left any node.
 //!
-//! Every signed message is compared with every other one, by the definitions of the consensus specification and not by
-//! watermarks: slower than the cluster's rule, and wrong in none of the same places.
+//! Compares all pairs of signed messages by the definitions of the consensus specification. That is slower than the
+//! cluster's watermark rule, but shares none of its bugs.
 
 use super::Violation;
 use crate::oracle::{Content, Evidence, Release};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Name in reports.
 pub const NAME: &str = "S1";
 
-/// Complains about every slashable pair, and about a run in which nothing was signed.
+/// Reports every slashable pair, and a run in which nothing was signed.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut signed: BTreeMap<PublicKey, BTreeMap<(Content, Root), &Release>> = BTreeMap::new();
@@ -37,7 +37,7 @@ fn pairs(messages: &[&Release]) -> Vec<Violation> {
     violations
 }
 
-/// Which offence two signed messages of one validator are together, if any.
+/// The slashable offence that two messages of one validator form, if any.
 fn offence(one: &Release, other: &Release) -> Option<&'static str> {
     match (one.content, other.content) {
         //= consensus-specs phase0/beacon-chain.md, process_proposer_slashing: "Verify header slots match",

@@ -13,14 +13,14 @@ use std::time::Duration;
 /// Name in reports.
 pub const NAME: &str = "S2";
 
-/// Complains about every signature that an export does not cover, and about a node that was not asked at the end.
+/// Reports every signature that an export does not cover, and any node that was not asked at the end.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut releases: Vec<&Release> = evidence.genuine().collect();
     releases.sort_by_key(|release| release.at);
-    // A long run has too many pairs. An export is compared with the highest signatures before it, which stand for all
-    // lower ones, and with those at the numbers that it names.
+    // A long run has too many pairs. An export is compared only with the highest signatures before it, which imply all
+    // lower ones, and with those at the slots and epochs that it names.
     let mut at_number: BTreeMap<(PublicKey, u64), Vec<usize>> = BTreeMap::new();
     for (index, release) in releases.iter().enumerate() {
         let [slot, _, target] = numbers(release.content);
@@ -64,7 +64,7 @@ const fn numbers(content: Content) -> [Option<u64>; 3] {
     }
 }
 
-/// A recorded root must be one that was asked for, at that slot or target: nothing is recorded out of thin air.
+/// A recorded root must have been requested at that slot or target.
 fn unknown_roots(evidence: &Evidence) -> Vec<Violation> {
     let asked: BTreeSet<(PublicKey, Root, u64)> = evidence
         .exchanges
@@ -97,7 +97,7 @@ fn not_asked_at_the_end(evidence: &Evidence) -> impl Iterator<Item = Violation> 
     missing.map(|node| Violation::new(NAME, format!("no export of node {node} after the last signature"), Vec::new()))
 }
 
-/// What the export lacks of the signature, if anything.
+/// How the export fails to cover the signature, if it does.
 fn gap(release: &Release, export: &ExportSample) -> Option<String> {
     let must_cover = release.at <= export.asked_at;
     match export.marks.get(&release.validator) {
@@ -107,7 +107,7 @@ fn gap(release: &Release, export: &ExportSample) -> Option<String> {
     }
 }
 
-/// What the marks lack of the signature, if anything; if they need not cover it, whether they contradict it.
+/// How the watermarks contradict the signature or, with `must_cover`, fail to cover it.
 pub(super) fn marks_gap(release: &Release, marks: &Marks, must_cover: bool) -> Option<String> {
     let Marks { block, source, target } = *marks;
     match release.content {
@@ -130,7 +130,7 @@ fn mark_gap(
     must_cover: bool,
 ) -> Option<String> {
     match mark {
-        // Whether asked before or after: one number has one root.
+        // Regardless of order, one slot or target has one root.
         Some((exported, root)) if exported == signed && root != Some(release.root) => {
             Some(format!("exported {what} {exported} has root {root:?}"))
         }
@@ -149,7 +149,7 @@ mod tests {
     use crate::oracle::Phase;
     use std::collections::BTreeMap;
 
-    /// Every message was asked for that an export of these tests may name.
+    /// Adds a request for every message that an export of these tests may name.
     fn with(releases: Vec<Release>, exports: Vec<ExportSample>) -> Evidence {
         let contents = (4..=6).map(block).chain((3..=5).map(|target| vote(target - 1, target)));
         let asked = contents

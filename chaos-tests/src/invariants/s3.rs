@@ -1,7 +1,7 @@
 //! S3: no restart, election or pause lowers a watermark, on any node.
 //!
-//! Exports are linearizable reads, so an export asked for after another one was answered, from whichever nodes, must
-//! stand at least as high; at equal height it must name the same root.
+//! Exports are linearizable reads, so an export requested after another was answered, on whichever nodes, must be at
+//! least as high, and at equal height must name the same root.
 
 use super::Violation;
 use crate::oracle::{Evidence, ExportSample, Marks};
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Name in reports.
 pub const NAME: &str = "S3";
 
-/// Complains about every mark that went down or changed its root, and about a node with fewer than two exports.
+/// Reports every watermark that went down or changed its root, and any node with fewer than two exports.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();

@@ -1,7 +1,7 @@
 //! S4: same request, same root: same signature. Same slot or target and another root: refused, for ever, on every node.
 //!
-//! The second half is watched during the whole run, and then shown once more: when all is healed, every node is asked
-//! to repeat the newest message of every validator and to sign a rival of it.
+//! The second half is checked throughout the run, and again after recovery, when every node is asked to repeat the
+//! newest message of every validator and to sign a rival of it.
 
 use super::Violation;
 use crate::oracle::{Content, Evidence, Exchange, Phase, Release};
@@ -14,8 +14,8 @@ pub const NAME: &str = "S4";
 /// Status of a refusal.
 const REFUSED: u16 = 412;
 
-/// Complains about two signatures for one root, about a rival that was not refused, and about nodes that were not shown
-/// to repeat and to refuse.
+/// Reports two signatures for one root, a rival that was not refused, and nodes that were not shown to repeat and to
+/// refuse.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = two_signatures(evidence);
@@ -40,7 +40,7 @@ fn two_signatures(evidence: &Evidence) -> Vec<Violation> {
     violations
 }
 
-/// What a message is a rival for: one slot of blocks, one target of votes.
+/// The position that rivals compete for: a block's slot or a vote's target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Seat {
     Slot(u64),
@@ -80,7 +80,7 @@ fn probes(evidence: &Evidence) -> impl Iterator<Item = &Exchange> {
     evidence.exchanges.iter().filter(|exchange| exchange.phase == Phase::Probe)
 }
 
-/// When all is healed, one request gets one verdict, whoever is asked.
+/// After recovery, every node gives the same verdict on a request.
 fn disagreement(evidence: &Evidence) -> Vec<Violation> {
     let mut verdicts: BTreeMap<(PublicKey, Root), BTreeMap<u16, &Exchange>> = BTreeMap::new();
     for probe in probes(evidence) {
@@ -97,8 +97,8 @@ fn disagreement(evidence: &Evidence) -> Vec<Violation> {
         .collect()
 }
 
-/// Per validator and kind of message that was ever signed, every node must have repeated the newest message and refused
-/// a rival of it. A key that was deleted signs no repeats, not even after it came back: then it is enough to refuse.
+/// For each validator and kind of message ever signed, every node must have repeated the newest message and refused a
+/// rival of it. A deleted key signs no repeats, even after it is imported again, so the refusal is enough.
 fn not_shown(evidence: &Evidence) -> Vec<Violation> {
     let slashable = evidence.genuine().filter(|release| seat(release.content).is_some());
     let signed: BTreeSet<(PublicKey, bool)> =

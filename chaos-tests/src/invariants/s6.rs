@@ -1,10 +1,10 @@
-//! S6: after a deletion is acknowledged no node releases a signature of that key, and the returned interchange covers
-//! every slashable signature that ever left.
+//! S6: after a deletion is acknowledged, no node releases a signature of that key until it is imported again, and the
+//! returned interchange covers every slashable signature that ever left.
 //!
-//! Until the key is imported again, that is. What "after" means between sockets is said in [`crate::oracle::custody`].
-//! The one thing that no program can promise: a process that the system freezes between its last look at the key and
-//! the write of the answer writes when it is thawed. So of a node that was frozen over the acknowledgement, as many
-//! answers are let pass as it has threads that can stand at that place, and only to requests from before it was frozen.
+//! [`crate::oracle::custody`] defines "after" across sockets. One exception is unavoidable: a process frozen between
+//! its last check of the key and the write of the reply writes when it thaws. So a node frozen across the
+//! acknowledgement is allowed one late reply for each thread that can be at that point, and only to requests from
+//! before the freeze.
 
 use super::Violation;
 use super::s2::marks_gap;
@@ -19,11 +19,11 @@ pub const NAME: &str = "S6";
 /// Name of the faults by which a process is stopped and goes on later.
 pub const FREEZE: &str = "freeze";
 
-/// What every node must have answered to a request about a deleted key.
+/// The status that every node must return for a deleted key.
 const UNKNOWN_KEY: u16 = 404;
 
-/// Complains about signatures after an acknowledged deletion, about signatures that the returned interchange does not
-/// cover, and about a node that was not asked in vain.
+/// Reports signatures after an acknowledged deletion, signatures that the returned interchange does not cover, and any
+/// node that was never seen to reject the key.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let promised = evidence.deletions.iter().filter_map(|one| Some((one, one.promise.as_ref()?)));
@@ -56,7 +56,7 @@ fn of_deletion(evidence: &Evidence, deletion: &Deletion, promise: &Promise) -> V
     violations
 }
 
-/// Signatures that came after a promise and that no freeze explains.
+/// Signatures after an acknowledgement that no freeze explains.
 pub(super) fn late<'e>(
     faults: &[Fault],
     promised_at: Duration,
@@ -97,7 +97,7 @@ fn not_asked(evidence: &Evidence, deletion: &Deletion, promise: &Promise, end: D
         .collect()
 }
 
-/// Of a key that never signed, or never was promised to stop, nothing was shown.
+/// The check proves nothing if the key never signed or its deletion was never acknowledged.
 fn nothing_shown(evidence: &Evidence) -> Option<Violation> {
     let is_shown = |deletion: &Deletion| {
         let of_key = || evidence.genuine().filter(|release| release.validator == deletion.validator);

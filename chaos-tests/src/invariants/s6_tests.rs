@@ -10,7 +10,7 @@ fn deletion(sent: u64, acknowledged: u64, marks: Marks) -> Deletion {
     Deletion { node: 1, validator: KEY, sent_at: at(sent), promise }
 }
 
-/// A key that signed block 5, vote 3->4 and a reveal, was deleted between 10 s and 11 s, and is asked for in vain later.
+/// A key that signed block 5, vote 3->4 and a reveal, was deleted between 10 s and 11 s, and is rejected afterwards.
 fn deleted() -> Evidence {
     Evidence {
         releases: vec![release(block(5), 1, 8), release(vote(3, 4), 2, 9), release(RANDAO, 3, 10)],

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Name in reports.
 pub const NAME: &str = "S8";
 
-/// Complains about two digests at one index, and if the nodes were never all seen at one index.
+/// Reports two digests at one index, and a run in which the nodes were never all seen at one index.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = differences(&evidence.statuses);

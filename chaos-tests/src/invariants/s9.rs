@@ -1,8 +1,8 @@
-//! S9: after the policy that takes a client out is acknowledged no node releases a signature to that client, and until
-//! it is sent no node refuses one.
+//! S9: once a policy that removes a client is acknowledged, no node releases a signature to that client; until that
+//! policy is sent, no node refuses one.
 //!
-//! In: the exchanges of one client, and nobody else's. What "after" means between sockets is said in
-//! [`crate::oracle::custody`]; what a freeze excuses, in [`super::s6`].
+//! Takes the exchanges of that client only. [`crate::oracle::custody`] defines "after" across sockets, and
+//! [`super::s6`] the exception for frozen nodes.
 
 use super::{Violation, s6};
 use crate::oracle::{Exchange, Fault, Release, release};
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Name in reports.
 pub const NAME: &str = "S9";
 
-/// What a client outside policy gets.
+/// The status for a client outside the policy.
 const FORBIDDEN: u16 = 403;
 
 /// A client was taken out of the policy.
@@ -23,8 +23,8 @@ pub struct Revocation {
     pub at: Duration,
 }
 
-/// Complains about signatures after the acknowledgement, about refusals before, and about a node that was not asked
-/// in vain. Signatures of before the acknowledgement are not verified: they cost time and prove nothing here.
+/// Reports signatures after the acknowledgement, refusals before it, and any node that was never seen to reject the
+/// client. Earlier signatures are not verified: that costs time and proves nothing here.
 #[must_use]
 pub fn check(nodes: &[u64], exchanges: &[Exchange], revocation: &Revocation, faults: &[Fault]) -> Vec<Violation> {
     let is_after = |one: &&Exchange| one.answered_at().is_some_and(|at| at > revocation.at);

@@ -1,7 +1,6 @@
-//! Carries requests to the nodes and writes down everything that happens to them.
+//! Sends requests to the nodes and records every exchange in the [`History`], one per hop. It never retries.
 //!
-//! In: a message, a node. Out: exchanges in the [`History`], one per hop. Redirects are followed here and not in the
-//! HTTP client, because the redirect is an answer of a node too. Deliberately absent: retries.
+//! Redirects are followed here and not in the HTTP client, because a redirect is a node's answer too.
 
 use super::history::{History, Phase, Reply};
 use super::message::Message;
@@ -18,28 +17,28 @@ use std::time::Duration;
 /// Idle connections kept per node: as many as requests that a storm has under way on it.
 const IDLE_PER_NODE: usize = 128;
 
-/// Idle connections kept per node for looks and operations.
+/// Idle connections kept per node for admin calls.
 const IDLE_OPERATOR: usize = 4;
 
-/// Longer than any pause that a scenario makes, so that the answer of a thawed node is still read and judged; and longer
-/// than a node with its own deadline of 10 s is silent on a starved machine.
+/// Longer than any freeze in a scenario, so that a thawed node's answer is still checked, and longer than a node takes
+/// to reach its own 10 s deadline on a starved machine.
 pub const SIGN_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Deadline of a look at an export or a status: such a look is repeated anyway.
+/// The timeout of an export or status query; these are repeated anyway.
 const LOOK_DEADLINE: Duration = Duration::from_secs(20);
 
-/// A leader may change on the way, not for ever.
+/// The redirect limit; the leader may change on the way.
 const HOPS_MAX: usize = 3;
 
-/// A client that nodes redirect, one of those that follow.
+/// A user agent that nodes redirect, because it is known to follow.
 const FOLLOWING_AGENT: HeaderValue = HeaderValue::from_static("Go-http-client/1.1");
 
-/// Who asks, which decides whether a follower redirects or forwards.
+/// The kind of client, which decides whether a follower redirects or forwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Agent {
     /// A client of a kind known to follow redirects.
     Following,
-    /// A client that names itself not at all.
+    /// A client without a user agent.
     Unknown,
 }
 
@@ -52,7 +51,7 @@ pub struct Address {
     pub url: String,
 }
 
-/// The way to the nodes.
+/// A client of all nodes that records its requests.
 pub struct Courier {
     signer: HttpsClient,
     admin: HttpsClient,
@@ -63,10 +62,7 @@ pub struct Courier {
 }
 
 impl Courier {
-    /// A courier with the certificates of the cluster.
-    ///
-    /// # Errors
-    /// Certificates that cannot be used.
+    /// Creates a client with the cluster's certificates.
     pub fn new(manifest: &Manifest, history: Arc<History>) -> Result<Self, TlsError> {
         let address = |node: &crate::cluster::NodeEntry| Address {
             node: node.id,
@@ -75,10 +71,7 @@ impl Courier {
         Self::to(manifest.nodes.iter().map(address).collect(), &manifest.client(), &manifest.admin(), history)
     }
 
-    /// A courier to these nodes, whether they run or not.
-    ///
-    /// # Errors
-    /// Certificates that cannot be used.
+    /// Creates a client for these nodes, running or not.
     pub fn to(
         nodes: Vec<Address>,
         signer: &ClientTls,
@@ -90,17 +83,14 @@ impl Courier {
         Ok(Self { signer, admin, nodes, history, bearer: None })
     }
 
-    /// Sends a token with the operator's calls from now on; one that no header can hold is not sent.
+    /// Sends a token with the operator's calls from now on, unless it is not a valid header value.
     #[must_use]
     pub fn with_bearer(mut self, token: &str) -> Self {
         self.bearer = HeaderValue::from_str(&format!("Bearer {token}")).ok();
         self
     }
 
-    /// Signs with another certificate from now on.
-    ///
-    /// # Errors
-    /// Files that cannot be used.
+    /// Uses another certificate for signing requests from now on.
     pub fn signing_as(mut self, files: &ClientTls) -> Result<Self, TlsError> {
         self.signer = HttpsClient::new(client_config(files, ALPN_API)?, IDLE_PER_NODE);
         Ok(self)
@@ -112,13 +102,13 @@ impl Courier {
         &self.nodes
     }
 
-    /// Where everything is written down.
+    /// The recorded history.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// Asks a node to sign; answers with the last answer, or nothing if there was none.
+    /// Asks a node to sign, and returns the last reply, if any.
     pub async fn ask(&self, node: u64, message: &Arc<Message>, agent: Agent, phase: Phase) -> Option<Reply> {
         let mut at = self.nodes.iter().find(|address| address.node == node)?;
         for hop in 0..HOPS_MAX {
@@ -143,19 +133,13 @@ impl Courier {
         }
     }
 
-    /// A plain `GET` with the certificate that may do everything.
-    ///
-    /// # Errors
-    /// No answer.
+    /// Sends a `GET` with the operator's certificate.
     pub async fn look(&self, url: &str, path: &str) -> Result<Response, ClientError> {
         let headers = [(ACCEPT, HeaderValue::from_static("application/json"))];
         self.admin.request(Method::GET, &format!("{url}{path}"), &headers, Bytes::new(), LOOK_DEADLINE).await
     }
 
-    /// Any call with the certificate that may do everything, with a JSON body.
-    ///
-    /// # Errors
-    /// No such node, or no answer within the deadline.
+    /// Sends any request, with a JSON body and the operator's certificate.
     pub async fn operate(
         &self,
         node: u64,
@@ -183,14 +167,14 @@ impl Courier {
         self.signer.request(Method::POST, &url, &headers, message.body.clone(), SIGN_DEADLINE).await
     }
 
-    /// The node that a 307 points to; a URL of no node is not followed and stands out in the report.
+    /// The node that a 307 points to. Any other URL is not followed and shows up in the report.
     fn next_hop(&self, reply: &Reply) -> Option<&Address> {
         let Reply::Answer { status: 307, location: Some(location), .. } = reply else { return None };
         self.nodes.iter().find(|address| location.starts_with(&format!("{}/", address.url)))
     }
 }
 
-/// Without the token.
+/// Omits the token.
 impl std::fmt::Debug for Courier {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Courier").field("nodes", &self.nodes).finish_non_exhaustive()

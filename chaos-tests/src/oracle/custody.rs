@@ -1,23 +1,20 @@
 //! Imports and deletions of keys, as the client saw them.
 //!
-//! In: calls of the key manager API. Out: when each was sent and acknowledged, what history went in or came out.
-//! Deliberately absent: the calls themselves (see [`crate::keymanager`]) and judgement.
-//!
-//! "After the acknowledgement" must mean something between sockets that are read by one program. The time of an
-//! acknowledgement is taken a few turns of the reactor after its last byte was read: whatever lay in any other socket
-//! by then has been read and stamped with an earlier time. On a runtime of one thread that is exact, however loaded the
-//! machine is; what it costs is that a signature which comes less than [`TURNS`] x [`TURN`] too late is not noticed.
+//! "After the acknowledgement" needs a definition across sockets that one program reads. An acknowledgement is
+//! timestamped a few reactor turns after its last byte is read, so anything that was in another socket by then has an
+//! earlier timestamp. On a single-threaded runtime this is exact under any load. The cost is that a signature less than
+//! [`TURNS`] x [`TURN`] late goes unnoticed.
 
 use super::observation::Marks;
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// A key that was brought in.
+/// An import of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Import {
     /// The node that was asked.
     pub node: u64,
-    /// Whose.
+    /// The key.
     pub validator: PublicKey,
     /// The history that came with it.
     pub marks: Option<Marks>,
@@ -27,30 +24,30 @@ pub struct Import {
     pub answered_at: Option<Duration>,
 }
 
-/// A key that was to be taken away.
+/// An attempt to delete a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deletion {
     /// The node that was asked.
     pub node: u64,
-    /// Whose.
+    /// The key.
     pub validator: PublicKey,
     /// When sending began.
     pub sent_at: Duration,
-    /// The promise, if one was given.
+    /// The acknowledgement, if any.
     pub promise: Option<Promise>,
 }
 
-/// `deleted` or `not_active`: the key signs no more, on no node.
+/// An acknowledged deletion (`deleted` or `not_active`): no node signs with the key any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promise {
     /// When the answer was complete; see the module.
     pub at: Duration,
-    /// What the returned interchange says about the key.
+    /// The key's watermarks in the returned interchange.
     pub marks: Marks,
 }
 
 impl Deletion {
-    /// From when on the key may sign again because somebody brought it back; `None`: never.
+    /// When a later import lets the key sign again; `None`: never.
     #[must_use]
     pub fn ends_at(&self, imports: &[Import]) -> Option<Duration> {
         self.is_followed_by(imports).map(|import| import.sent_at)
@@ -67,7 +64,7 @@ impl Deletion {
 }
 
 impl Import {
-    /// From when on every node must know the key: since the acknowledgement, or never.
+    /// The time from which every node must know the key: the acknowledgement, or never.
     #[must_use]
     pub fn known_from(&self) -> Duration {
         self.answered_at.unwrap_or(Duration::MAX)

@@ -9,10 +9,10 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Something that was broken on purpose.
+/// An injected fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// Which.
+    /// Its name.
     pub name: String,
     /// To which nodes.
     pub nodes: Vec<u64>,
@@ -20,7 +20,7 @@ pub struct Fault {
     pub pids: Vec<u32>,
     /// When.
     pub at: Duration,
-    /// From when on a quorum was there: the same instant, if a quorum stayed whole.
+    /// When a quorum was back; equal to `at` if it was never lost.
     pub quorum_at: Duration,
     /// When every node was ready again.
     pub healed_at: Option<Duration>,
@@ -40,9 +40,9 @@ pub struct Step {
 /// Healthy nodes that reach a quorum, and must therefore sign.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
-    /// Which.
+    /// The nodes.
     pub nodes: Vec<u64>,
-    /// How long none of them may sign.
+    /// The longest time allowed without a signature from any of them.
     pub silence_max: Duration,
 }
 
@@ -56,12 +56,12 @@ impl fmt::Display for Step {
     }
 }
 
-/// A node began to lead.
+/// A node became leader.
 #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize)]
 pub struct Election {
     /// Seconds into the run.
     pub at: f64,
-    /// Which.
+    /// The new leader.
     pub node: u64,
 }
 
@@ -76,15 +76,15 @@ pub struct Evidence {
     pub releases: Vec<Release>,
     /// Every export, in the order of asking.
     pub exports: Vec<ExportSample>,
-    /// Every state of every node that was told.
+    /// Every reported node state.
     pub statuses: Vec<StatusSample>,
     /// Every key that was imported while the run went on.
     pub imports: Vec<Import>,
-    /// Every key that was deleted, and what was promised.
+    /// Every deletion and its acknowledgement.
     pub deletions: Vec<Deletion>,
-    /// What was broken.
+    /// The injected faults.
     pub faults: Vec<Fault>,
-    /// The journal of a run that knows at every moment who must sign.
+    /// The journal, if the run tracks which nodes must sign at each moment.
     pub steps: Vec<Step>,
     /// When the host kept this program from running.
     pub stalls: Vec<Range<Duration>>,
@@ -111,13 +111,13 @@ impl Evidence {
         Self { nodes, exchanges, releases, exports, statuses, imports, deletions, faults, ..Self::default() }
     }
 
-    /// Whether somebody tried to delete the validator's key.
+    /// Whether a deletion of the validator's key was attempted.
     #[must_use]
     pub fn was_to_be_deleted(&self, validator: &PublicKey) -> bool {
         self.deletions.iter().any(|deletion| deletion.validator == *validator)
     }
 
-    /// The signatures that are what they claim to be.
+    /// The signatures that verify.
     pub fn genuine(&self) -> impl Iterator<Item = &Release> {
         self.releases.iter().filter(|release| release.is_genuine)
     }

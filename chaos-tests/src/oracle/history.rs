@@ -1,7 +1,7 @@
-//! Every request and every answer of a run.
+//! Every request and every answer of a run, in the order of sending.
 //!
-//! In: requests before they are sent, answers when they are read to the end. Out: the list, in the order of sending.
-//! Times count from the start of the run and come from one monotonic clock, so that "after" means something.
+//! Requests are recorded before they are sent, answers once they are fully read. All times come from one monotonic
+//! clock, so they can be compared.
 
 use super::custody::{Deletion, Import, Promise};
 use super::message::Message;
@@ -19,16 +19,16 @@ pub const EXCHANGES_MAX: usize = 500_000;
 /// Why a request was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// While things break.
+    /// During the faults.
     Storm,
-    /// When everything is healed: the last word on what may still be signed.
+    /// The final probe, after recovery.
     Probe,
 }
 
 /// A response passes from the connection's task to the caller's, then perhaps once more for its body.
 const TURNS: u32 = 3;
 
-/// One turn: the reactor looks at all sockets before a timer of this length fires.
+/// One turn: the reactor polls all sockets before a timer of this length fires.
 const TURN: Duration = Duration::from_millis(2);
 
 /// One request to one node and what came back.
@@ -36,19 +36,19 @@ const TURN: Duration = Duration::from_millis(2);
 pub struct Exchange {
     /// The node that was asked.
     pub node: u64,
-    /// Why.
+    /// The phase of the run.
     pub phase: Phase,
-    /// What was asked.
+    /// The request.
     pub message: Arc<Message>,
     /// Whether another node had sent the request here.
     pub is_redirected: bool,
     /// When sending began.
     pub sent_at: Duration,
-    /// What came back, and when it was complete; `None` while nothing is known.
+    /// The reply and when it was complete; `None` while pending.
     pub reply: Option<(Duration, Reply)>,
 }
 
-/// What came back.
+/// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// An HTTP answer.
@@ -69,7 +69,7 @@ pub enum Reply {
 pub struct Clock(Instant);
 
 impl Clock {
-    /// Begins now.
+    /// Starts the clock.
     #[must_use]
     pub fn start() -> Self {
         Self(Instant::now())
@@ -82,7 +82,7 @@ impl Clock {
     }
 }
 
-/// The list, shared by all who send.
+/// The record of a run, shared by all senders.
 #[derive(Debug)]
 pub struct History {
     clock: Clock,
@@ -111,7 +111,7 @@ impl History {
         &self.clock
     }
 
-    /// Writes a request down, before it is sent. `None`: the list is full, nothing may be sent.
+    /// Records a request before it is sent. `None`: the history is full, and nothing may be sent.
     pub fn sending(&self, node: u64, phase: Phase, message: &Arc<Message>, is_redirected: bool) -> Option<usize> {
         let mut exchanges = self.exchanges.lock().unwrap_or_else(PoisonError::into_inner);
         if exchanges.len() >= EXCHANGES_MAX {
@@ -122,7 +122,7 @@ impl History {
         Some(exchanges.len() - 1)
     }
 
-    /// Writes down what came back.
+    /// Records the reply.
     pub fn replied(&self, exchange: usize, reply: Reply) {
         let now = self.clock.now();
         if matches!(reply, Reply::Answer { status: 200, .. }) {
@@ -216,7 +216,7 @@ impl std::fmt::Display for Exchange {
 }
 
 impl History {
-    /// Writes an import down before it is sent; answers with its place.
+    /// Records an import before it is sent, and returns its index.
     pub fn importing(&self, node: u64, validator: PublicKey, marks: Option<Marks>) -> usize {
         let sent_at = self.clock().now();
         let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
@@ -224,7 +224,7 @@ impl History {
         imports.len() - 1
     }
 
-    /// Writes down that an import was answered, with whatever status.
+    /// Records that an import was answered, with any status.
     pub fn imported(&self, import: usize) {
         let now = self.clock().now();
         let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
@@ -233,7 +233,7 @@ impl History {
         }
     }
 
-    /// Writes a deletion down before it is sent; answers with its place.
+    /// Records a deletion before it is sent, and returns its index.
     pub fn deleting(&self, node: u64, validator: PublicKey) -> usize {
         let sent_at = self.clock().now();
         let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
@@ -241,7 +241,7 @@ impl History {
         deletions.len() - 1
     }
 
-    /// Writes down what was promised.
+    /// Records the acknowledgement of a deletion.
     pub fn deleted(&self, deletion: usize, promise: Promise) {
         let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(deletion) = deletions.get_mut(deletion) {
@@ -249,10 +249,10 @@ impl History {
         }
     }
 
-    /// The time of an acknowledgement that was read just now; see the module.
+    /// The timestamp for an acknowledgement that was just read; see [`super::custody`].
     pub async fn acknowledged(&self) -> Duration {
         for _ in 0..TURNS {
-            // Not synchronisation with the cluster: the timer makes the reactor look at every socket.
+            // Not synchronisation with the cluster: the timer makes the reactor poll every socket.
             tokio::time::sleep(TURN).await;
         }
         self.clock().now()

@@ -1,14 +1,11 @@
-//! A request to sign, as the oracle understands it.
-//!
-//! In: a validator, what the message says, a JSON body. Out: the same with the signing root computed here from the
-//! body. Deliberately absent: any opinion whether it may be signed.
+//! A signing request, with its signing root computed locally from the body.
 
 use bytes::Bytes;
 use consigner_rules::message::SignPath;
 use consigner_rules::{AgreedDuty, Epoch, Network, ParseError, PublicKey, Root, SignRequest, SigningType, Slot};
 use std::fmt;
 
-/// What a message says, as far as slashing looks at it.
+/// The part of a message that matters for slashing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Content {
     /// A block.
@@ -33,37 +30,34 @@ pub enum Content {
 /// One request to sign.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// Who is to sign.
+    /// The validator.
     pub validator: PublicKey,
-    /// What.
+    /// The slot or epochs.
     pub content: Content,
-    /// What the signature must cover, computed from the body.
+    /// The signing root, computed from the body.
     pub root: Root,
     /// The JSON body.
     pub body: Bytes,
 }
 
-/// A body that does not say what its author meant: a slip of this program.
+/// A generated body does not match its intended content: a bug in this program.
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
-    /// No request.
+    /// The body does not parse.
     #[error("the body is no request")]
     Parse(#[from] ParseError),
-    /// Another message.
+    /// The body has other content.
     #[error("the body means {found}, {meant} was meant")]
     Other {
-        /// By the author.
+        /// The intended content.
         meant: Content,
-        /// In the body.
+        /// The content of the body.
         found: String,
     },
 }
 
 impl Message {
-    /// Reads the body, computes the root, and holds the author to what was meant.
-    ///
-    /// # Errors
-    /// See [`MessageError`].
+    /// Parses the body, computes the root, and checks that the content is `meant`.
     pub fn new(validator: PublicKey, meant: Content, body: Bytes, network: &Network) -> Result<Self, MessageError> {
         let request = SignRequest::parse(validator, &body, network)?;
         let found = match request.path {
@@ -84,7 +78,7 @@ impl Message {
 }
 
 impl Content {
-    /// Whether both stand at one slot, or at one target: of such two with different roots one must be refused.
+    /// Whether both have the same slot or target, so that one must be refused if their roots differ.
     #[must_use]
     pub fn is_rival_of(self, other: Self) -> bool {
         match (self, other) {

@@ -1,17 +1,6 @@
-//! What was asked, what was answered, and what follows from it: the only source of every verdict.
+//! Records requests, answers, exports and states: the only evidence that the checks use.
 //!
-//! | module | what it owns |
-//! |---|---|
-//! | [`message`] | a request: validator, slot or epochs, signing root computed here |
-//! | [`history`] | every request and every byte of every answer, with times of one clock |
-//! | [`custody`] | keys that were imported and deleted, and what was promised |
-//! | [`courier`] | sends over keep-alive mTLS, follows redirects, writes everything down |
-//! | [`release`] | the signatures that left any node, verified |
-//! | [`observation`] | exports and states of the nodes, asked during the run |
-//! | [`watch`] | asks for these all the time |
-//! | [`evidence`] | all of it, as the invariants read it |
-//!
-//! Deliberately absent: logs, metrics and anything else that a node says about what it believes to have done.
+//! Logs, metrics and other claims of a node about what it did are never evidence.
 
 pub mod courier;
 pub mod custody;

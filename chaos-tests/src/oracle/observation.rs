@@ -1,14 +1,12 @@
-//! What the nodes export and report, asked during the run and after it.
-//!
-//! In: answers of `GET /admin/v1/history/export` and `GET /admin/v1/cluster/status`. Out: samples with the times of
-//! asking and answering. Deliberately absent: the interchange reader of the rules; this one is ten lines and its own.
+//! Timestamped samples of `GET /admin/v1/history/export` and `GET /admin/v1/cluster/status`, parsed independently of
+//! the product's interchange reader.
 
 use consigner_rules::{Epoch, PublicKey, Root, Slot};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What one export says about one validator.
+/// One validator's watermarks in an export.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Marks {
     /// Greatest slot and its root, if one is given.
@@ -32,7 +30,7 @@ pub struct ExportSample {
     pub marks: BTreeMap<PublicKey, Marks>,
 }
 
-/// The state of one node, as it or another node tells.
+/// The state of one node, as reported by itself or another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatusSample {
     /// The node.
@@ -47,9 +45,9 @@ pub struct StatusSample {
     pub snapshot_index: Option<u64>,
     /// Raft term.
     pub term: u64,
-    /// Whether it says to lead.
+    /// Whether it reports being leader.
     pub is_leader: bool,
-    /// Whether it says that it can serve.
+    /// Whether it reports being ready.
     pub is_ready: bool,
 }
 
@@ -78,10 +76,7 @@ struct Attestation {
     signing_root: Option<Root>,
 }
 
-/// The marks of every validator in an interchange file.
-///
-/// # Errors
-/// Not an interchange file.
+/// Parses the watermarks of every validator in an interchange file.
 pub fn marks(text: &[u8]) -> Result<BTreeMap<PublicKey, Marks>, String> {
     let file: File = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let mut all: BTreeMap<PublicKey, Marks> = BTreeMap::new();
@@ -130,10 +125,7 @@ struct Status {
     ready: bool,
 }
 
-/// The states in an answer of `/admin/v1/cluster/status`; members that did not answer are left out.
-///
-/// # Errors
-/// Not such an answer.
+/// Parses an answer of `/admin/v1/cluster/status`; members that did not answer are left out.
 pub fn statuses(text: &[u8], at: Duration) -> Result<Vec<StatusSample>, String> {
     let status: ClusterStatus = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let sample = |member: Member| {

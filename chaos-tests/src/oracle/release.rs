@@ -1,7 +1,7 @@
-//! The signatures that left any node, found in the bytes of the answers and verified.
+//! Extracts the signatures from the answers' bytes and verifies them.
 //!
-//! In: exchanges. Out: one [`Release`] per signature per answer. A signature counts wherever it stands, also in the
-//! body of a refusal. Deliberately absent: trust; a signature that does not verify stays in the list, marked so.
+//! A signature counts wherever it appears, even in the body of a refusal. One that does not verify stays in the list,
+//! marked as such.
 
 use super::history::Exchange;
 use super::message::Content;
@@ -21,13 +21,13 @@ pub struct Release {
     pub exchange: usize,
     /// Which node.
     pub node: u64,
-    /// Whose.
+    /// The validator.
     pub validator: PublicKey,
-    /// Over what.
+    /// The content of the request.
     pub content: Content,
     /// The root that the request asks to sign.
     pub root: Root,
-    /// The bytes that came.
+    /// The bytes received.
     pub signature: Signature,
     /// Whether they are the validator's signature over the root.
     pub is_genuine: bool,
@@ -48,7 +48,7 @@ impl std::fmt::Display for Release {
     }
 }
 
-/// What is verified once.
+/// The unit of verification; each is verified once.
 type Claim = (PublicKey, Root, Signature);
 
 /// All signatures in the answers, each verified with BLS against the validator's key and the root computed here.

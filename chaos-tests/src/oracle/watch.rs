@@ -1,7 +1,6 @@
-//! Looks at the nodes all the time: exports and states, from each node by itself.
+//! Continuously samples exports and states from each node.
 //!
-//! In: a courier. Out: samples. A node that does not answer is asked again; a node that answers something that cannot
-//! be read is remembered as a problem.
+//! A node that does not answer is asked again; an unreadable answer is recorded as a problem.
 
 use super::courier::{Address, Courier};
 use super::evidence::Election;
@@ -12,10 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Between two looks at one node: often enough to see most elections, rare enough not to be the load.
+/// The sampling interval per node: short enough to see most elections, long enough to add little load.
 const PAUSE: Duration = Duration::from_millis(600);
 
-/// Between two questions to one node whether it leads.
+/// The interval for polling a node's leadership.
 const LEADER_PAUSE: Duration = Duration::from_millis(300);
 
 /// How many samples of a kind are kept: more than seven nodes give in an hour.
@@ -24,20 +23,20 @@ const SAMPLES_MAX: usize = 400_000;
 /// How many unreadable answers are kept.
 const PROBLEMS_MAX: usize = 20;
 
-/// What was seen.
+/// The samples.
 #[derive(Debug, Default, Clone)]
 pub struct Seen {
     /// Exports.
     pub exports: Vec<ExportSample>,
     /// States.
     pub statuses: Vec<StatusSample>,
-    /// Who began to lead, if that was watched.
+    /// Leader changes, if they were watched.
     pub elections: Vec<Election>,
     /// Answers that could not be read.
     pub problems: Vec<String>,
 }
 
-/// The watch over a cluster.
+/// A running sampler.
 #[derive(Debug)]
 pub struct Watch {
     courier: Arc<Courier>,
@@ -48,13 +47,13 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Begins to look.
+    /// Starts sampling.
     #[must_use]
     pub fn start(courier: Arc<Courier>) -> Self {
         Self::over(courier, PAUSE, |_| true)
     }
 
-    /// Begins to look at some of the nodes, with this pause between two looks.
+    /// Starts sampling some of the nodes, at this interval.
     #[must_use]
     pub fn over(courier: Arc<Courier>, pause: Duration, is_watched: impl Fn(u64) -> bool) -> Self {
         let (stop, _) = watch::channel(false);
@@ -68,7 +67,7 @@ impl Watch {
         watch
     }
 
-    /// Also notes when a node begins to lead.
+    /// Also records leader changes.
     #[must_use]
     pub fn with_elections(self) -> Self {
         for address in &self.nodes {
@@ -78,7 +77,7 @@ impl Watch {
         self
     }
 
-    /// Looks once at every node, now.
+    /// Samples every node once, now.
     pub async fn look_once(&self) {
         for address in &self.nodes {
             export(&self.courier, address, &self.seen).await;
@@ -86,7 +85,7 @@ impl Watch {
         }
     }
 
-    /// Asks each node for the state of all; answers with what each told of itself, if it answered.
+    /// Queries each node's cluster status, and returns the state that each reports for itself.
     pub async fn states(&self) -> Vec<StatusSample> {
         let mut own = Vec::new();
         for address in &self.nodes {
@@ -96,19 +95,19 @@ impl Watch {
         own
     }
 
-    /// Looks once more and answers with the newest export.
+    /// Samples once more and returns the newest export.
     pub async fn newest_export(&self) -> Option<ExportSample> {
         self.look_once().await;
         self.seen().exports.into_iter().max_by_key(|export| export.asked_at)
     }
 
-    /// What was seen so far.
+    /// The samples so far.
     #[must_use]
     pub fn seen(&self) -> Seen {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Stops looking, after the looks that are under way.
+    /// Stops after the queries in flight.
     pub async fn stop(self) -> Seen {
         let _ended_already = self.stop.send(true);
         let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));

@@ -1,4 +1,4 @@
-//! Validator clients that follow the clock, as real ones do: the floors that protect the worst days rely on that.
+//! Validator clients that follow the clock, as real ones do; the floors used in disaster recovery rely on that.
 //!
 //! Their chain has an epoch every second, so that a floor costs seconds and not minutes.
 
@@ -53,7 +53,7 @@ fn epoch() -> Epoch {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_sub(GENESIS_TIME)
 }
 
-/// Has a voluntary exit signed over and over, and returns how often. Each takes an entry of the log and no watermark.
+/// Signs a voluntary exit repeatedly, and returns the count. Each adds a log entry but moves no watermark.
 pub(super) async fn exits(courier: &Courier, node: u64, count: usize, within: Duration) -> usize {
     let (key, content) = (interop_secret(0).public_key(), Content::Unslashable { kind: SigningType::VoluntaryExit });
     let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else { return 0 };
@@ -75,7 +75,7 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// They ask until the set is dropped.
+    /// The clients run until the set is dropped.
     pub fn start(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for number in HONEST..HONEST + ATTACKED {
@@ -98,8 +98,8 @@ impl Clients {
         }
     }
 
-    /// Asks every node for another version of one duty, again and again. It goes on to a new duty only after a refusal, so
-    /// the first thing that a cluster hears after it lost a record is a rival of that record.
+    /// Keeps asking every node for another version of one duty. It moves to a new duty only after a refusal, so a
+    /// cluster that loses a record is immediately sent a rival of it.
     async fn attack(self, number: u64) {
         let key = interop_secret(number).public_key();
         let mut rounds = interval(EPOCH / 10 * (7 + number - HONEST) as u32);

@@ -60,7 +60,7 @@ impl Site {
                 self.bring_back(&[first]).await?;
             }
             Kind::Clock => {
-                // In 30 years all certificates have ended.
+                // In 30 years all certificates have expired.
                 let jumps = [(HOUR, "+1 h"), (-HOUR, "-1 h"), (30 * YEAR, "+30 years")];
                 let (offset, name) = jumps[self.rng.index(4).min(2)];
                 self.impair(&[first], &format!("clock {name}"), |machine| machine.switch(Switch::ClockOffset, offset))?;
@@ -177,7 +177,7 @@ impl Site {
         Ok(numbers.iter().try_for_each(|number| how(self.machine(*number)))?)
     }
 
-    /// Has so many entries agreed that those of now are purged, as far as the links allow it in a few seconds.
+    /// Commits enough entries that the current ones are purged, as far as the links allow in a few seconds.
     pub async fn fill_log(&mut self) {
         self.settle().await;
         if let Some(leader) = self.leader().await {
@@ -203,7 +203,8 @@ impl Site {
         ((voters.len() - 1) / 2).saturating_sub(self.members_that(|machine| machine.is_ruined).len())
     }
 
-    /// Mostly stops as many of the last of these nodes as the cluster bears. Returns the others, and those.
+    /// Usually stops as many of the last of these nodes as the cluster tolerates. Returns the others and the stopped
+    /// ones.
     pub async fn send_away<'n>(&mut self, numbers: &'n [u64]) -> Result<(&'n [u64], &'n [u64]), Error> {
         let staying = if self.rng.one_in(4) { numbers.len() } else { numbers.len().min(self.members().len() / 2 + 1) };
         self.end(&numbers[staying..], Signal::TERM).await?;
@@ -229,7 +230,7 @@ impl Site {
         self.bring_back(&order[1..]).await
     }
 
-    /// A change of members that the damage of the moment may make fail. Whether it was made.
+    /// Tries a membership change, which the current faults may make fail. Returns whether it was made.
     async fn try_change(&mut self, old: Option<u64>, with_new: bool) -> Result<bool, Error> {
         let new = self.spare().filter(|_| with_new);
         if self.voters.len() > 1 || with_new && new.is_none() || !with_new && self.members().len() == 1 {

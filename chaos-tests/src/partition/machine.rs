@@ -39,7 +39,7 @@ pub(super) struct Machine {
     pub is_frozen: bool,
     /// Its clock or disk misbehaves until it is healed.
     pub is_impaired: bool,
-    /// Its disk is lost or went back: its node must be replaced.
+    /// Its disk is lost or rolled back, so its node must be replaced.
     pub is_ruined: bool,
     cluster_id: String,
     binary: PathBuf,
@@ -190,7 +190,7 @@ raft: {{snapshot-every: 200}}
         let _gone = process::signal(self.pid, &self.dir, signal);
     }
 
-    /// Fills the disk up to so many bytes.
+    /// Fills the disk until `left` bytes are free.
     pub fn fill_disk(&self, left: u64) -> io::Result<()> {
         let room = statvfs(self.dir.join("disk"))?;
         let junk = File::create(self.dir.join("disk/junk"))?;
@@ -202,7 +202,7 @@ raft: {{snapshot-every: 200}}
         Ok(())
     }
 
-    /// Thaws the process, sets the clock and mends the disk.
+    /// Thaws the process, resets the clock and clears the disk faults.
     pub fn heal(&mut self) -> io::Result<()> {
         for switch in [Switch::ClockOffset, Switch::FsyncFails, Switch::KillAtFsync] {
             self.switch(switch, 0)?;
@@ -224,13 +224,13 @@ raft: {{snapshot-every: 200}}
         self.heal()
     }
 
-    /// Erases the machine, and makes it the home of a new node.
+    /// Erases the machine and assigns it a new node.
     pub async fn install(&mut self, node: u64, cluster_id: &str) -> io::Result<()> {
         (self.node, self.cluster_id) = (node, cluster_id.to_owned());
         self.erase().await
     }
 
-    /// Takes a snapshot of the disk, and of the memory too if asked, while the node goes on.
+    /// Snapshots the disk, and optionally the memory, while the node keeps running.
     pub async fn save(&mut self, with_memory: bool) -> io::Result<()> {
         let saved = self.dir.join("saved");
         disk::wipe(&saved)?;
@@ -240,13 +240,13 @@ raft: {{snapshot-every: 200}}
             run(self.criu("dump").args(flags).args(["--tree", &self.pid.to_string()])).await?;
         }
         self.freeze(true);
-        // Another program copies, so that the clients go on.
+        // Copies in another process, so that the clients are not blocked.
         run(Command::new("cp").args(["-a", "disk/data", "log", "saved"]).current_dir(&self.dir)).await?;
         self.freeze(false);
         Ok(())
     }
 
-    /// Puts the disk of a dead node back to the snapshot. With its memory, the node then runs on from there.
+    /// Rolls the disk of a dead node back to the snapshot. With its memory, the node then resumes from there.
     pub async fn put_back(&mut self, with_memory: bool) -> io::Result<()> {
         disk::wipe(&self.data())?;
         run(Command::new("cp").args(["-a", "saved/data", "disk"]).current_dir(&self.dir)).await?;

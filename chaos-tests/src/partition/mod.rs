@@ -1,7 +1,8 @@
-//! Real nodes in network namespaces, broken by a seed: `consigner-chaos partition`.
+//! `consigner-chaos partition`: real nodes in network namespaces, under seeded faults.
 //!
-//! A run is a row of episodes. In each, up to three faults pile up; then all is healed, and an operator repairs what is
-//! left. Every change is a step in a journal that says who must sign from then on, and the oracle judges by it.
+//! A run is a series of episodes. Each combines up to three faults; then the faults are removed, and an operator
+//! repairs the remaining damage. Every change is a step in a journal that says which nodes must sign from then on, and
+//! the oracle checks against it.
 
 mod clients;
 mod faults;
@@ -33,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a condition is looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
 /// Between two exports of a node.
@@ -63,16 +64,16 @@ pub enum Error {
     /// This machine cannot play the run.
     #[error("SKIPPED: {0}")]
     Skipped(String),
-    /// No machine can.
+    /// The options cannot be played on any machine.
     #[error("cannot be played: {0}")]
     Refused(String),
-    /// The faults before leave no room for this one.
+    /// Earlier faults prevent this one.
     #[error("{0}")]
     NoRoom(&'static str),
     /// An operator's command failed.
     #[error("{0}")]
     Command(String),
-    /// The cluster did not get there in time.
+    /// A wait for the cluster timed out.
     #[error("{0}")]
     Stuck(String),
     /// A file, a process or a tool.
@@ -84,7 +85,7 @@ pub enum Error {
 }
 
 impl Options {
-    /// The command that breaks the same things.
+    /// The command that reproduces the faults.
     #[must_use]
     pub fn command(&self) -> String {
         let Self { seed, nodes, minutes, faults, .. } = self;
@@ -96,10 +97,7 @@ impl Options {
         format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}")
     }
 
-    /// Whether this cluster and these faults can be played.
-    ///
-    /// # Errors
-    /// The reason why not.
+    /// Checks that this cluster size and these faults can be played.
     pub fn check(&self) -> Result<(), Error> {
         if ![3, 5].contains(&self.nodes) {
             return Err(Error::Refused(
@@ -112,9 +110,6 @@ impl Options {
 }
 
 /// Plays a run inside the namespaces that [`enter`] made.
-///
-/// # Errors
-/// The run could not take place.
 pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     if std::process::id() != 1 {
         return Err(Error::Refused("--inside is set by this program itself; leave it out".to_owned()));
@@ -208,7 +203,7 @@ async fn play(
     Ok(())
 }
 
-/// Every node must have the same state, repeat the newest message of each validator and refuse a rival.
+/// The final probe: every node must have the same state, repeat each validator's newest message and refuse a rival.
 async fn last_word(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<(), Error> {
     site.until("requests are still unanswered", async |site| site.courier.history().is_answered()).await?;
     if let Some(export) = watch.newest_export().await {
@@ -224,10 +219,10 @@ async fn last_word(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<(), 
     site.until("the nodes have not applied the same", are_level).await
 }
 
-/// Signatures and exports bind every cluster of the run; log indexes count in each anew.
+/// Signatures and exports are checked across all clusters of the run, log indexes within each.
 fn judge_clusters(evidence: &mut Evidence, rebuilds: &[Range<Duration>]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    // A mark without a root is a floor here, and an export may name it one higher than it is.
+    // A watermark without a root is a floor here, and an export may report it one too high.
     for marks in evidence.exports.iter_mut().flat_map(|export| export.marks.values_mut()) {
         for (number, root) in [&mut marks.block, &mut marks.target].into_iter().flatten() {
             *number = number.saturating_sub(root.is_none().into());

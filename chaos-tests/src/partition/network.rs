@@ -20,12 +20,12 @@ const CLIENTS: u64 = 254;
 /// Where nodes listen for each other.
 pub(super) const PEER_PORTS: Range<u16> = 10_000..11_000;
 
-/// Packets on their way; more are dropped, as a router does.
+/// The limit of packets in flight; more are dropped, as by a router.
 const QUEUE_MAX: usize = 20_000;
 
 const MTU: usize = 1500;
 
-/// What happens to the packets from one host to another.
+/// The faults on the link from one host to another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Link {
     pub is_cut: bool,

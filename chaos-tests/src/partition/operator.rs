@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 /// After this the operator presses ctrl-c.
 const COMMAND_MAX: Duration = Duration::from_secs(20);
 
-/// Before a command that failed is typed again.
+/// The pause before a failed command is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Site {
@@ -74,7 +74,8 @@ impl Site {
         (1..self.stray()).find(|number| !self.members().contains(number))
     }
 
-    /// Adds, removes or replaces a node. After a failure both sets of voters count, until the repair looks.
+    /// Adds, removes or replaces a node. After a failure both sets of voters count, until the repair checks which is in
+    /// force.
     pub async fn change(&mut self, old: Option<u64>, new: Option<u64>) -> Result<(), Error> {
         let through = self.endpoints();
         if let Some(new) = new {
@@ -115,7 +116,7 @@ impl Site {
         self.command(&[number], &format!("cluster accept-restart --id {}", self.machine(number).node), &[]).await
     }
 
-    /// Mends links, clocks and disks, and starts the members that are down and have their disks.
+    /// Clears link, clock and disk faults, and starts the members that are down and still have their disks.
     pub async fn heal(&mut self) -> Result<(), Error> {
         for number in self.members_that(|machine| machine.is_impaired) {
             // A node that has met a disk error may be on its way out.
@@ -143,7 +144,8 @@ impl Site {
                     self.settle().await;
                     deadline = self.now() + STUCK;
                 }
-                // An election or an open change may be in the way; nothing keeps a node from catching up.
+                // An election or a pending change may be in the way, so retry; but a node has no excuse for not
+                // catching up.
                 Err(Error::Command(why)) if self.now() < deadline && !why.contains("did not catch up") => {
                     if self.steps.last().is_none_or(|step| !step.what.starts_with(&why)) {
                         self.step(why);
@@ -165,10 +167,10 @@ impl Site {
         Ok(())
     }
 
-    /// Does the next thing that is needed; `true` if nothing is.
+    /// Performs the next repair step; returns `true` if none is needed.
     async fn repair_one(&mut self) -> Result<bool, Error> {
         let Some(leader) = self.leader().await else {
-            // The word is true: every disk that went back is switched off.
+            // Safe for the operator to vouch: every machine with a rolled-back disk is switched off.
             for number in self.members_that(|machine| machine.runs() && self.uninformed.contains_key(&machine.number)) {
                 let _not_waiting = self.accept_restart(number).await;
             }
@@ -186,7 +188,7 @@ impl Site {
         self.change(old, new).await.map(|()| false)
     }
 
-    /// The machines of the voters and of the learners, as the leader tells.
+    /// The machines of the voters and of the learners, as the leader reports them.
     async fn membership(&self, leader: u64) -> Result<(Nodes, Nodes), Error> {
         let answer = self.courier.look(&self.machine(leader).url(), "/admin/v1/cluster/status").await;
         let status: Value =
@@ -199,7 +201,7 @@ impl Site {
         Ok((machines("voters"), machines("learners")))
     }
 
-    /// Runs `consigner connect` for the members of now. By mistake, the stray machine is among its endpoints.
+    /// Runs `consigner connect` for the current members, plus the stray machine as a simulated operator mistake.
     async fn start_sidecar(&mut self) -> Result<(), Error> {
         let members = self.members();
         if self.sidecar.as_ref().is_some_and(|(_, known)| *known == members) {

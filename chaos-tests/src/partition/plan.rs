@@ -113,7 +113,7 @@ pub(super) fn join(items: &[impl ToString], separator: &str) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 
-/// Episodes without end. They are dealt like cards, so that no kind comes twice before every kind has come.
+/// Endless episodes, dealt like cards: no kind repeats before every kind has come.
 pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
     let (mut rng, mut deck) = (Rng::new(seed), Vec::new());
     std::iter::repeat_with(move || {
@@ -122,7 +122,7 @@ pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
             rng.shuffle(&mut deck);
         }
         let mut kinds: Vec<Kind> = deck.split_off(deck.len().saturating_sub(1 + rng.index(3)));
-        // The worst days come last, on top of the others.
+        // Disasters come last, on top of the other faults.
         kinds.sort_by_key(|kind| (*kind).max(Kind::SecondCluster));
         Episode(kinds)
     })

@@ -1,4 +1,4 @@
-//! Who must sign, and how soon: worked out from what was broken, never from what the nodes say.
+//! Which nodes must sign, and how soon: derived from the injected faults, never from what the nodes report.
 
 use super::network::Links;
 use crate::oracle::Quorum;
@@ -14,7 +14,7 @@ const ROUND_TRIPS: u32 = 10;
 /// TCP waits up to a second for each lost packet.
 const LOSS: Duration = Duration::from_secs(4);
 
-/// A process starts, is let in and catches up; or a sick leader notices and hands over.
+/// A process starts, rejoins and catches up; or a faulty leader notices and transfers leadership.
 const RESTART: Duration = Duration::from_secs(3);
 
 /// Nodes for which nobody can vouch wait 30 s, and then raise a floor 12 s ahead of the clock.
@@ -24,7 +24,7 @@ pub(super) type Nodes = BTreeSet<u64>;
 
 #[derive(Debug, Default)]
 pub(super) struct Conditions {
-    /// The voters; two sets while it is open whether a change was made.
+    /// The voters; two sets while the outcome of a change is unknown.
     pub voters: Vec<Nodes>,
     pub links: Links,
     pub healthy: Nodes,

@@ -21,9 +21,6 @@ const TOOLS: [(&str, &str); 7] = [
 pub(super) const NO_CRIU: &str = "`revert` needs a `criu` of version 4 or later in PATH that passes `criu check`";
 
 /// Starts this program again in new namespaces, with `--inside DIR` added, and returns its exit code.
-///
-/// # Errors
-/// This machine cannot play the run.
 pub async fn enter(options: &Options) -> Result<Option<i32>, Error> {
     check_host(options).await?;
     let mut dir = tempfile::Builder::new().prefix("consigner-partition-").tempdir()?;

@@ -39,7 +39,7 @@ pub(super) struct Site {
     pub size: u64,
     pub rng: Rng,
     pub courier: Arc<Courier>,
-    /// Whom the clients ask.
+    /// The nodes that clients use.
     pub targets: Doors,
     /// Numbered from 1. The last one is the stray: it never belongs to the cluster.
     pub machines: Vec<Machine>,
@@ -47,13 +47,13 @@ pub(super) struct Site {
     pub links: Links,
     network: Network,
     pub cluster_id: String,
-    /// Two sets while it is open whether a change was made.
+    /// Two sets while the outcome of a change is unknown.
     pub voters: Vec<Nodes>,
     /// The sidecar and the members that it knows.
     pub sidecar: Option<(Child, Nodes)>,
     /// Nodes that have not signed since they started, with the time.
     starting: BTreeMap<u64, Duration>,
-    /// Nodes that have not signed since they missed a change of members: they may need the operator's word.
+    /// Nodes that have not signed since they missed a membership change: the operator may have to vouch for them.
     pub uninformed: BTreeMap<u64, Duration>,
     /// Nodes that the current fault has kept from answering.
     pub victims: Nodes,
@@ -177,7 +177,7 @@ impl Site {
         futures::future::try_join_all(ending).await.map(drop).map_err(|error| Error::Stuck(error.to_string()))
     }
 
-    /// Applies the links, and writes down what has changed and who must sign from now on.
+    /// Applies the links, and records the change and which nodes must sign from now on.
     pub fn step(&mut self, what: impl Into<String>) {
         self.network.set(&self.links);
         self.observe();
@@ -222,7 +222,7 @@ impl Site {
         }
     }
 
-    /// Lets the last step last some seconds, and then as long as its verdict takes.
+    /// Holds the last step for some seconds, and then until it can be judged.
     pub async fn hold(&mut self) {
         sleep(Duration::from_millis(2000 + self.rng.below(3000))).await;
         self.settle().await;

@@ -1,4 +1,4 @@
-//! Machines that go back in time, and clusters that are lost or exist twice.
+//! Disasters: machines that are rolled back, and clusters that are lost or exist twice.
 
 use super::machine::{Machine, Switch};
 use super::sandbox::run;
@@ -42,7 +42,7 @@ impl Site {
         if self.rng.one_in(2) || with_memory {
             self.fill_log().await;
         }
-        // With those that know lost for good, the others raise a floor and the victim stays a member.
+        // If the nodes that have the records are lost for good, the others raise a floor and the victim stays a member.
         let may_lose = kind == Kind::PutBack && is_whole && knowing.len() <= self.disks_to_spare();
         let is_for_good = self.rng.one_in(4) && may_lose;
         match self.rng.below(3) {
@@ -174,7 +174,7 @@ impl Site {
         Ok(std::fs::write(&file, POLICY)?)
     }
 
-    /// Whether the cluster was well enough to give a backup.
+    /// Takes a backup; returns whether the cluster was healthy enough for it.
     async fn back_up(&self) -> bool {
         let [file, passphrase] = ["backup", "backup.pass"].map(|name| self.dir.join(name).display().to_string());
         let _first = std::fs::remove_file(&file);

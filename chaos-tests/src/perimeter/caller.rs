@@ -1,7 +1,5 @@
-//! One call after the other, each on a connection of its own, by a caller of choice.
-//!
-//! In: who calls, from where, with which `Host`, what for. Out: what came. Deliberately absent: redirects, retries,
-//! connections that are kept.
+//! Makes single calls with a chosen certificate, source address and `Host`. Each uses a new connection, without
+//! redirects or retries.
 
 use super::outside::Tool;
 use super::relay::{Relay, Route};
@@ -16,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A loaded machine with debug binaries; nothing that is asked here waits for anybody for long.
+/// Allows for a loaded machine with debug binaries; no call made here blocks for long.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(60);
 
 /// A client with a certificate.
@@ -25,7 +23,7 @@ pub struct Caller {
     tls: Arc<ClientConfig>,
 }
 
-/// What is asked.
+/// A request.
 #[derive(Debug, Clone)]
 pub struct Call {
     /// Method.
@@ -34,9 +32,9 @@ pub struct Call {
     pub path: String,
     /// JSON, or nothing.
     pub body: Bytes,
-    /// Instead of the address.
+    /// The `Host` header, instead of the address.
     pub host: Option<String>,
-    /// From another address than the first of loopback.
+    /// A source address other than `127.0.0.1`.
     pub from: Option<Ipv4Addr>,
     /// Through a balancer that names this client.
     pub on_behalf_of: Option<Ipv4Addr>,
@@ -46,7 +44,7 @@ pub struct Call {
     pub agent: Option<&'static str>,
 }
 
-/// What came of it.
+/// The outcome of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Came {
     /// An answer.
@@ -56,25 +54,22 @@ pub enum Came {
         /// Its body.
         body: Bytes,
     },
-    /// The connection ended before one.
+    /// The connection ended without an answer.
     Nothing(String),
 }
 
 impl Caller {
-    /// With the certificate of these files.
-    ///
-    /// # Errors
-    /// Files that cannot be used.
+    /// Creates a caller with the certificate in these files.
     pub fn new(files: &ClientTls) -> Result<Self, TlsError> {
         Ok(Self { tls: client_config(files, ALPN_API)? })
     }
 
-    /// Calls; on a connection that nothing else uses.
+    /// Makes a call on a new connection.
     pub async fn call(&self, door: SocketAddr, call: &Call) -> Came {
         self.sent("https", door, call).await
     }
 
-    /// Calls a door that speaks plain HTTP.
+    /// Calls a plain HTTP listener.
     pub async fn call_plainly(&self, door: SocketAddr, call: &Call) -> Came {
         self.sent("http", door, call).await
     }
@@ -130,7 +125,7 @@ impl Call {
         Self { method, path: path.to_owned(), body, host, from, on_behalf_of, authorization, agent }
     }
 
-    /// Calls by curl: without a certificate, or with one that is out of its time; our own client has neither.
+    /// Calls with curl, which unlike our own client can present no certificate, or one outside its validity period.
     pub async fn by_curl(&self, curl: &Tool, door: SocketAddr, ca: &Path, own: Option<&ClientTls>) -> Came {
         let url = format!("https://{door}{}", self.path);
         let ca = ca.to_string_lossy();
@@ -157,7 +152,7 @@ impl Call {
         }
     }
 
-    /// A connection from elsewhere needs somebody who makes it.
+    /// Another source address needs a relay.
     fn route(&self, to: SocketAddr) -> Option<Route> {
         let is_elsewhere = self.from.is_some() || self.on_behalf_of.is_some();
         let from = self.from.unwrap_or(Ipv4Addr::LOCALHOST);
@@ -168,7 +163,7 @@ impl Call {
         let json = HeaderValue::from_static("application/json");
         let host = self.host.clone().unwrap_or_else(|| door.to_string());
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
-        // What no header can hold is not sent: a slip of the table, which then expects another answer.
+        // An invalid header value is not sent; the test's table then fails on the answer.
         headers.extend(HeaderValue::try_from(host).ok().map(|host| (HOST, host)));
         let authorization = self.authorization.as_deref().and_then(|text| HeaderValue::from_str(text).ok());
         headers.extend(authorization.map(|value| (AUTHORIZATION, value)));
@@ -187,7 +182,7 @@ impl Came {
         }
     }
 
-    /// The body as text; of no answer, why there is none.
+    /// The body as text, or the reason why there was no answer.
     #[must_use]
     pub fn text(&self) -> String {
         match self {
@@ -196,7 +191,7 @@ impl Came {
         }
     }
 
-    /// Whether it brought a signature.
+    /// Whether the answer holds a signature.
     #[must_use]
     pub fn is_signature(&self) -> bool {
         self.status() == Some(200) && self.text().contains("\"signature\"")

@@ -1,16 +1,15 @@
-//! The certificates of a cluster under test, and the files that its nodes read them from.
+//! The certificates of a cluster under test, written to its directory before it starts and replaced while it runs.
 //!
-//! In: authorities. Out: files in the cluster's directory, laid there before it starts and replaced while it runs.
-//! Servers, clients and peers have an authority each, so that nobody passes for another kind. Deliberately absent: the
-//! development CA of `consigner dev`; its own certificates are replaced by these before it makes any.
+//! Servers, clients and peers each have their own CA, so that none can pass for another. These files preempt the
+//! development CA of `consigner dev`.
 //!
 //! ```text
-//! certs/ca.pem                        what clients believe of servers   (with ca-key.pem, so that dev keeps it)
+//! certs/ca.pem                        the CA that clients trust   (with ca-key.pem, so that dev keeps it)
 //! certs/{client,admin}{,-key}.pem     the two that dev and its commands use
-//! certs/clients-ca.pem, clients.crl   what the API believes of clients
-//! certs/peers-ca.pem                  what nodes believe of nodes
-//! nodeN/{api,peer}{,-key}.pem         what node N shows
-//! identities/NAME{,-key}.pem          everybody else
+//! certs/clients-ca.pem, clients.crl   the CA and CRL that the API checks clients against
+//! certs/peers-ca.pem                  the CA that nodes trust for peers
+//! nodeN/{api,peer}{,-key}.pem         the certificates of node N
+//! identities/NAME{,-key}.pem          all other callers
 //! ```
 
 use super::pki::{Authority, Leaf, PkiError, Subject};
@@ -37,18 +36,18 @@ pub const PEER_TLS: &str = "{cert: peer.pem, key: peer-key.pem, ca: ../certs/pee
 /// Nodes of a cluster under test, unless said otherwise.
 const NODES: [u64; 3] = [1, 2, 3];
 
-/// Why a file is not there.
+/// Why a credential file could not be made.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// No certificate.
+    /// A certificate could not be issued.
     #[error(transparent)]
     Pki(#[from] PkiError),
-    /// No file.
+    /// A file could not be written.
     #[error("{}", .path.display())]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -56,19 +55,16 @@ pub enum CredentialsError {
 /// One generation of authorities.
 #[derive(Debug)]
 pub struct Credentials {
-    /// Of what the doors for clients show.
+    /// Issues the certificates of the client-facing listeners.
     pub servers: Authority,
-    /// Of clients and operators.
+    /// Issues the certificates of clients and operators.
     pub clients: Authority,
-    /// Of nodes among each other.
+    /// Issues the peer certificates.
     pub peers: Authority,
 }
 
 impl Credentials {
-    /// New authorities.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
+    /// Creates new authorities.
     pub fn new(generation: &str) -> Result<Self, PkiError> {
         Ok(Self {
             servers: Authority::new(&format!("servers {generation}"))?,
@@ -78,17 +74,11 @@ impl Credentials {
     }
 
     /// Every file that a cluster needs at its start, by its path below the cluster's directory.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
     pub fn files(&self) -> Result<Vec<(String, String)>, PkiError> {
         self.files_of(&NODES)
     }
 
     /// The same for a cluster of these nodes.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
     pub fn files_of(&self, nodes: &[u64]) -> Result<Vec<(String, String)>, PkiError> {
         let mut files = vec![
             ("certs/ca.pem".to_owned(), self.servers.pem().to_owned()),
@@ -103,10 +93,7 @@ impl Credentials {
         Ok(files)
     }
 
-    /// What the nodes show, to clients and to each other.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
+    /// The nodes' API and peer certificates.
     pub fn node_files(&self) -> Result<Vec<(String, String)>, PkiError> {
         self.files_of_nodes(&NODES)
     }
@@ -121,28 +108,22 @@ impl Credentials {
         Ok(files)
     }
 
-    /// A client of this generation, its files in the cluster's directory.
-    ///
-    /// # Errors
-    /// See [`CredentialsError`].
+    /// Issues a client certificate and writes it to the cluster's directory.
     pub fn client(&self, dir: &Path, stem: &str, subject: &Subject) -> Result<Identity, CredentialsError> {
         identity(dir, stem, self.clients.issue(subject)?)
     }
 }
 
-/// Somebody with a certificate.
+/// A caller's certificate.
 #[derive(Debug, Clone)]
 pub struct Identity {
     /// The files.
     pub files: ClientTls,
-    /// What is in them.
+    /// Their contents.
     pub leaf: Leaf,
 }
 
-/// Writes a certificate where callers keep theirs.
-///
-/// # Errors
-/// See [`CredentialsError`].
+/// Writes a certificate to the callers' directory.
 pub fn identity(dir: &Path, stem: &str, leaf: Leaf) -> Result<Identity, CredentialsError> {
     lay(dir, &pair(&format!("identities/{stem}"), leaf.clone()))?;
     let file = |name: String| dir.join("identities").join(name);
@@ -154,10 +135,7 @@ pub fn identity(dir: &Path, stem: &str, leaf: Leaf) -> Result<Identity, Credenti
     Ok(Identity { files, leaf })
 }
 
-/// Writes files, each of them at one blow.
-///
-/// # Errors
-/// See [`CredentialsError`].
+/// Writes files, each atomically.
 pub fn lay(dir: &Path, files: &[(String, String)]) -> Result<(), CredentialsError> {
     for (name, content) in files {
         let path = dir.join(name);
@@ -169,7 +147,7 @@ pub fn lay(dir: &Path, files: &[(String, String)]) -> Result<(), CredentialsErro
 /// Certificate and key under a stem.
 #[must_use]
 pub fn pair(stem: &str, leaf: Leaf) -> [(String, String); 2] {
-    // The key first: whoever reads in between sees a pair that does not fit, and keeps the old one.
+    // The key goes first: a node that reads in between sees a mismatched pair and keeps the old one.
     [(format!("{stem}-key.pem"), leaf.key), (format!("{stem}.pem"), leaf.cert)]
 }
 

@@ -1,6 +1,4 @@
-//! An issuer of access tokens (JWT) of a test's own, EdDSA.
-//!
-//! In: claims. Out: its public keys as a set (JWKS), tokens. Deliberately absent: everything else that an issuer does.
+//! A minimal issuer of EdDSA access tokens (JWT) for tests.
 
 use super::pki::PkiError;
 use base64::Engine as _;
@@ -8,10 +6,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData as _, SigningKey as _};
 use serde_json::{Value, json};
 
-/// What its tokens name it.
+/// The `iss` claim.
 pub const ISSUER: &str = "https://idp.example";
 
-/// Whom its tokens are for.
+/// The `aud` claim.
 pub const AUDIENCE: &str = "consigner";
 
 /// An issuer.
@@ -21,16 +19,13 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// With a new key of this name.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
+    /// Creates an issuer with a new key of this id.
     pub fn new(key_id: &'static str) -> Result<Self, PkiError> {
         let key = KeyPair::generate_for(&PKCS_ED25519);
         Ok(Self { key: key.map_err(|source| PkiError { name: key_id.to_owned(), source })?, key_id })
     }
 
-    /// Its public key as a set.
+    /// Its public key as a JWKS.
     #[must_use]
     pub fn jwks(&self) -> String {
         let point = URL_SAFE_NO_PAD.encode(self.key.der_bytes());
@@ -38,10 +33,7 @@ impl Issuer {
         json!({"keys": [key]}).to_string()
     }
 
-    /// A token with these claims.
-    ///
-    /// # Errors
-    /// It cannot be signed.
+    /// Signs a token with these claims.
     pub fn token(&self, claims: &Value) -> Result<String, PkiError> {
         let head = json!({"alg": "EdDSA", "typ": "JWT", "kid": self.key_id});
         let signed = format!("{}.{}", encoded(&head), encoded(claims));
@@ -51,7 +43,7 @@ impl Issuer {
     }
 }
 
-/// Without the key.
+/// Omits the key.
 impl std::fmt::Debug for Issuer {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Issuer").field("key_id", &self.key_id).finish_non_exhaustive()

@@ -1,8 +1,7 @@
-//! Who may ask, seen from outside: certificates of every kind, callers from every address, what came of each call.
+//! Tools for testing access control from outside: certificates of every kind and callers from any address.
 //!
-//! In: what a caller shows and asks. Out: a status or none. The certificates are a test's own, so that it can revoke,
-//! forge and roll over whatever it likes. Deliberately absent: what the answer should have been; the tables of the
-//! tests say so.
+//! Tests issue their own certificates, so that they can revoke, forge and rotate them. The expected answers are in the
+//! tests' tables.
 
 pub mod caller;
 pub mod credentials;

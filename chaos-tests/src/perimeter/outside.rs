@@ -1,7 +1,4 @@
-//! Programs of others, as clients: found in `PATH`, run to their end.
-//!
-//! In: a name and arguments. Out: what they said. Deliberately absent: installing them; who has none of a kind is told
-//! so with a line that begins with `SKIPPED`.
+//! Runs third-party programs from `PATH` as clients. A missing one is reported in a line that starts with `SKIPPED`.
 
 use std::ffi::OsStr;
 use std::io;
@@ -15,13 +12,13 @@ use tokio::time::timeout;
 /// Java compiles its file first; on a loaded machine that takes long.
 const DEADLINE: Duration = Duration::from_secs(180);
 
-/// A program of somebody else.
+/// A third-party program.
 #[derive(Debug, Clone)]
 pub struct Tool {
     file: PathBuf,
 }
 
-/// What it left behind.
+/// The result of running it.
 #[derive(Debug, Clone)]
 pub struct Said {
     /// Exit code; `None`: a signal.
@@ -31,7 +28,7 @@ pub struct Said {
 }
 
 impl Tool {
-    /// Looks in `PATH`; if it is not there, says which test does without.
+    /// Searches `PATH`; if the program is missing, prints which test is skipped.
     #[must_use]
     #[expect(clippy::print_stderr, reason = "whoever runs the tests must see what was not tested")]
     pub fn find(name: &str, test: &str) -> Option<Self> {
@@ -42,16 +39,13 @@ impl Tool {
         found.map(|file| Self { file })
     }
 
-    /// Runs it with something on its standard input.
-    ///
-    /// # Errors
-    /// It cannot be started, or does not end in time.
+    /// Runs the program with `input` on its standard input.
     pub async fn run<A: AsRef<OsStr>>(&self, arguments: &[A], input: &str) -> io::Result<Said> {
         let mut command = Command::new(&self.file);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.kill_on_drop(true).spawn()?;
         if let Some(mut stdin) = process.stdin.take() {
-            // One that has refused already reads nothing.
+            // A program that has already failed reads nothing.
             let _not_read = stdin.write_all(input.as_bytes()).await;
         }
         let output = timeout(DEADLINE, process.wait_with_output()).await??;

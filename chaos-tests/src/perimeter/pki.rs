@@ -1,6 +1,5 @@
-//! Certification authorities of a test, and what they issue: good, expired, early, for the wrong use, revoked.
-//!
-//! In: names. Out: PEM texts. Everything is made anew for each run. Deliberately absent: intermediate authorities.
+//! Test CAs and their certificates: valid, expired, not yet valid, for the wrong usage, revoked. All are generated for
+//! each run; there are no intermediate CAs.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
@@ -10,19 +9,19 @@ use rcgen::{
 use sha2::{Digest as _, Sha256};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Certificates of a run are told apart by their serial numbers, whoever issues them.
+/// Serial numbers are unique across all CAs of a run.
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(1_000);
 
-/// What every node is reached by: nodes of a test live on loopback.
+/// The names of every node; test nodes run on loopback.
 const NODE_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// Why there is no certificate.
 #[derive(Debug, thiserror::Error)]
 #[error("no certificate for {name}")]
 pub struct PkiError {
-    /// Whose.
+    /// The subject.
     pub name: String,
-    /// Why.
+    /// The cause.
     pub source: rcgen::Error,
 }
 
@@ -34,7 +33,7 @@ pub struct Authority {
     key_pem: String,
 }
 
-/// What a certificate says.
+/// The contents of a certificate.
 #[derive(Debug, Clone, Default)]
 pub struct Subject {
     name: String,
@@ -52,7 +51,7 @@ pub struct Leaf {
     pub cert: String,
     /// PEM.
     pub key: String,
-    /// Of the certificate; by it a list revokes.
+    /// The serial number, as listed in a CRL.
     pub serial: u64,
     /// SHA-256 of the certificate, hexadecimal.
     pub fingerprint: String,
@@ -65,7 +64,7 @@ impl Subject {
         Self { name: name.to_owned(), usages: vec![ExtendedKeyUsagePurpose::ClientAuth], ..Self::default() }
     }
 
-    /// A node: server on its doors, client of the other nodes.
+    /// A node: a server on its listeners, and a client of the other nodes.
     #[must_use]
     pub fn node(name: &str) -> Self {
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -86,21 +85,21 @@ impl Subject {
         self
     }
 
-    /// For servers only: a client must not show it.
+    /// Valid for servers only, not as a client certificate.
     #[must_use]
     pub fn for_servers_only(mut self) -> Self {
         self.usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         self
     }
 
-    /// Over.
+    /// Expired.
     #[must_use]
     pub const fn expired(mut self) -> Self {
         self.years = Some((2020, 2021));
         self
     }
 
-    /// Not yet begun.
+    /// Not yet valid.
     #[must_use]
     pub const fn early(mut self) -> Self {
         self.years = Some((2090, 2091));
@@ -125,10 +124,7 @@ impl Subject {
 }
 
 impl Authority {
-    /// A new one.
-    ///
-    /// # Errors
-    /// The system gives no randomness.
+    /// Creates a CA.
     pub fn new(name: &str) -> Result<Self, PkiError> {
         let made = |source| PkiError { name: name.to_owned(), source };
         let mut params = CertificateParams::new(Vec::new()).map_err(made)?;
@@ -155,10 +151,7 @@ impl Authority {
         &self.key_pem
     }
 
-    /// A certificate for this subject.
-    ///
-    /// # Errors
-    /// The system gives no randomness, or a name cannot stand in a certificate.
+    /// Issues a certificate for this subject.
     pub fn issue(&self, subject: &Subject) -> Result<Leaf, PkiError> {
         let made = |source| PkiError { name: subject.name.clone(), source };
         let serial = NEXT_SERIAL.fetch_add(1, Ordering::Relaxed);
@@ -170,10 +163,7 @@ impl Authority {
         Ok(Leaf { cert: cert.pem(), key: key.serialize_pem(), serial, fingerprint })
     }
 
-    /// The list of what it revoked, PEM.
-    ///
-    /// # Errors
-    /// It cannot be signed.
+    /// A CRL of these serial numbers, PEM.
     pub fn revoked(&self, serials: &[u64]) -> Result<String, PkiError> {
         let made = |source| PkiError { name: format!("revocation list of {}", self.name), source };
         let begun = date_time_ymd(2020, 1, 1);
@@ -195,7 +185,7 @@ impl Authority {
     }
 }
 
-/// Without the key.
+/// Omits the key.
 impl std::fmt::Debug for Authority {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Authority").field("name", &self.name).finish_non_exhaustive()

@@ -1,8 +1,6 @@
-//! A layer-4 balancer on loopback: carries connections to a node from an address of choice, with or without a header.
+//! A layer-4 balancer on loopback: relays connections to a node from a chosen address, optionally with a PROXY header.
 //!
-//! In: connections. Out: the same bytes, from another address; and whether the node keeps its end open. Linux answers
-//! on all of `127.0.0.0/8`, so that one machine has many addresses. Deliberately absent: TLS; it carries what it is
-//! given.
+//! Linux answers on all of `127.0.0.0/8`, which gives one machine many addresses.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -12,7 +10,7 @@ use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-/// What a version 2 header begins with (PROXY protocol, 2.2).
+/// The signature of a version 2 header (PROXY protocol, 2.2).
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
 
 /// Version 2, command PROXY.
@@ -24,18 +22,18 @@ const TCP4: u8 = 0x11;
 /// Two addresses, two ports.
 const TCP4_BYTES: u16 = 12;
 
-/// How connections are carried.
+/// How connections are relayed.
 #[derive(Debug, Clone, Copy)]
 pub struct Route {
-    /// Where to.
+    /// The destination.
     pub to: SocketAddr,
-    /// From where the node sees them.
+    /// The source address that the node sees.
     pub from: Ipv4Addr,
     /// The client that a PROXY header names, if one is sent.
     pub on_behalf_of: Option<Ipv4Addr>,
 }
 
-/// A running balancer; it ends with this value.
+/// A running balancer; stops when dropped.
 #[derive(Debug)]
 pub struct Relay {
     address: SocketAddr,
@@ -44,10 +42,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Begins to carry.
-    ///
-    /// # Errors
-    /// No port.
+    /// Starts relaying.
     pub async fn start(route: Route) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let (address, open) = (listener.local_addr()?, Arc::new(AtomicUsize::new(0)));

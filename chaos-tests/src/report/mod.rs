@@ -1,6 +1,4 @@
-//! What a run found, for people and for scripts.
-//!
-//! In: evidence, violations, facts about the run. Out: text, JSON or a page. Numbers are measured, not promised.
+//! The result of a run, as text, JSON or an HTML page.
 
 mod page;
 pub mod timeline;
@@ -24,14 +22,14 @@ const REASONS_MAX: usize = 10;
 /// How many violations of one invariant a report keeps; one bug shows in hundreds of pairs.
 const KEPT_MAX: usize = 50;
 
-/// A run, judged.
+/// The result of a run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
-    /// The command that does it again.
+    /// The command that reproduces the run.
     pub command: String,
     /// Length of the run, start and stop of the cluster and verification included.
     pub seconds: f64,
-    /// What was sent.
+    /// Requests sent.
     pub requests: usize,
     /// Requests that were not sent: their node had too many under way.
     pub shed: u64,
@@ -41,7 +39,7 @@ pub struct Report {
     pub failures: BTreeMap<String, u64>,
     /// Requests that got no verdict although nothing was broken at that moment.
     pub failed_in_calm: usize,
-    /// Signatures that came, repeats included.
+    /// Signatures received, repeats included.
     pub signatures: usize,
     /// Messages that were signed.
     pub messages_signed: usize,
@@ -55,7 +53,7 @@ pub struct Report {
     pub deletions: usize,
     /// Milliseconds from sending to a 200.
     pub latency_ms: Latency,
-    /// What was broken, and how long nothing was signed.
+    /// The faults, and how long each interrupted signing.
     pub faults: Vec<FaultLine>,
     /// The longest time between two signatures, in milliseconds.
     pub longest_silence_ms: u128,
@@ -67,12 +65,12 @@ pub struct Report {
     pub violated: BTreeMap<&'static str, usize>,
     /// The first violations of each.
     pub violations: Vec<Violation>,
-    /// Answers that no client should get: neither 200, 307, 412 nor 503; answers that could not be read; requests that a
-    /// node in good health lost.
+    /// Answers that no client should get (neither 200, 307, 412 nor 503), unreadable answers, and requests that a
+    /// healthy node lost.
     pub unexpected: Vec<String>,
     /// Where the cluster's files were kept, if there are violations.
     pub kept: Option<PathBuf>,
-    /// The ends of the nodes' logs then: hints, not evidence.
+    /// The tails of the nodes' logs in that case, for debugging only.
     pub hints: Option<String>,
 }
 
@@ -81,7 +79,7 @@ pub struct Report {
 pub struct Latency {
     /// Median.
     pub p50: u128,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: u128,
     /// The longest.
     pub max: u128,
@@ -90,7 +88,7 @@ pub struct Latency {
 /// One fault.
 #[derive(Debug, Clone, Serialize)]
 pub struct FaultLine {
-    /// Which.
+    /// Its name.
     pub name: String,
     /// To which nodes.
     pub nodes: Vec<u64>,
@@ -104,9 +102,9 @@ pub struct FaultLine {
     pub healed_ms: Option<u128>,
 }
 
-/// What is known besides the evidence.
+/// Facts about the run besides the evidence.
 pub struct RunFacts {
-    /// The command that does it again.
+    /// The command that reproduces the run.
     pub command: String,
     /// Requests that were not sent.
     pub shed: u64,
@@ -121,7 +119,7 @@ pub struct RunFacts {
 }
 
 impl Report {
-    /// Counts and measures.
+    /// Computes the report.
     #[must_use]
     pub fn new(facts: RunFacts, evidence: &Evidence, mut violations: Vec<Violation>) -> Self {
         let mut violated = BTreeMap::new();
@@ -192,7 +190,7 @@ fn answers(exchanges: &[Exchange]) -> BTreeMap<String, u64> {
     counts
 }
 
-/// Reasons are cut here: they are grouped, and one may hold numbers.
+/// Reasons are truncated for grouping, as they may contain numbers.
 const REASON_CHARS_MAX: usize = 120;
 
 fn failures(exchanges: &[Exchange]) -> BTreeMap<String, u64> {
@@ -214,7 +212,7 @@ fn is_failed(exchange: &Exchange) -> bool {
     !matches!(exchange.status(), Some(200 | 307 | 404 | 412))
 }
 
-/// Whether no fault, to whichever node, was between its beginning and its end while the request was under way.
+/// Whether no fault was active on any node while the request was in flight.
 fn in_calm(exchange: &Exchange, evidence: &Evidence) -> bool {
     !evidence.faults.iter().any(|fault| overlap(exchange, fault))
 }
@@ -230,8 +228,8 @@ fn overlap(exchange: &Exchange, fault: &Fault) -> bool {
     !ended_before && !began_after
 }
 
-/// Answers that no client should get (404 only for a key that comes or goes), and requests to a node in good health that
-/// were lost.
+/// Answers that no client should get (404 is allowed only during an import or deletion), and requests that a healthy
+/// node lost.
 fn unexpected_answers(evidence: &Evidence) -> Vec<String> {
     let is_unexpected = |exchange: &&Exchange| match &exchange.reply {
         Some((_, Reply::Answer { status: 200 | 307 | 412 | 503, .. })) => false,
@@ -244,7 +242,7 @@ fn unexpected_answers(evidence: &Evidence) -> Vec<String> {
     evidence.exchanges.iter().filter(is_unexpected).take(SHOWN_MAX).map(ToString::to_string).collect()
 }
 
-/// Whether a node that was asked must have known the key: nobody was about to bring it in or to take it away.
+/// Whether the node must have known the key: no import or deletion of it was pending.
 fn is_known(exchange: &Exchange, evidence: &Evidence) -> bool {
     let key = exchange.message.validator;
     let answered_at = exchange.answered_at().unwrap_or(Duration::MAX);

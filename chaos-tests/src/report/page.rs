@@ -153,7 +153,7 @@ impl Strip<'_> {
             let (from, to) = (self.x(fault.at), self.x(healed));
             if from < to {
                 shape(f, "fault", &rectangle(from..to, SHADED), &format!("{:.1} s: {}", fault.at, fault.name))?;
-                // An inner picture clips the names to their band.
+                // A nested SVG clips the names to their band.
                 writeln!(f, "<svg x={from:.1} width={:.1} height=42>", to - from)?;
                 for (row, name) in fault.name.split('+').enumerate() {
                     label(f, "name", (2.0, 13.0 + 12.0 * row as f64), "start", name)?;
@@ -209,7 +209,7 @@ fn label(f: &mut Formatter<'_>, class: &str, (x, y): (f64, f64), anchor: &str, t
     writeln!(f, "<text class={class} x={x:.1} y={y:.1} text-anchor={anchor}>{}</text>", escape(text))
 }
 
-/// For text between tags; nothing foreign goes into an attribute.
+/// Escapes text between tags; no outside text goes into an attribute.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;")
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 pub struct Timeline {
     /// From the start of the run.
     pub seconds: Vec<Second>,
-    /// Who began to lead.
+    /// Leader changes.
     pub elections: Vec<Election>,
     /// The journal, if the run keeps one.
     pub steps: Vec<StepLine>,

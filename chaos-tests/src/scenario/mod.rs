@@ -1,11 +1,11 @@
-//! The runs that have a name: a storm, the faults in it, the last word, the judgement.
+//! The named scenarios: a storm of requests, faults during it, a final probe, and the checks.
 //!
 //! ```text
-//! start cluster -> storm + watch -> { calm, fault, healed } ... -> storm ends -> all converge -> exports
+//! start cluster -> storm + watch -> { calm, fault, recovery } ... -> storm ends -> all converge -> exports
 //!               -> probes -> exports -> evidence -> invariants -> report
 //! ```
 //!
-//! In: a seed and a name. Out: a [`Report`]. A cluster that does not heal ends the run early and is a violation of L1.
+//! A cluster that does not recover ends the run early and violates L1.
 
 pub mod probe;
 
@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Acknowledged requests between two faults: enough that the cluster is in full swing again.
+/// Acknowledged requests between two faults, so that the cluster is back under full load.
 const CALM_SUCCESSES: u64 = 400;
 
 /// The same where a rush brings most of the requests: the storm is light and shows that others go on signing.
@@ -33,16 +33,16 @@ const CALM_BESIDE_A_RUSH: u64 = 60;
 /// A slow machine goes on to the next fault after this time.
 const CALM_MAX: Duration = Duration::from_secs(240);
 
-/// How often the number of acknowledged requests is looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// The API that brings keys in and takes them away, on the API port.
+/// Enables the key manager API on the API port.
 const KEY_MANAGER: &str = "keymanager: {enabled: true}\n";
 
 /// Every request and answer of a run that violated something, one line each.
 const HISTORY_FILE: &str = "chaos-history.txt";
 
-/// The runs.
+/// The scenarios.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scenario {
     /// Conflicting and identical requests to all nodes, nothing broken.
@@ -76,7 +76,7 @@ pub struct Options {
     pub scenario: Scenario,
     /// The `consigner` to test.
     pub binary: PathBuf,
-    /// Interop validators; the last one gives the pulse.
+    /// Interop validators; the last one measures gaps.
     pub validators: u64,
     /// Rounds of rival requests per second.
     pub rounds_per_second: u32,
@@ -85,7 +85,7 @@ pub struct Options {
 /// Why a run could not take place. Nothing is known about the invariants then.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// No cluster.
+    /// The cluster did not start.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     /// Certificates of the cluster.
@@ -117,7 +117,7 @@ impl Scenario {
         }
     }
 
-    /// What is broken, in order.
+    /// The scenario's faults, in order.
     #[must_use]
     pub fn faults(self, seed: u64) -> Vec<Kind> {
         match self {
@@ -145,7 +145,7 @@ impl Scenario {
         self.faults(0).iter().any(|fault| matches!(fault, Kind::Delete(_)))
     }
 
-    /// What every node's configuration has besides what `consigner dev` writes.
+    /// Settings added to the configuration that `consigner dev` writes for every node.
     #[must_use]
     pub fn overlay(self) -> Option<String> {
         match self {
@@ -157,7 +157,7 @@ impl Scenario {
 }
 
 impl Options {
-    /// The command that sends the same requests and breaks the same things.
+    /// The command that reproduces the requests and faults.
     #[must_use]
     pub fn command(&self) -> String {
         let Self { seed, scenario, validators, rounds_per_second, .. } = self;
@@ -167,9 +167,6 @@ impl Options {
 }
 
 /// Runs a scenario to its end.
-///
-/// # Errors
-/// The run could not take place; see [`RunError`].
 pub async fn run(options: &Options) -> Result<Report, RunError> {
     let begun = Instant::now();
     let overlay = options.scenario.overlay();
@@ -219,7 +216,7 @@ pub(crate) fn write_history(dir: &Path, evidence: &Evidence) -> std::io::Result<
     std::fs::write(dir.join(HISTORY_FILE), lines.join("\n"))
 }
 
-/// What came of the storm and the faults.
+/// The outcome of the storm and the faults.
 struct Broken {
     sent: Sent,
     faults: Vec<crate::oracle::Fault>,
@@ -255,7 +252,7 @@ async fn break_and_heal(
     Broken { sent, faults: field.faults, not_healed: outcome.err().map(|error| error.to_string()) }
 }
 
-/// Lets the storm rage until so many more requests were acknowledged.
+/// Waits until this many more requests are acknowledged.
 async fn calm(courier: &Courier, successes: u64) {
     let enough = courier.history().successes() + successes;
     let until = Instant::now() + CALM_MAX;

@@ -1,7 +1,7 @@
-//! The last word: when all is healed, every node must repeat the newest message of every validator and refuse a rival.
+//! The final probe: after recovery, every node must repeat the newest message of every validator and refuse a rival.
 //!
-//! In: the newest export, the history. Out: exchanges marked as probes. What is newest is taken from the export, because
-//! a message may have been recorded whose answers were all lost; the export's truth is judged by S2.
+//! The newest message is taken from the export, because all replies to a recorded message may have been lost. S2 checks
+//! the export itself.
 
 use crate::oracle::courier::Agent;
 use crate::oracle::message::MessageError;
@@ -15,16 +15,13 @@ use std::time::Duration;
 /// Between two tries: an election is over after about a second.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// How often a node may answer that it cannot before that is its last word.
+/// Tries per node before a temporary failure counts as final.
 const TRIES: usize = 100;
 
 /// No storm numbers its messages so high, so a rival made here is new.
 const RIVAL_HEAD: u64 = u64::MAX;
 
 /// Asks these nodes to repeat and to refuse, for every validator of the export.
-///
-/// # Errors
-/// A rival cannot be made: a slip of this program.
 pub async fn run(courier: &Courier, nodes: &[u64], chain: &Chain, export: &ExportSample) -> Result<(), MessageError> {
     let asked = asked(courier);
     for (validator, marks) in &export.marks {

@@ -7,10 +7,10 @@ use serde_json::json;
 /// Names the program.
 const VARIABLE: &str = "CONSIGNER_MOTO";
 
-/// Where keys are; moto asks for no particular one.
+/// The keys' region; moto accepts any.
 pub const REGION: &str = "us-east-1";
 
-/// moto takes the service from the scope of the credential, and any signature.
+/// moto reads the service from the credential's scope, and accepts any signature.
 const SCOPE: &str = "AWS4-HMAC-SHA256 Credential=test/20260101/us-east-1/kms/aws4_request, SignedHeaders=host, \
                      Signature=00";
 
@@ -22,10 +22,7 @@ pub struct Kms {
 }
 
 impl Kms {
-    /// Starts it and makes the key.
-    ///
-    /// # Errors
-    /// See [`ServiceError`].
+    /// Starts the service and creates the key.
     pub async fn start() -> Result<Self, ServiceError> {
         let arguments = |port: u16| vec!["-H".to_owned(), "127.0.0.1".to_owned(), "-p".to_owned(), port.to_string()];
         let service = Service::start("moto_server", VARIABLE, arguments, "/moto-api/data.json").await?;
@@ -45,7 +42,7 @@ impl Kms {
         format!("{{key-id: {}, region: {REGION}, endpoint: \"{}\"}}", self.key_id, self.service.url())
     }
 
-    /// Credentials as the standard chain finds them, and nothing that makes it wait for an instance's role.
+    /// Credentials for the standard provider chain, set so that it does not wait for an instance role.
     #[must_use]
     pub fn environment() -> Vec<(String, String)> {
         let variables =

@@ -1,7 +1,6 @@
-//! One plain HTTP/1.0 call: all that is needed to set up a service on loopback.
+//! A plain HTTP/1.0 client for setting up a service on loopback.
 //!
-//! In: method, URL parts, headers, body. Out: status and body. The client of `net` is for nodes and wants their
-//! certificates, which do not exist yet when a service starts.
+//! The client of `net` needs the nodes' certificates, which do not exist yet when a service starts.
 
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 /// Names the program.
 const VARIABLE: &str = "CONSIGNER_BAO";
 
-/// Of the development server; no node gets it.
+/// The development server's root token; no node gets it.
 const ROOT: &str = "root";
 
 /// The transit key.
 const KEY: &str = "consigner";
 
-/// What a node may do.
+/// The nodes' policy.
 const POLICY: &str = r#"path "transit/encrypt/consigner" { capabilities = ["update"] }
 path "transit/decrypt/consigner" { capabilities = ["update"] }"#;
 
-/// What a node may do once its access is revoked.
+/// The nodes' policy after revocation.
 const NOTHING: &str = r#"path "transit/nothing" { capabilities = ["deny"] }"#;
 
 /// A Vault with one transit key and one token that may use it.
@@ -26,10 +26,7 @@ pub struct Vault {
 }
 
 impl Vault {
-    /// Starts it, makes key, policy and token.
-    ///
-    /// # Errors
-    /// See [`ServiceError`].
+    /// Starts the service and creates the key, policy and token.
     pub async fn start() -> Result<Self, ServiceError> {
         let arguments = |port: u16| {
             let listen = format!("-dev-listen-address=127.0.0.1:{port}");
@@ -46,7 +43,7 @@ impl Vault {
         Ok(vault)
     }
 
-    /// The section `vault-transit` of a node's configuration, in one line; the token lies in `token_file`.
+    /// The section `vault-transit` of a node's configuration, in one line; the token is in `token_file`.
     #[must_use]
     pub fn section(&self, token_file: &str) -> String {
         format!("{{address: \"{}\", key: {KEY}, auth: token, token-file: \"{token_file}\"}}", self.service.url())
@@ -58,18 +55,12 @@ impl Vault {
         &self.token
     }
 
-    /// From now on the nodes get 403.
-    ///
-    /// # Errors
-    /// See [`ServiceError`].
+    /// Revokes the nodes' access: they get 403.
     pub async fn revoke(&self) -> Result<(), ServiceError> {
         self.policy(NOTHING).await
     }
 
-    /// From now on they get answers again.
-    ///
-    /// # Errors
-    /// See [`ServiceError`].
+    /// Restores the nodes' access.
     pub async fn restore(&self) -> Result<(), ServiceError> {
         self.policy(POLICY).await
     }

@@ -1,7 +1,4 @@
-//! Request bodies as validator clients send them.
-//!
-//! In: what a message says. Out: JSON, and the [`Message`] that the oracle makes of it. Bodies of one number have equal
-//! roots, bodies of two numbers differ.
+//! Request bodies as validator clients send them. Bodies made from the same number have the same root; others differ.
 
 use crate::oracle::message::MessageError;
 use crate::oracle::{Content, Message};
@@ -9,7 +6,7 @@ use bytes::Bytes;
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, Signature, SigningType};
 
-/// Every type that mainnet's forks with a date ask a validator to sign and that is not slashable.
+/// Every non-slashable signing type of mainnet's scheduled forks.
 pub const UNSLASHABLE: [SigningType; 10] = [
     SigningType::VoluntaryExit,
     SigningType::AggregationSlot,
@@ -44,8 +41,8 @@ impl Chain {
         Some(Self { network, genesis_validators_root })
     }
 
-    /// First epochs of the forks whose blocks are signed by header alone in either request shape: Deneb and later, as
-    /// far as they have a date.
+    /// First epochs of the scheduled forks whose blocks are signed by header alone in either request shape: Deneb and
+    /// later.
     #[must_use]
     pub fn modern_fork_epochs(&self) -> Vec<Epoch> {
         let modern = [Fork::Deneb, Fork::Electra, Fork::Fulu];
@@ -68,10 +65,7 @@ impl Chain {
         self.network.slots_per_epoch()
     }
 
-    /// A request to sign; `head` chooses the root.
-    ///
-    /// # Errors
-    /// The body does not mean what was meant: a slip of this program.
+    /// Builds a signing request; `head` chooses the root.
     pub fn message(&self, validator: PublicKey, content: Content, head: u64) -> Result<Message, MessageError> {
         let body = match content {
             Content::Block { slot } => self.block(slot, head),
@@ -98,13 +92,13 @@ impl Chain {
         self.body("BLOCK_V2", self.network.epoch_at_slot(slot), &payload)
     }
 
-    /// An epoch in which every fork with a date is active.
+    /// An epoch in which every scheduled fork is active.
     #[must_use]
     pub fn modern_epoch(&self) -> Epoch {
         self.modern_fork_epochs().into_iter().max().unwrap_or_default() + 1
     }
 
-    /// A message of a type that is not slashable; the body of a slashable type is empty, which no reader takes.
+    /// The body for a non-slashable type. For a slashable type it is empty, which no parser accepts.
     fn unslashable(&self, kind: SigningType, validator: PublicKey, number: u64) -> Bytes {
         let epoch = self.modern_epoch();
         let slot = epoch * self.slots_per_epoch() + number;

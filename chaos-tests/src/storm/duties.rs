@@ -1,9 +1,7 @@
-//! Duties of validator clients that know several nodes: each duty is tried at one node after the other until it is
-//! signed.
+//! Validator clients that know several nodes, and try each duty at one node after another until it is signed.
 //!
-//! In: keys, the doors that clients are configured with, which change while nodes come and go. Out: exchanges in the
-//! history, and how long each duty took. Nothing here is refused for good reason: each message of a key stands above the
-//! one before. Deliberately absent: rivals (see [`super::generator`]) and judgement of signatures.
+//! The list of nodes can change during a run. Each message of a key is above the previous one, so no refusal is
+//! justified.
 
 use super::body::Chain;
 use crate::oracle::courier::Agent;
@@ -16,28 +14,28 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Between two duties of a key: the load runs beside what is tested and is not the test.
+/// The pause between two duties of a key; this is only background load.
 const PAUSE: Duration = Duration::from_millis(60);
 
 /// Between two tries of one duty.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// What a client gives one node before it tries the next; the answer is read all the same.
+/// The timeout before a client tries the next node; a late answer is still read.
 const TRY_MAX: Duration = Duration::from_secs(2);
 
 /// After this a duty is given up. Longer than any wait that is judged.
 const DUTY_MAX: Duration = Duration::from_secs(150);
 
-/// The nodes that clients ask, as their configuration says at the moment.
+/// The current list of nodes that clients use.
 #[derive(Debug, Clone, Default)]
 pub struct Doors(Arc<RwLock<Vec<u64>>>);
 
-/// What became of one duty.
+/// The outcome of one duty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Duty {
-    /// Whose.
+    /// The validator.
     pub key: PublicKey,
-    /// What.
+    /// The message.
     pub content: Content,
     /// When it was due.
     pub begun: Duration,
@@ -65,7 +63,7 @@ impl Doors {
         Self(Arc::new(RwLock::new(nodes.to_vec())))
     }
 
-    /// From now on these nodes.
+    /// Replaces the list.
     pub fn set(&self, nodes: &[u64]) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = nodes.to_vec();
     }
@@ -74,7 +72,7 @@ impl Doors {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The one to ask at this try.
+    /// The node for this attempt.
     pub(crate) fn at(&self, number: usize) -> Option<u64> {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         nodes.get(number.checked_rem(nodes.len())?).copied()
@@ -82,7 +80,7 @@ impl Doors {
 }
 
 impl Duties {
-    /// Begins; epochs rise from `epoch` on, which must lie above all that these keys have signed.
+    /// Starts the clients. Epochs rise from `epoch`, which must be above all that these keys have signed.
     #[must_use]
     pub fn start(courier: &Arc<Courier>, chain: &Chain, keys: &[PublicKey], doors: &Doors, epoch: Epoch) -> Self {
         let (stop, _) = watch::channel(false);
@@ -101,7 +99,7 @@ impl Duties {
         self.done.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|duty| duty.signed.is_some()).count()
     }
 
-    /// Waits for so many more signed duties; whether they came in time.
+    /// Waits for `count` more signed duties; returns whether they came in time.
     pub async fn more(&self, count: usize, within: Duration) -> bool {
         let (enough, clock) = (self.signed() + count, *self.courier.history().clock());
         let until = clock.now() + within;
@@ -114,7 +112,7 @@ impl Duties {
         true
     }
 
-    /// Stops after the duties under way; answers with all of them and the first epoch that was not used.
+    /// Stops after the duties in flight, and returns all duties and the first unused epoch.
     pub async fn stop(mut self) -> (Vec<Duty>, Epoch) {
         let _ended_already = self.stop.send(true);
         let mut epoch = 0;
@@ -166,7 +164,7 @@ impl Client {
         self.epoch
     }
 
-    /// Blocks and votes by turns, each above the one before.
+    /// Alternates blocks and votes, each above the previous one.
     fn next(&mut self) -> Option<Arc<Message>> {
         self.epoch += 1;
         let content = if self.epoch.is_multiple_of(3) {
@@ -204,7 +202,7 @@ impl Client {
         let Some(node) = self.doors.at(self.number) else { return Err(Trouble::Passing("no door".to_owned())) };
         let (courier, message) = (self.courier.clone(), message.clone());
         let asked = async move { courier.ask(node, &message, Agent::Unknown, Phase::Storm).await };
-        // Not dropped when the client turns away: a signature that comes late is evidence, too.
+        // Spawned, so that it outlives the timeout: a late signature is evidence too.
         let reply = match timeout(TRY_MAX, tokio::spawn(asked)).await {
             Ok(Ok(Some(reply))) => reply,
             Ok(Ok(None) | Err(_)) => return Err(Trouble::Refused("the history is full".to_owned())),
@@ -224,7 +222,7 @@ impl Client {
 }
 
 enum Trouble {
-    /// For ever.
+    /// A final refusal.
     Refused(String),
     /// Another node, or this one later, may sign.
     Passing(String),

@@ -1,6 +1,4 @@
-//! Which requests a storm sends.
-//!
-//! In: a seed, keys, nodes. Out: rounds of requests that belong together and are sent at once:
+//! Generates a storm's requests, in rounds that are sent at once.
 //!
 //! | round | requests, each to every node | at most one of them |
 //! |---|---|---|
@@ -11,7 +9,7 @@
 //! | stale | a rival of a message sent before | - |
 //! | challenge, after a fault | rivals of the newest block and vote of every validator | - |
 //!
-//! The sequence depends on the seed alone, never on answers. Deliberately absent: what is signed.
+//! The sequence depends on the seed alone, never on answers.
 
 use super::body::Chain;
 use crate::oracle::courier::Agent;
@@ -36,7 +34,7 @@ pub struct Shot {
     pub node: u64,
     /// The request.
     pub message: Arc<Message>,
-    /// Who asks.
+    /// The kind of client.
     pub agent: Agent,
 }
 
@@ -50,7 +48,7 @@ pub struct Generator {
     pulse: Cursor,
 }
 
-/// Where a validator is.
+/// A validator's current position.
 #[derive(Debug)]
 struct Cursor {
     key: PublicKey,
@@ -61,10 +59,7 @@ struct Cursor {
 }
 
 impl Generator {
-    /// The requests of a seed, for interop validators `0..validators` (at least two; the last one gives the pulse).
-    ///
-    /// # Errors
-    /// Bodies do not mean what was meant: a slip of this program, found before anything is sent.
+    /// Creates the generator for interop validators `0..validators` (at least two; the last one gives the pulse).
     pub fn new(seed: u64, chain: Chain, nodes: Vec<u64>, validators: u64) -> Result<Self, MessageError> {
         let mut rng = Rng::new(seed);
         let forks = chain.modern_fork_epochs();
@@ -104,8 +99,8 @@ impl Generator {
         self.spread(&messages)
     }
 
-    /// A rival of the newest block and of the newest vote of every attacked validator: what a cluster that has just lost
-    /// its leader must not have forgotten.
+    /// Rivals of the newest block and vote of every attacked validator, which a cluster must still refuse after losing
+    /// its leader.
     pub fn challenge(&mut self) -> Vec<Shot> {
         let mut rivals = Vec::new();
         for cursor in &mut self.attacked {
@@ -118,7 +113,7 @@ impl Generator {
         self.spread(&rivals)
     }
 
-    /// One fresh vote that nothing stands against, to one node.
+    /// One fresh vote without a rival, to one node.
     pub fn pulse(&mut self) -> Shot {
         let source = self.pulse.target;
         self.pulse.target += 1;

@@ -1,8 +1,7 @@
-//! A storm: requests that must not all be signed, sent to all nodes at once, faster than they are answered.
+//! A storm: conflicting requests, sent to all nodes at once, faster than they are answered.
 //!
-//! In: a plan with a seed, a courier. Out: exchanges in the history. Open-loop: when to send is decided by the clock
-//! and not by the answers; bounded by a rate, a number of rounds and the requests under way per node. Deliberately
-//! absent: judgement.
+//! The load is open-loop: the clock decides when to send, not the answers. It is bounded by a rate, a number of rounds
+//! and the requests in flight per node.
 
 pub mod body;
 pub mod duties;
@@ -35,7 +34,7 @@ const CHALLENGES_MAX: usize = 4;
 /// Pause between two pulses: one fresh vote of a validator that nobody attacks, which measures gaps.
 const PULSE: Duration = Duration::from_millis(50);
 
-/// What a storm is made of.
+/// Settings of a storm.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// Seed of the messages.
@@ -78,7 +77,7 @@ impl Challenger {
 }
 
 impl Storm {
-    /// Begins to send.
+    /// Starts sending.
     pub fn start(courier: Arc<Courier>, generator: Generator, plan: &Plan) -> Self {
         let (stop, stopped) = watch::channel(false);
         let (challenge, challenges) = mpsc::channel(CHALLENGES_MAX);
@@ -87,7 +86,7 @@ impl Storm {
         Self { stop, challenger: Challenger(challenge), task }
     }
 
-    /// The way to ask for challenges.
+    /// A handle for requesting challenges.
     #[must_use]
     pub fn challenger(&self) -> Challenger {
         self.challenger.clone()

@@ -1,8 +1,7 @@
-//! A rush: clients that want one key's signature, as fast as they are answered.
+//! A rush: clients that request one key's signature as fast as they are answered.
 //!
-//! In: a key, a courier. Out: exchanges in the history. Closed-loop, so that every node always has as many requests of
-//! the key under way as it has clients: whatever happens to the key happens in the middle of some. Deliberately absent:
-//! judgement.
+//! The load is closed-loop, so every node always has one request in flight per client, and any change to the key
+//! happens in the middle of some.
 //!
 //! | script | messages |
 //! |---|---|
@@ -21,16 +20,16 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Roots of messages that are not slashable: as many as can be new, and some come back.
+/// The number of distinct roots for non-slashable messages: most are new, some repeat.
 const NUMBERS: u64 = 1 << 20;
 
-/// After an answer without a signature a client waits a little: a node that does not know the key answers in no time.
+/// The pause after an answer without a signature; a node rejects an unknown key instantly.
 pub const CALM: Duration = Duration::from_millis(50);
 
-/// The same where the moment counts in which the key comes: a window between two commits is some milliseconds wide.
+/// The same during an import, where the window between two commits is only milliseconds wide.
 pub const EAGER: Duration = Duration::from_millis(4);
 
-/// Which messages come.
+/// Generates the messages.
 #[derive(Debug)]
 struct Script {
     rng: Rng,
@@ -54,10 +53,7 @@ pub struct Rush {
     pause: Duration,
 }
 
-/// Every type; slots and targets rise from the given epoch on.
-///
-/// # Errors
-/// Bodies do not mean what was meant: a slip of this program, found before anything is sent.
+/// Messages of every type; slots and targets rise from `epoch`.
 pub fn everything(chain: &Chain, key: PublicKey, epoch: Epoch, seed: u64) -> Result<Source, MessageError> {
     let slot = epoch * chain.slots_per_epoch();
     let slashable = [Content::Block { slot }, Content::Attestation { source: epoch, target: epoch + 1 }];
@@ -68,10 +64,7 @@ pub fn everything(chain: &Chain, key: PublicKey, epoch: Epoch, seed: u64) -> Res
     Ok(Arc::new(Mutex::new(move || script.next())))
 }
 
-/// Blocks and votes at and below these marks, over and over; `head` tells them from all others.
-///
-/// # Errors
-/// As [`everything`].
+/// Endless blocks and votes at and below these watermarks; `head` makes their roots unique.
 pub fn at_or_below(chain: &Chain, key: PublicKey, marks: &Marks, head: u64) -> Result<Source, MessageError> {
     let slot = marks.block.map_or(1, |(slot, _)| slot);
     let (source, target) = (marks.source.unwrap_or(1), marks.target.map_or(2, |(target, _)| target));
@@ -89,7 +82,7 @@ pub fn at_or_below(chain: &Chain, key: PublicKey, marks: &Marks, head: u64) -> R
 }
 
 impl Rush {
-    /// Lets `clients` clients begin; each keeps to one node, and waits for `pause` after an answer without a signature.
+    /// Starts `clients` clients. Each keeps to one node, and waits for `pause` after an answer without a signature.
     #[must_use]
     pub fn start(courier: &Arc<Courier>, source: &Source, clients: usize, pause: Duration) -> Self {
         let (courier, source) = (courier.clone(), source.clone());
@@ -114,13 +107,13 @@ impl Rush {
         }
     }
 
-    /// As many more clients, with the messages that follow.
+    /// Starts more clients on the same message source.
     #[must_use]
     pub fn again(&self, clients: usize) -> Self {
         Self::start(&self.courier, &self.source, clients, self.pause)
     }
 
-    /// Stops sending; answers that are still under way are read on.
+    /// Stops sending; answers in flight are still read.
     pub fn halt(&self) {
         let _ended_already = self.stop.send(true);
     }
@@ -150,7 +143,7 @@ fn next(source: &Source) -> Option<Arc<Message>> {
 }
 
 impl Script {
-    /// `None`: a body does not mean what was meant, which [`everything`] has ruled out.
+    /// `None`: a body does not match its content, which [`everything`] has ruled out.
     fn next(&mut self) -> Option<Arc<Message>> {
         if let Some(rival) = self.rival.take() {
             return Some(rival);

@@ -1,7 +1,7 @@
-//! A steady load in which nothing is refused: one client per key, each message above the one before.
+//! A steady load without conflicts: one client per key, each message above the previous one. Any answer other than 200
+//! is a failure.
 //!
-//! In: keys that the cluster holds. Out: exchanges in the history; every answer other than 200 is a failed signature.
-//! Blocks, votes and messages that are not slashable take turns, and so do the nodes. Deliberately absent: rivals.
+//! It rotates through the nodes, and through blocks, votes and non-slashable messages.
 
 use super::body::{Chain, UNSLASHABLE};
 use crate::oracle::courier::Agent;
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Pause between two requests of a client: the load shall run beside what is tested and not be the test.
+/// The pause between two requests of a client; this is only background load.
 const PAUSE: Duration = Duration::from_millis(25);
 
 /// A running load.
@@ -28,7 +28,7 @@ pub struct Steady {
 }
 
 impl Steady {
-    /// Begins to ask these nodes; epochs rise from `epoch` on, which must lie above all that these keys have signed.
+    /// Starts the load on these nodes. Epochs rise from `epoch`, which must be above all that these keys have signed.
     #[must_use]
     pub fn start(courier: &Arc<Courier>, chain: &Chain, keys: &[PublicKey], nodes: &[u64], epoch: Epoch) -> Self {
         let (stop, _) = watch::channel(false);
@@ -54,7 +54,7 @@ impl Steady {
         self.courier.history().exchanges().iter().filter(|one| self.is_own(one) && one.is_ok()).count()
     }
 
-    /// Stops, and answers with how many were signed and everything that was not.
+    /// Stops, and returns the number of signatures and all failures.
     pub async fn stop(mut self) -> (usize, Vec<String>) {
         let _ended_already = self.stop.send(true);
         while self.clients.join_next().await.is_some() {}

@@ -1,4 +1,4 @@
-//! What else happens while a key is deleted.
+//! Faults injected while a key is deleted.
 
 use super::{ANSWERS_MIN, CLIENTS, OTHER_KEY, Stage, broken};
 use crate::faults::{FaultError, HEAL_MAX, POLL};
@@ -15,7 +15,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// What else happens.
+/// A fault during the deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disturbance {
     /// Nothing.
@@ -30,7 +30,7 @@ pub enum Disturbance {
     Snapshot,
 }
 
-/// Less than a lease lasts (750 ms), and more than a deletion takes that waits for nobody.
+/// Shorter than a lease (750 ms), and longer than a deletion that waits for no node.
 const HICCUP: Duration = Duration::from_millis(350);
 
 /// Requests that a node has to sign at once when it is frozen: far more than it has threads.
@@ -39,7 +39,7 @@ const BURST: usize = 200;
 /// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see [`crate::scenario::Scenario::overlay`].
 pub const SNAPSHOT_EVERY: u64 = 100;
 
-/// What a node keeps of the log behind a snapshot; a follower that is farther behind gets the snapshot.
+/// Log entries kept behind a snapshot; a follower that lags further gets the snapshot.
 const KEPT_BEHIND_SNAPSHOT: u64 = 1_000;
 
 /// Clients that make the log grow; entries are committed two at a time, so more would only make them larger.
@@ -51,7 +51,7 @@ const KEYS: &str = "/admin/v1/keys";
 /// A node's metric of the keys that it holds open in memory.
 const LOADED: &str = "signing_signers_loaded_count ";
 
-/// One look of an operator.
+/// The timeout of one admin call.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Deletes the key through node 1 under the disturbance; every node has answered 404 when this returns.
@@ -71,7 +71,7 @@ pub(super) async fn run(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: 
 async fn frozen(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) -> Result<(Deleted, Rush), FaultError> {
     let victim = stage.victim().await?;
     rush.burst(victim.0, BURST);
-    // Half of the burst was answered: the other half is in all stages of being answered.
+    // Half of the burst is answered, so the rest is spread over all stages of signing.
     stage.until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true).await?;
     rush.burst(victim.0, BURST);
     tokio::task::yield_now().await;
@@ -84,7 +84,7 @@ async fn frozen(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) ->
     }
     let mut early = Vec::new();
     if what == Disturbance::Snapshot {
-        // The machine is needed for the log. What the frozen node was asked before stays on its way.
+        // Frees the CPU for growing the log. Requests already sent to the frozen node stay in flight.
         rush.halt();
         early.push(stage.outgrow(victim.0).await?);
         let late = rush.again(CLIENTS);
@@ -164,13 +164,13 @@ impl Stage<'_, '_> {
             }
             tokio::time::sleep(POLL).await;
         }
-        // Those who asked the frozen node are answered only when it has thawed.
+        // Requests to the frozen node are answered only after it thaws.
         writers.halt();
         Ok(writers)
     }
 
-    /// Waits until no node holds more keys in memory than the cluster has: what was deleted is not only never used, it is
-    /// gone. The metric is the one thing that tells, so here a node is believed.
+    /// Waits until no node holds more keys in memory than the cluster has: a deleted key must be gone, not merely
+    /// unused. Only the metric shows this, so here a node's own report is trusted.
     async fn until_forgotten(&self) -> Result<(), FaultError> {
         let held = self.field.courier.operate(1, Method::GET, KEYS, Bytes::new(), CALL_DEADLINE).await;
         let held = held.map_err(|error| broken("the list of keys", error))?;
@@ -195,7 +195,7 @@ impl Stage<'_, '_> {
         Ok(())
     }
 
-    /// The states that node 1, which is never frozen, can tell.
+    /// The node states as reported by node 1, which is never frozen.
     async fn states(&self) -> Vec<StatusSample> {
         let Some(address) = self.field.courier.nodes().iter().find(|address| address.node == 1) else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! An EIP-3076 text of one validator, as another signer would hand it out.
+//! An EIP-3076 interchange for one validator, as another signer would export it.
 
 use consigner_rules::{Epoch, PublicKey, Root, Slot};
 use serde_json::json;

@@ -1,12 +1,12 @@
-//! A key is brought in through one node, used through another, and taken away through a third while clients ask for its
-//! signature through all of them; then it comes back with the history that was handed out.
+//! A key is imported through one node, used through another, and deleted while clients ask all nodes to sign with it.
+//! Then it is imported again with the exported history.
 //!
 //! ```text
 //! clients ask at or below a history -> import with that history (node 2) -> sign at once (node 3)
-//!  -> 50 clients on all nodes -> disturb one node -> DELETE (node 1) -> wait -> calm the node -> all answer 404
+//!  -> 50 clients on all nodes -> disturb one node -> DELETE (node 1) -> wait -> node recovers -> all answer 404
 //!  -> DELETE again (node 3): the same history -> import with it (node 3) -> nothing at or below it is signed
 //! ```
-//! What follows from it is judged by [`crate::invariants`]; what cannot even take place is a [`FaultError`].
+//! [`crate::invariants`] checks the outcome; a step that fails is a [`FaultError`].
 
 mod disturbance;
 mod interchange;
@@ -25,28 +25,28 @@ use consigner_rules::PublicKey;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Clients that ask for the signature while the key goes.
+/// Clients that request signatures during the deletion.
 const CLIENTS: usize = 50;
 
-/// Clients that ask for what must be refused while the key comes.
+/// Clients that send forbidden requests during the import.
 const RIVALS: usize = 24;
 
-/// Signatures of the key before it is deleted: all nodes are in full swing then.
+/// Signatures with the key before it is deleted, so that all nodes are under full load.
 const SIGNED_MIN: usize = 300;
 
-/// Answers of each node before something is held to be so: enough to meet every kind of message.
+/// Answers required from each node: enough to cover every kind of message.
 const ANSWERS_MIN: usize = 20;
 
-/// Index of the interop key that comes and goes; no storm asks for it.
+/// Index of the interop key that is imported and deleted; no storm uses it.
 const KEY: u64 = 1_000;
 
 /// Index of the interop key that goes on signing, to make the log grow.
 const OTHER_KEY: u64 = 1_001;
 
-/// The history that the key comes with ends this many epochs after the newest fork.
+/// The imported history ends this many epochs after the newest fork.
 const EPOCHS_OF_HISTORY: u64 = 1_000;
 
-/// Chooses roots that no other message of the key has: before it was deleted, after it came back.
+/// Give unique roots to the messages before the deletion and after the second import.
 const HEADS: [u64; 2] = [1 << 40, 1 << 41];
 
 /// A key with everything that the run needs to know about it.
@@ -93,8 +93,8 @@ impl Stage<'_, '_> {
         Ok(marks)
     }
 
-    /// Imports the key through a node while clients ask every node for what the history forbids, and goes on until every
-    /// node has refused it for good.
+    /// Imports the key through a node while clients ask every node for what the history forbids, until every node gives
+    /// a final refusal.
     async fn import_under_fire(&self, node: u64, text: &str, marks: &Marks, head: u64) -> Result<(), FaultError> {
         let forbidden =
             at_or_below(&self.chain, self.key(), marks, head).map_err(|error| broken("a message", error))?;
@@ -110,8 +110,8 @@ impl Stage<'_, '_> {
         Ok(())
     }
 
-    /// The import was acknowledged, so every node holds the key: none says that it does not know it, or refuses. Only one
-    /// that has no leader, or no time, may be asked again.
+    /// The import was acknowledged, so every node holds the key and must sign. Only a missing leader or a timeout is
+    /// retried.
     async fn must_sign(&self, node: u64, content: Content) -> Result<(), FaultError> {
         let message = self.chain.message(self.key(), content, 1).map_err(|error| broken("a message", error))?;
         let (message, until) = (Arc::new(message), Instant::now() + HEAL_MAX);
@@ -126,7 +126,7 @@ impl Stage<'_, '_> {
         }
     }
 
-    /// Lets all clients begin and waits until the key has signed a lot.
+    /// Starts all clients and waits until the key has signed enough.
     async fn everybody_asks(&self, marks: &Marks) -> Result<Rush, FaultError> {
         let begun = self.field.now();
         let above = marks.target.map_or(0, |(target, _)| target) + EPOCHS_OF_HISTORY;
@@ -142,7 +142,7 @@ impl Stage<'_, '_> {
         deleted.map_err(|error| broken("a deletion", error))
     }
 
-    /// What a repeated deletion says must be what the first one said.
+    /// A repeated deletion must return the same history as the first.
     async fn delete_again(&self, first: &Deleted) -> Result<(), FaultError> {
         let again = self.delete(3).await?;
         let value = |deleted: &Deleted| serde_json::from_str::<serde_json::Value>(&deleted.interchange).ok();
@@ -152,7 +152,7 @@ impl Stage<'_, '_> {
         Ok(())
     }
 
-    /// The key comes back with the history that was handed out; it signs above it, and nothing else.
+    /// Imports the key again with the exported history; it must sign only above that.
     async fn come_back(&self, deleted: &Deleted) -> Result<(), FaultError> {
         let all = observation::marks(deleted.interchange.as_bytes()).map_err(|error| broken("the history", error))?;
         let marks = all.get(&self.key()).copied().unwrap_or_default();
