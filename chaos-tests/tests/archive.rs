@@ -1,5 +1,5 @@
-//! The archive under fire: Postgres is killed, stopped, made read-only, its certificates are replaced, leaders die; every
-//! decision stands in it exactly once, and signing went on. A hundred thousand decisions: `consigner-chaos archive`.
+//! Postgres is killed, stopped, made read-only and given new certificates, and leaders die. Signing must continue, and
+//! every decision must be archived exactly once. For a larger run, use `consigner-chaos archive`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use consigner_chaos::archive::{ArchiveOptions, ArchiveReport, Trouble, Way, run};
@@ -13,7 +13,7 @@ const SEED: &str = "CONSIGNER_CHAOS_SEED";
 /// Decisions of a run, at least.
 const DECISIONS: u64 = 1_500;
 
-/// `None`: a server is missing, and that was said.
+/// `None`: a server is not installed, which has been reported.
 async fn proved(way: Way, troubles: &[Trouble]) -> Option<ArchiveReport> {
     let seed = match std::env::var(SEED) {
         Ok(seed) => seed.parse().expect("CONSIGNER_CHAOS_SEED is a number"),

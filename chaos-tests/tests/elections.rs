@@ -7,14 +7,14 @@ use consigner_chaos::cluster::ports::Turn;
 use consigner_chaos::failover::{FailoverOptions, FailoverReport, Fault, FaultReport, run};
 use std::time::Duration;
 
-/// Runs in which the machine may disturb: on a starved one nodes suspect a leader that was only kept from running.
+/// Attempts allowed: on a starved machine nodes suspect a leader that merely was not scheduled.
 const TRIES: usize = 5;
 
-/// Kept from running for so long, the balancer of the load may look too late to see that a node stops.
+/// Starved for this long, the load's balancer may notice a stopping node too late.
 const STARVED_MS: f64 = 500.0;
 
-/// Each dead leader has a successor, and no conflict leaves, whatever the machine does. Two promises hold on one that
-/// lets the nodes run: what breaks them on its own is seen here, and then they are put to the proof again.
+/// Every dead leader has a successor and no conflicting signature leaves, on any machine. Two further properties hold
+/// only if the nodes are not starved, so a disturbed run is repeated.
 #[tokio::test(flavor = "multi_thread")]
 async fn leaders_come_and_go_and_no_conflict_leaves() {
     let binary = binary::up_to_date().await.unwrap();
@@ -36,7 +36,7 @@ async fn leaders_come_and_go_and_no_conflict_leaves() {
             assert!(!must_hold || stop.failed_requests == 0, "no request fails while a leader stops: {report}");
             options.terms = if stop.failed_requests == 0 { 0 } else { options.terms };
         }
-        // A follower that deposes when it thaws does so every time; an election that nobody caused does not.
+        // A follower that deposes the leader on thawing does so every time; a spurious election does not recur.
         let deposed = report.of(Fault::FreezeFollower).is_some_and(|thawed| thawed.terms > 0);
         assert!(!last || !deposed, "a thawed follower deposes nobody: {report}");
         options.stops = usize::from(deposed);

@@ -1,5 +1,5 @@
-//! The life of a cluster on real processes, from one node to a disaster and back, under one oracle: nothing that any
-//! node ever signed, in whichever cluster of the lineage, offends anything else (S1-S5, S8).
+//! The life of a cluster on real processes, from one node through a disaster and a restore, under one oracle: no
+//! signature of any node, before or after the restore, conflicts with another (S1-S5, S8).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/colony.rs"]
@@ -22,13 +22,13 @@ use std::time::{Duration, Instant};
 /// Names the program of the next version, if one was built.
 const NEXT_BINARY: &str = "CONSIGNER_NEXT_BIN";
 
-/// Places for the nodes of both clusters.
+/// Node ids needed for both clusters.
 const SEATS: u16 = 7;
 
 /// Rival requests beside the duties: enough that each fault meets some, few enough for two shared cores.
 const ROUNDS_PER_SECOND: u32 = 2;
 
-/// The way out for a disk that cannot be trusted any more.
+/// The fix for a disk that can no longer be trusted.
 const REPLACE: &str = "consigner cluster replace";
 
 #[tokio::test]
@@ -59,7 +59,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
     asked_for_the_last_word(&colony, &members).await;
     said(begun, "every member repeats and refuses");
 
-    // What the survivor does not see any more: signed after it froze, acknowledged by the other two.
+    // Signatures that the survivor misses: made after it froze, acknowledged by the other two.
     let load = colony.duties(epoch);
     goes_on(&load).await;
     let survivor = colony.follower(&members).await;
@@ -95,7 +95,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
     let new = vec![restored.node];
     let raised = Era { members: new.clone(), nodes: new.clone(), from: ended, to, is_raised: true };
     let mut evidence = colony.evidence(new).await;
-    // Before the floor the restored cluster lacks by nature what nobody who survived had seen; that is why it waits.
+    // Until the floor is set, the restored cluster lacks the records that no survivor saw; that is why it waits.
     evidence.exports.retain(|export| export.answered_at < ended || export.asked_at >= resumed);
     assert_eq!(judge_life(&evidence, &[old, raised]), []);
     let refused =
@@ -108,7 +108,7 @@ fn said(begun: Instant, what: &str) {
     println!("{:6.1} s: {what}", begun.elapsed().as_secs_f64());
 }
 
-/// Rivals of each other, to every place, whoever sits there.
+/// Sends rival requests to every node's port, whichever process listens there.
 fn storm(colony: &Colony) -> Storm {
     let seed = u64::from(getrandom::u32().unwrap());
     println!("seed {seed}");

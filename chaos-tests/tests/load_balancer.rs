@@ -1,8 +1,8 @@
-//! Real load balancers, with the files of `deploy/`, before three nodes of which one at a time is stopped, killed, and
-//! started again: signing goes on.
+//! Real load balancers, configured from `deploy/`, in front of three nodes that are stopped, killed and restarted one
+//! at a time. Signing must continue.
 //!
-//! Where HAProxy or nginx is not installed its part says `SKIPPED`. A request fails here if its client gets anything but
-//! a signature (or a redirect, which it follows): clients of validators try again, these do not.
+//! If HAProxy or nginx is not installed, its part prints `SKIPPED`. Unlike validator clients, these clients never
+//! retry: anything but a signature or a redirect is a failure.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/balancer.rs"]
@@ -30,13 +30,13 @@ const CLIENTS: u64 = 4;
 /// Signatures through each balancer between two steps.
 const SIGNED_MIN: usize = 30;
 
-/// How often a node is struck on a machine that disturbs.
+/// Attempts per fault on a starved machine.
 const TRIES: usize = 4;
 
-/// The shortest deadline of a balancer is 500 ms; nodes that are kept from running for half of it may not keep it.
+/// A balancer's shortest timeout is 500 ms; nodes starved for half of that may miss it.
 const STARVED: Duration = Duration::from_millis(250);
 
-/// The id under which a balancer is asked; those below are the nodes, where redirects lead.
+/// The id under which a balancer is addressed; lower ids are the nodes, which redirects point to.
 const BALANCER: u64 = 10;
 
 fn overlay(mode: &str) -> String {
@@ -113,7 +113,7 @@ impl Line {
         self.courier.history().exchanges()
     }
 
-    /// What has failed so far.
+    /// The failures so far.
     fn failed(&self) -> Vec<String> {
         let ended = self.exchanges().into_iter().filter(|one| one.reply.is_some());
         ended.filter(|one| !one.is_ok() && one.status() != Some(307)).map(|one| one.to_string()).collect()
@@ -124,9 +124,8 @@ fn keys(numbers: Range<u64>) -> Vec<PublicKey> {
     numbers.map(key).collect()
 }
 
-/// One node ends and comes back, while everybody signs on. A starved machine breaks promises of its own: checks of a
-/// balancer run into their deadlines, and nodes suspect a leader that was only kept from running. Where that was seen,
-/// the node is struck again.
+/// Stops and restarts one node while all clients keep signing. On a starved machine health checks time out and nodes
+/// suspect a healthy leader; if that is seen, the fault is repeated.
 async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
     for tries in 1.. {
         let (weather, term) = (Weather::observe(), world.term().await);
@@ -143,7 +142,7 @@ async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
     }
 }
 
-/// The lines that lost more than they may.
+/// The balancers that lost more requests than allowed.
 async fn struck(world: &World, lines: &[Line], node: u64, signal: Signal) -> Vec<String> {
     until_signed_everywhere(lines).await;
     let before: Vec<usize> = lines.iter().map(|line| line.failed().len()).collect();
@@ -166,7 +165,7 @@ async fn struck(world: &World, lines: &[Line], node: u64, signal: Signal) -> Vec
     broken
 }
 
-/// A killed node takes with it what it was working on: at most one request of each client.
+/// A killed node loses its requests in flight: at most one per client.
 fn in_flight() -> usize {
     usize::try_from(CLIENTS).unwrap()
 }

@@ -23,7 +23,7 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
         colony.doors.set(&members);
         goes_on(&load).await;
     }
-    // The leader is among those that go: it hands over first.
+    // The leader is among the removed nodes, so it transfers leadership first.
     let leader = colony.leader(&members).await;
     let other = members.iter().copied().find(|id| *id != leader).unwrap();
     for gone in [leader, other] {

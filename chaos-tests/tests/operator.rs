@@ -1,5 +1,5 @@
-//! A new operator's walk: three `run` nodes with a CA of their own, HAProxy and Vault, and the mistakes that people
-//! make. Each mistake is named where it is made, and none costs a duty. Without HAProxy or OpenBao it says `SKIPPED`.
+//! A new operator's first deployment: three `run` nodes with their own CA, HAProxy and Vault, and common mistakes. Each
+//! mistake is reported where it is made, and none costs a duty. Prints `SKIPPED` without HAProxy or OpenBao.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, clippy::print_stderr, reason = "tests")]
 
 #[path = "common/balancer.rs"]
@@ -27,7 +27,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const NODES: [u64; 3] = [1, 2, 3];
 
-/// The courier's number for HAProxy.
+/// The id under which HAProxy is addressed.
 const BALANCER: u64 = 0;
 
 /// The node that a restore makes.
@@ -74,7 +74,7 @@ async fn a_node_of_another_network_is_refused(site: &mut Site) {
     site.fleet.init(&NODES).await.unwrap();
     site.until_all_sign(HEALTHY).await;
 
-    // The same slip on a node that has its data already.
+    // The same mistake on a node that already has data.
     site.nodes.remove(&3).unwrap().stop(DEADLINE).await.unwrap();
     let slipped = Seat { network: "hoodi".to_owned(), ..site.seats[&3].clone() };
     let mut node = site.fleet.start(&slipped).unwrap();
@@ -195,7 +195,7 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
 
 /// The operator's machines.
 struct Site {
-    /// Running processes by node id. They end before their files.
+    /// Running processes by node id; dropped before their files.
     nodes: BTreeMap<u64, Node>,
     balancer: Balancer,
     seats: BTreeMap<u64, Seat>,
@@ -254,7 +254,7 @@ impl Site {
         self.fleet.cli(through).run(command, flags).await.unwrap()
     }
 
-    /// How many checks of the balancer a node has let in, as the dry run of a policy that shuts it out tells.
+    /// How many of the balancer's checks a node has admitted, according to the dry run of a policy that shuts it out.
     async fn health_checks(&self, id: u64, policy: &str) -> u64 {
         let ended = self.fleet.cli(&[id]).run(&["policy", "apply"], &[policy, "--dry-run"]).await.unwrap();
         let said = format!("{}{}", ended.stdout, ended.stderr);

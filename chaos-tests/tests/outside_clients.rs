@@ -1,6 +1,6 @@
-//! Programs of others against all doors: curl, openssl, Java's `HttpClient`, Node's `fetch`.
+//! Third-party clients against all listeners: curl, openssl, Java's `HttpClient`, Node's `fetch`.
 //!
-//! Where a program is not installed its part says `SKIPPED`.
+//! If a program is not installed, its part prints `SKIPPED`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/world.rs"]
@@ -21,10 +21,10 @@ const LISTED: &str = "vc-1";
 
 const OVERLAY: &str = "api: {tls: API_TLS, clients: [dev-client, vc-1]}\npeer: {tls: PEER_TLS}\n";
 
-/// What nobody but this test needs to know.
+/// A password used only by this test.
 const PASSWORD: &str = "a password";
 
-/// How often a follower is looked for that still is one when it is asked.
+/// Attempts to find a follower that is still one when it is asked.
 const REDIRECT_TRIES: u32 = 5;
 
 /// A whole request; the empty line ends it, and the connection ends with the answer.
@@ -182,7 +182,7 @@ impl Scene {
         assert!(said.1.contains("nobody"), "the answer names the identity that the node saw: {}", said.1);
     }
 
-    /// Those for whom the handshake fails.
+    /// Callers whose handshake must fail.
     fn outsiders(&self) -> [(&'static str, Option<&Identity>); 6] {
         [
             ("no certificate", None),
@@ -194,7 +194,7 @@ impl Scene {
         ]
     }
 
-    /// Exit code, and body with the status behind it.
+    /// Returns the exit code, and the body followed by the status.
     async fn curled(
         &self,
         curl: &Tool,
@@ -232,7 +232,7 @@ impl Scene {
         }
     }
 
-    /// A session is kept, its client revoked, and the session shown again.
+    /// Saves a TLS session, revokes its client, and tries to resume the session.
     async fn nothing_is_resumed_after_a_revocation(&self, openssl: &Tool) {
         let leaver = self.world.identity("leaver", &Subject::client(LISTED));
         let mut sessions = Vec::new();
@@ -254,7 +254,7 @@ impl Scene {
             .await;
         }
         for (node, version, file) in sessions {
-            // The server gives out none with 1.2; then there is nothing to show again but the certificate.
+            // With TLS 1.2 the server issues no session, so only the certificate is presented again.
             let shown: &[&str] = if file.is_file() { &["-sess_in", text(&file)] } else { &[] };
             for identity in [Some(&leaver), None] {
                 let said = self.shaken(openssl, node, version, identity, shown).await;
@@ -282,7 +282,7 @@ impl Scene {
     }
 }
 
-/// The validator's signature over what was asked for stands in the answer.
+/// Asserts that the answer contains the validator's signature of the vote.
 fn holds_a_signature(vote: &Message, answer: &str) {
     let runs = answer.split(|character: char| !character.is_ascii_hexdigit());
     let signature: Option<Signature> =

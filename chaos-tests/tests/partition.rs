@@ -1,4 +1,4 @@
-//! `consigner-chaos partition` as people run it: fixed topologies and worst days, and what it refuses.
+//! `consigner-chaos partition` from the command line: fixed topologies, disasters, and rejected arguments.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_chaos::binary;
@@ -15,7 +15,7 @@ async fn partition(dir: &Path, arguments: &str) -> Command {
     command
 }
 
-/// Plays these episodes, and holds them to every promise. Returns the report, unless this machine cannot.
+/// Plays these episodes and asserts every invariant. Returns the report, or `None` if this machine cannot run them.
 async fn holds(nodes: u64, faults: &str) -> Option<Value> {
     let dir = tempfile::tempdir().unwrap();
     let output = partition(dir.path(), &format!("--json --seed 1 --nodes {nodes} --faults {faults}"))

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use table::{AROUND, OPERATING, SIGNING, TOKENS};
 use world::{NODES, key, until};
 
-/// Answers of a node that came back before something is held to be so.
+/// Answers required from a restarted node before the result counts.
 const ANSWERS_MIN: usize = 10;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,8 +72,7 @@ struct Absent {
 }
 
 impl Absent {
-    /// Lets the client begin and takes the node down. The supervisor starts it again and again, without a
-    /// configuration.
+    /// Starts the client and takes the node down. The supervisor keeps restarting it without a configuration.
     async fn go(scene: &Scene, node: u64) -> Self {
         let (world, last) = (&scene.world, key(scene::VALIDATORS - 1));
         let courier = world.courier_of(&scene.client());
@@ -105,8 +104,8 @@ impl Absent {
     }
 }
 
-/// `consigner audit verify` on each node while all run, against what another node remembers of it; and on a copy that
-/// lacks one line.
+/// Runs `consigner audit verify` on each running node, against another node's record of it, and on a copy that lacks
+/// one line.
 async fn every_chain_is_whole(scene: &Scene) {
     for node in NODES {
         let lines = scene.audit(node).len();
@@ -131,7 +130,7 @@ fn operator(scene: &Scene, door: SocketAddr) -> Vec<&'static str> {
     flags.map(|flag| -> &'static str { flag.leak() }).collect()
 }
 
-/// The question that an operator has.
+/// An operator can find out why a request was refused.
 async fn why_was_it_refused(scene: &Scene) {
     let second = key(2).to_string();
     let ended = scene.world.cli.run(&["audit", "show"], &["--key", &second, "--outcome", "refused", "--json"]).await;

@@ -1,6 +1,6 @@
-//! S9 in the middle of the fire: a client is taken out of the policy while it asks all nodes for signatures.
+//! S9 under load: a client is removed from the policy while it asks all nodes for signatures.
 //!
-//! On a runtime of one thread, so that "after the acknowledgement" means something (`oracle::custody`).
+//! Uses a single-threaded runtime, so that "after the acknowledgement" is well defined (`oracle::custody`).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 #[path = "common/policy.rs"]
@@ -24,26 +24,26 @@ use world::{NODES, World, key, until, until_signed};
 /// Every certificate of the CA may ask, as far as the node's configuration goes: the policy decides.
 const OVERLAY: &str = "api: {clients: ['*'], tls: API_TLS}\npeer: {tls: PEER_TLS}\n";
 
-/// Clients of the one that leaves, over all nodes.
+/// Concurrent clients with the revoked identity, over all nodes.
 const CLIENTS: usize = 15;
 
-/// Answers of each node before something is held to be so.
+/// Answers required from each node before the result counts.
 const ANSWERS_MIN: usize = 10;
 
 /// Requests that a node has to sign at once when it is frozen: far more than it has threads.
 const BURST: usize = 60;
 
-/// How long a node serves that hears of no leader (docs/DESIGN.md, 4a; the default of `raft.lease`).
+/// How long a node serves without hearing from a leader: the default of `raft.lease`.
 const LEASE: Duration = Duration::from_millis(750);
 
-/// Less than a lease lasts, and more than a change of policy takes that waits for nobody.
+/// Shorter than a lease, and longer than a policy change that waits for no node.
 const HICCUP: Duration = Duration::from_millis(350);
 
-/// Those who leave, and the frozen node meanwhile.
+/// The revoked clients, each with the node that is frozen meanwhile.
 const LEAVERS: [(&str, Frozen); 4] =
     [("vc-1", Frozen::Nobody), ("vc-2", Frozen::Briefly), ("vc-3", Frozen::Follower), ("vc-4", Frozen::Leader)];
 
-/// Who does not answer while the policy changes.
+/// The node that is frozen while the policy changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Frozen {
     Nobody,
@@ -75,7 +75,7 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
             assert_eq!(failed, Vec::<String>::new(), "others were refused, beside {signed} signatures");
         }
     }
-    // Of the record of all nodes, frozen ones among them, nothing is missing.
+    // The audit logs of all nodes, frozen ones included, are complete.
     world.command(&["audit", "verify"], &[]).await;
 }
 
@@ -105,8 +105,8 @@ impl<'w> Leaver<'w> {
         let applied = apply(self.world, self.world.api(asked.unwrap()), &policy);
         tokio::join!(applied, self.thaw_soon(frozen, freeze.as_ref()));
         let revocation = Revocation { sent_at, at: self.courier.history().acknowledged().await };
-        // A node that gave no answer until now: its lease was waited for, whatever else this took. It runs from when the
-        // node was frozen, which on a starved machine is a while before the policy is sent.
+        // If a node has been silent until now, the change must have waited for its lease. The lease runs from the
+        // freeze, which on a starved machine is well before the policy is sent.
         let was_silent = matches!(frozen, Frozen::Follower | Frozen::Leader);
         let silent = freeze.as_ref().map_or(Duration::ZERO, |freeze| revocation.at.saturating_sub(freeze.at));
         assert!(!was_silent || silent >= LEASE, "a frozen node was not waited for: {silent:?}");
@@ -168,7 +168,7 @@ impl<'w> Leaver<'w> {
         Fault { healed_at: Some(self.now()), ..freeze }
     }
 
-    /// Waits until each of these nodes has answered so, often enough.
+    /// Waits until each of these nodes has returned `status` often enough.
     async fn until_answered(&self, nodes: &[u64], since: Duration, status: u16) {
         for node in nodes {
             let enough = async || {

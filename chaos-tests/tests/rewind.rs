@@ -1,5 +1,5 @@
-//! A volume is put back to an earlier moment while the node that has every record is away: no rival of what that one signed
-//! is ever signed, and the healthy nodes go on.
+//! A volume is rolled back while the node that has every record is away. No rival of that node's signatures is ever
+//! signed, and the healthy nodes keep signing.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/colony.rs"]
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
-/// Longer than the leader takes to note how far each disk has come.
+/// Longer than the leader takes to record each disk's progress.
 const A_WHILE: Duration = Duration::from_secs(3);
 
 /// How the node with every record is away when the two others start.
@@ -74,7 +74,7 @@ async fn restored_volume(away: Away) {
         Away::BootsLater => colony.start(complete),
         Away::Hangs => colony.node(complete).signal(Signal::CONT).unwrap(),
         Away::ForGood => {
-            // The clock is not there before the year 2030.
+            // The clock does not reach this epoch before 2030.
             let later = Content::Attestation { source: 2 * epoch, target: 2 * epoch + 1 };
             until("later epochs to be signed", async || colony.asked(maintained, later, 1).await == Some(200)).await;
             return no_rival(&colony, epoch, &[restored, maintained]).await;

@@ -1,5 +1,5 @@
-//! A node whose disk was wiped, put back from an older copy, taken from another cluster, or is in two machines at once is
-//! refused, says the way out, has signed nothing, and the others go on (S5).
+//! A node whose disk was wiped, rolled back, taken from another cluster or cloned is refused, names the fix and signs
+//! nothing, while the others keep signing (S5).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/colony.rs"]
@@ -15,13 +15,13 @@ use std::time::Duration;
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
-/// The disk that things happen to.
+/// The node whose disk is tampered with.
 const VICTIM: u64 = 3;
 
-/// The way out for a copy whose original is gone.
+/// The fix for a copy whose original is gone.
 const ACCEPT: &str = "consigner cluster accept-restart --id 1";
 
-/// The one way out for a disk that cannot be trusted any more.
+/// The only fix for a disk that can no longer be trusted.
 const REPLACE: &str = "consigner cluster replace";
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     let (place, old, newest) = (colony.disk(VICTIM), colony.shelf("old"), colony.shelf("newest"));
     take_out(&mut colony, &load).await;
     disk::copy(&place, &old).unwrap();
-    // Started once more than the copy would be: nobody can take that for a second copy of one start.
+    // One more start than the copy will have, so that it cannot be mistaken for a clone of the same start.
     for _ in 0..2 {
         put_back(&mut colony, &load).await;
         take_out(&mut colony, &load).await;
@@ -72,7 +72,7 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
     let load = colony.duties(first_epoch(&colony.chain));
     goes_on(&load).await;
 
-    // The same directory: the lock file says it before a socket opens.
+    // The same directory: the lock file catches it before a socket opens.
     let seat = colony.seat(VICTIM);
     let mut second = colony.fleet.start(&seat).unwrap();
     let status = second.ended(DEADLINE).await.unwrap();
@@ -120,7 +120,7 @@ async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
     until("the way out to be named", async || colony.node(ALONE).said().contains(ACCEPT)).await;
     let epoch = first_epoch(&colony.chain);
     let below = Content::Attestation { source: epoch + 800, target: epoch + 801 };
-    // The clock is not there before the year 2030.
+    // The clock does not reach this epoch before 2030.
     let above = Content::Attestation { source: 2 * epoch, target: 2 * epoch + 1 };
     for content in [below, above] {
         assert_eq!(colony.asked(PLACE, content, 1).await, Some(503), "{content}");
@@ -130,14 +130,14 @@ async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
     assert_eq!(colony.asked(PLACE, below, 1).await, Some(412), "the original may have signed for that epoch");
 }
 
-/// Stops the victim in order.
+/// Stops the victim gracefully.
 async fn take_out(colony: &mut Colony, load: &Duties) {
     colony.doors.set(&[1, 2]);
     colony.stop(VICTIM).await;
     goes_on(load).await;
 }
 
-/// Starts the victim on the disk in its place, which must be welcome.
+/// Starts the victim on its current disk, which must be accepted.
 async fn put_back(colony: &mut Colony, load: &Duties) {
     colony.start(VICTIM);
     colony.until_ready(&MEMBERS).await;
@@ -145,7 +145,7 @@ async fn put_back(colony: &mut Colony, load: &Duties) {
     goes_on(load).await;
 }
 
-/// Whatever happened: every duty was performed, and no signature offends another.
+/// Asserts that every duty was performed and no signatures conflict.
 async fn judged(colony: Colony, load: Duties) {
     let (duties, _) = load.stop().await;
     println!("{} duties, the longest took {:?}", duties.len(), longest(&duties));

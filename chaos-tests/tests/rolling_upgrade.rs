@@ -1,8 +1,8 @@
-//! Three nodes are rolled to a binary with newer rules, one at a time, and one of them back, under load: no duty fails,
-//! nobody judges by rules that another member does not know, and no signature offends another (DESIGN 10).
+//! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is rolled back. No duty
+//! fails, no node applies rules that another member does not know, and no signatures conflict.
 //!
-//! `CONSIGNER_NEXT_BIN` names the next binary: `cargo build --bin consigner --features consigner-cli/next-rules`, copied
-//! aside. Without it there is nothing to roll to, and the test says so.
+//! `CONSIGNER_NEXT_BIN` names the next binary: a copy of `cargo build --bin consigner --features
+//! consigner-cli/next-rules`. Without it the test is skipped and says so.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/colony.rs"]
@@ -29,7 +29,7 @@ const THIS: u64 = RULES_VERSION as u64;
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
-/// The way out that an old binary names.
+/// The fix that an old binary names.
 const WAY_OUT: &str = "run a newer binary";
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     roll(&mut colony, &load, order[1]).await;
     mixed(&colony, &load, order[2]).await;
 
-    // One of them back: nothing was raised, so nothing stands in the way.
+    // Rolls one back, which works because the rules version has not risen.
     colony.fleet.upgrade(&old);
     roll(&mut colony, &load, order[0]).await;
     assert_eq!(known(&colony).await.values().filter(|(_, max)| *max == NEXT).count(), 1);
@@ -61,7 +61,7 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     until("the rules of the next binary", async || all_judge_by(&colony, NEXT).await).await;
     goes_on(&load).await;
 
-    // Now there is no way back for the old binary: it says so, and touches nothing that the new one could not use again.
+    // Now the old binary must refuse to run, and leave the data usable by the new one.
     let late = colony.follower(&MEMBERS).await;
     let rest: Vec<u64> = MEMBERS.into_iter().filter(|id| *id != late).collect();
     colony.doors.set(&rest);
@@ -102,7 +102,7 @@ async fn mixed(colony: &Colony, load: &Duties, last: u64) {
     let seen = known(colony).await;
     let expected = |id: u64| (THIS, if id == last { THIS } else { NEXT });
     assert_eq!(seen, MEMBERS.into_iter().map(|id| (id, expected(id))).collect());
-    // Far longer than a leader takes to ask all members: a round of duties at each look.
+    // Far longer than a leader takes to poll all members: a round of duties per check.
     for _ in 0..3 {
         goes_on(load).await;
         assert!(all_judge_by(colony, THIS).await, "{:?}", known(colony).await);
@@ -114,7 +114,7 @@ async fn all_judge_by(colony: &Colony, rules: u64) -> bool {
     known.len() == MEMBERS.len() && known.values().all(|(judges_by, _)| *judges_by == rules)
 }
 
-/// By member: the rules it judges by, and the newest that its binary knows. Without those that gave no answer.
+/// For each member that answers: its active rules version, and the newest that its binary knows.
 async fn known(colony: &Colony) -> BTreeMap<u64, (u64, u64)> {
     let ended = colony.fleet.cli(&MEMBERS).run(&["cluster", "status"], &["--json"]).await.unwrap();
     let told: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
@@ -126,7 +126,7 @@ async fn known(colony: &Colony) -> BTreeMap<u64, (u64, u64)> {
     nodes.iter().filter_map(of).collect()
 }
 
-/// Every duty was performed, none waited longer than one election, and no signature offends another.
+/// Every duty was performed, none waited longer than one election, and no signatures conflict.
 async fn judged(colony: Colony, load: Duties) {
     let (duties, _) = load.stop().await;
     let longest = longest(&duties);
@@ -137,7 +137,7 @@ async fn judged(colony: Colony, load: Duties) {
     let evidence = colony.evidence(nodes.clone()).await;
     let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
     assert!(performing.iter().all(|key| evidence.genuine().any(|release| release.validator == *key)));
-    // As if raised: nobody asked for rivals and repeats of the newest at the end, so S4 has nothing to look at.
+    // Marked as raised: there was no final probe, so S4 has nothing to check.
     let era = Era { members: nodes.clone(), nodes, from: Duration::ZERO, to, is_raised: true };
     assert_eq!(judge_life(&evidence, &[era]), []);
 }

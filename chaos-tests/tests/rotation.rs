@@ -1,4 +1,5 @@
-//! All certificates of a running cluster are replaced under load: nobody valid notices; whoever is revoked is out.
+//! All certificates of a running cluster are replaced under load: valid clients notice nothing, revoked ones are cut
+//! off.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 #[path = "common/world.rs"]
@@ -19,22 +20,22 @@ use world::{DEADLINE, NODES, World, key, until, until_signed};
 /// that is revoked.
 const OVERLAY: &str = "api: {tls: API_TLS}\npeer: {tls: PEER_TLS}\n";
 
-/// Signatures between two steps: the loads are in full swing.
+/// Signatures between two steps, so that the loads are running fully.
 const SIGNED_MIN: usize = 30;
 
-/// Everything that a step may have changed.
+/// The TLS configurations that a step may change.
 const DOORS: [&str; 3] = ["api", "peer", "peer-outgoing"];
 
 /// Connections to each node that a client holds open when it is revoked.
 const HELD: usize = 4;
 
-/// What is promised (docs/SAFETY.md). Measured and printed; held to [`DEADLINE`], because this machine may be asleep.
+/// The documented limit (docs/SAFETY.md). It is only printed; the test asserts [`DEADLINE`], as this machine may stall.
 const PROMISED: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
     let next = Credentials::new("2").unwrap();
-    // What a careful operator does first: clients learn to believe the new servers' authority beside the old one.
+    // First, clients must trust the new server CA alongside the old one.
     let both = |old: &str, new: &str| format!("{old}{new}");
     let world = World::start_with(OVERLAY, 4, |old| {
         vec![("certs/ca.pem".to_owned(), both(old.servers.pem(), next.servers.pem()))]
@@ -89,7 +90,7 @@ async fn without_failure(world: &World, load: Steady) {
     assert_eq!(failed, Vec::<String>::new(), "beside {signed} signatures\n{}", world.cluster.log_tails());
 }
 
-/// How often each node has read the files of each door again.
+/// How often each node has reloaded each listener's files.
 async fn reloads(world: &World) -> Vec<f64> {
     let mut counts = Vec::new();
     for node in NODES {
@@ -102,7 +103,7 @@ async fn reloads(world: &World) -> Vec<f64> {
     counts
 }
 
-/// The files of a step lie there at once, and nobody tells the nodes: they look.
+/// A step's files appear at once, and the nodes must notice by themselves.
 async fn reloaded_since(world: &World, before: &[f64]) {
     until("all nodes have read their files again", async || {
         reloads(world).await.iter().zip(before).all(|(now, before)| now > before)
@@ -166,7 +167,7 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
     println!("all its connections were closed {:?} after the list; promised: {PROMISED:?}", revoked.elapsed());
 }
 
-/// Calls until no answer comes any more; when the last one came.
+/// Calls until the node stops answering, and returns the time of the last answer.
 async fn talk(caller: Caller, door: SocketAddr) -> Instant {
     let (begun, client) = (Instant::now(), caller.keeping(1));
     let mut last = begun;
@@ -183,7 +184,7 @@ async fn upcheck(client: &HttpsClient, door: SocketAddr) -> Option<u16> {
     answer.ok().map(|answer| answer.status.as_u16())
 }
 
-/// Each node kept a record of what it read again and of whom it put out, and nothing is missing from it.
+/// Each node's audit log is complete, and records the reloads and the disconnected client.
 async fn every_step_is_recorded(world: &World, leaver: &Identity) {
     // Offline: the certificate of `consigner dev` for operators went with the old authority.
     world.command(&["audit", "verify"], &["--offline"]).await;

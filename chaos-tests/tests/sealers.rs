@@ -26,13 +26,13 @@ const TOKEN_FILE: &str = "vault-token";
 /// Keys that move.
 const KEYS: u64 = 5;
 
-/// Signatures between two steps: the load is in full swing.
+/// Signatures between two steps, so that the load is running fully.
 const SIGNED_MIN: usize = 40;
 
-/// A loaded machine; and a circuit that was opened by failures is tried again after a minute at the latest.
+/// Allows for a loaded machine, and for an open circuit breaker, which retries within a minute.
 const DEADLINE: Duration = Duration::from_secs(240);
 
-/// Between two looks.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(100);
 
 /// Epochs between two loads on one key, so that the later one begins above the earlier one.
@@ -65,7 +65,7 @@ struct World {
     loads: u64,
 }
 
-/// `None`, and why, when the services are not installed.
+/// If the services are not installed, prints why and returns `None`.
 async fn services() -> Option<(Kms, Vault)> {
     let (kms, vault) = tokio::join!(Kms::start(), Vault::start());
     match (kms, vault) {
@@ -127,7 +127,8 @@ impl World {
         self.bench.must(node, Method::GET, "/admin/v1/keys/data-keys", String::new()).await
     }
 
-    /// L2, with a service that accepts connections and says nothing: no key lies under it, and one that is made fails.
+    /// L2 with a service that accepts connections and never answers: no key depends on it, and creating one that does
+    /// fails.
     async fn a_hanging_kms_stops_nobody(&mut self) {
         let load = self.load(&[1, 2, 3]);
         self.kms.hang();
@@ -140,8 +141,8 @@ impl World {
         signs_without_failure(load).await;
     }
 
-    /// L2, with access revoked: loaded keys sign on. A node that starts now cannot open them and is not ready, says
-    /// which data key it is, and becomes ready by itself when access is restored.
+    /// L2 with access revoked: loaded keys keep signing. A node that starts now cannot unseal them, is not ready and
+    /// names the data key; it becomes ready by itself when access is restored.
     async fn a_node_that_cannot_open_its_keys_waits_for_vault(&mut self) {
         let seen = self.data_keys(1).await;
         let id = seen["data"][0]["id"].as_str().unwrap().to_owned();

@@ -33,7 +33,7 @@ const SEALING_KEY: &str = "sealing.key";
 /// All logging on, snapshots every few entries.
 const OVERLAY: &str = "log: {level: trace}\nraft: {snapshot-every: 40}\nkeymanager: {enabled: true}\n";
 
-/// What stands in a node's configuration, and what is put there half-way: from then on calls must bring the token.
+/// The line of a node's configuration that is replaced half-way through, after which calls need the token.
 const WITHOUT_TOKEN: &str = "\nkeymanager:\n";
 const WITH_TOKEN: &str = "\nkeymanager:\n  token-file: ../keymanager-token\n";
 
@@ -74,12 +74,12 @@ fn random() -> [u8; 32] {
     bytes
 }
 
-/// The files that must hold secrets: both were given to the nodes, with mode 0600.
+/// The two files that hold secrets by design; both are given to the nodes with mode 0600.
 fn may_hold(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == TOKEN_FILE || name == SEALING_KEY)
 }
 
-/// What was said: answers, printed lines.
+/// Collected answers and command output.
 #[derive(Default)]
 struct Heard(Vec<(String, Vec<u8>)>);
 
@@ -192,7 +192,7 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
     let mut files = std::fs::read_dir(out).unwrap().map(|entry| entry.unwrap().path());
     let keystore = files.find(|path| is_keystore(&path.file_name().unwrap().to_string_lossy())).unwrap();
     let keystore = Keystore::parse(&std::fs::read(keystore).unwrap()).unwrap();
-    // The secret itself cannot be had here; that it is not shown is told by the other keys, which went the same way.
+    // This secret is not available here; the other keys take the same path and show that it does not leak.
     keystore.decrypt(&Password::new(&password)).unwrap().public_key()
 }
 
@@ -220,8 +220,8 @@ async fn behind_a_token(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
     assert_eq!(bench.operate(1, Method::GET, KEYSTORES, String::new()).await.0, 200, "with the right one");
 }
 
-/// Calls that are refused, with secrets in places where a careless parser would quote them. Not in fields that name
-/// something public (`pubkeys`, `data_key`, `sealer`): what stands there is quoted to the caller, and nowhere else.
+/// Refused calls with secrets where a careless parser would quote them. Public fields (`pubkeys`, `data_key`, `sealer`)
+/// are left out: their values are quoted, but only to the caller.
 async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
     let (_, refused) = vault.key("key in a refused body");
     let password = vault.text("password in a refused body");
@@ -259,7 +259,7 @@ async fn sign(bench: &Bench, keys: &[PublicKey], epochs: u64) {
     load.stop().await;
 }
 
-/// Everything that can be looked at, and everything that was answered so far.
+/// Collects everything that can be queried, and all answers so far.
 async fn look_around(bench: &Bench, heard: &mut Heard) {
     for node in &bench.cluster.manifest().nodes {
         let metrics = bench.courier.look(&node.metrics_url, "").await.unwrap();
@@ -293,7 +293,7 @@ fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> 
     found
 }
 
-/// The search finds what lies beside the files that it has found clean.
+/// Shows that the search works, by planting secrets beside the clean files.
 fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
     let key = std::fs::read_to_string(bench.cluster.dir().join(SEALING_KEY)).unwrap();
     let file = bench.cluster.dir().join("node1/data/planted");
@@ -315,9 +315,9 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
     }
 }
 
-/// No core dump can be written, and equals cannot look into the processes.
+/// No core dump can be written, and other processes of the same user cannot inspect the nodes.
 fn hardened(bench: &Bench) {
-    // This process does to itself what a node does, so that it shows what the system makes of it.
+    // Hardens this process like a node, to learn what hardening achieves on this system.
     let own = consigner_keys::harden_process();
     assert!(own.complete(), "{own}");
     for node in 1..=3 {

@@ -1,4 +1,4 @@
-//! A balancer of the machine with a configuration of `deploy/`, in which only addresses and paths are replaced.
+//! Runs an installed load balancer with a configuration from `deploy/`, replacing only addresses and paths.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use consigner_chaos::fleet::DEADLINE;
@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-/// From where HAProxy connects: the nodes' `api.balancers`.
+/// HAProxy's source address, listed in the nodes' `api.balancers`.
 pub const HAPROXY_SOURCE: &str = "127.0.0.3";
 
-/// From where nginx connects, without a PROXY header.
+/// nginx's source address; it sends no PROXY header.
 const NGINX_SOURCE: &str = "127.0.0.4";
 
 /// Where Debian has nginx's module.
@@ -23,11 +23,11 @@ const STREAM_MODULE: &str = "/usr/lib/nginx/modules/ngx_stream_module.so";
 /// A file of `deploy/` and the program that reads it.
 #[derive(Clone, Copy)]
 pub struct Shipped {
-    /// For what is printed.
+    /// The name in the output.
     pub name: &'static str,
     program: &'static str,
     file: &'static str,
-    /// Requests that may fail when a node stops in order: none where the balancer sees `/ready`.
+    /// Requests that may fail on a graceful stop: none if the balancer checks `/ready`.
     pub lost_by_a_stop: usize,
 }
 
@@ -39,15 +39,15 @@ pub const HAPROXY: Shipped =
 pub const HAPROXY_LEADER: Shipped =
     Shipped { name: "haproxy, leader only", program: "haproxy", file: "haproxy/leader-only.cfg", lost_by_a_stop: 0 };
 
-/// Any node that takes connections: a handshake under way when the door closes is lost, one for each client at most.
+/// Any node that accepts connections. A handshake in progress when the listener closes is lost, at most one per client.
 pub const NGINX: Shipped = Shipped { name: "nginx", program: "nginx", file: "nginx/nginx.conf", lost_by_a_stop: 4 };
 
 impl Shipped {
-    /// The program, if it is installed; else says what is not tested.
+    /// Finds the program, or prints what is skipped.
     #[expect(clippy::print_stderr, reason = "whoever runs the tests must see what was not tested")]
     pub fn find(&self) -> Option<PathBuf> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        // Debian keeps daemons where only root looks.
+        // Debian keeps daemons in a directory that only root's `PATH` has.
         let places = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
         let found = places.map(|dir| dir.join(self.program)).find(|file| file.is_file());
         let lacks_module = self.program == "nginx" && !Path::new(STREAM_MODULE).is_file();
@@ -68,7 +68,7 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Starts it before the API addresses of nodes 1 to 3. Its checks show the certificate `health`.
+    /// Starts it in front of nodes 1 to 3. Its health checks use the certificate `health`.
     pub fn start(nodes: [SocketAddr; 3], health: &ClientTls, shipped: Shipped, program: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();

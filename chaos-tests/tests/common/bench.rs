@@ -1,4 +1,4 @@
-//! A cluster for a test that is no storm: its processes, the way to them, its commands.
+//! A cluster with a client and a command line, for tests without a storm.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use bytes::Bytes;
@@ -16,24 +16,24 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A call of an operator; one that changes keys waits for every member.
+/// The timeout of an admin call; a key change waits for every member.
 const CALL_DEADLINE: Duration = Duration::from_secs(120);
 
 /// A running cluster and everything that a test needs of it.
 pub struct Bench {
     /// The processes.
     pub cluster: Cluster,
-    /// The way to them.
+    /// Sends requests to the nodes.
     pub courier: Arc<Courier>,
     /// Their commands.
     pub cli: Cli,
-    /// What they sign for.
+    /// The chain that they sign for.
     pub chain: Chain,
     _turn: Turn,
 }
 
 impl Bench {
-    /// Starts it; operators' calls bring the token, if there is one.
+    /// Starts the cluster; admin calls carry the token, if given.
     pub async fn start(turn: Turn, setup: &Setup, token: Option<&str>) -> Self {
         let binary = binary::up_to_date().await.unwrap();
         let cluster = Cluster::start_with(&binary, setup).await.unwrap();

@@ -1,4 +1,4 @@
-//! A cluster whose nodes are started, stopped and disturbed one by one, under load and under watch.
+//! A cluster whose nodes are started, stopped and disturbed individually, under load, while the oracle records.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use consigner_chaos::binary;
@@ -16,52 +16,52 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A loaded machine with debug binaries.
+/// Allows for a loaded machine with debug binaries.
 pub const DEADLINE: Duration = Duration::from_secs(180);
 
-/// Between two looks.
+/// The polling interval.
 pub const POLL: Duration = Duration::from_millis(50);
 
-/// Duties that show that a cluster goes on.
+/// Enough duties to show that a cluster keeps signing.
 pub const SOME_DUTIES: usize = 20;
 
-/// Interop validators for which rivals are asked, if a test lets a storm loose; the last one gives its pulse.
+/// Interop validators that a storm attacks; the last one gives its pulse.
 pub const ATTACKED: u64 = 4;
 
 /// Interop validators after these, whose duties are performed all the time.
 pub const PERFORMING: u64 = 4;
 
-/// The interop validator of those who ask where nobody may sign.
+/// The interop validator used for requests to nodes that must not sign.
 pub const BAIT: u64 = ATTACKED + PERFORMING;
 
-/// Where all loads begin, in epochs: below the chain's present, so that a floor at its present lies above all of it.
+/// The first epoch of all loads: in the past, so that a floor at the current epoch is above all of them.
 pub fn first_epoch(chain: &Chain) -> Epoch {
     chain.modern_epoch()
 }
 
-/// A cluster, what is asked of it, and what is seen of it.
+/// A cluster with its clients and its recorded history.
 pub struct Colony {
-    /// Running processes by node id. They end before their files.
+    /// Running processes by node id; dropped before their files.
     nodes: BTreeMap<u64, Node>,
     /// Files, ports, certificates.
     pub fleet: Fleet,
-    /// The way to every seat.
+    /// Sends requests to every node.
     pub courier: Arc<Courier>,
-    /// Looks at every seat all the time.
+    /// Samples every node continuously.
     pub watch: Watch,
-    /// What is signed for.
+    /// The chain.
     pub chain: Chain,
-    /// Where clients go.
+    /// The nodes that clients use.
     pub doors: Doors,
-    /// What was broken.
+    /// The injected faults.
     pub faults: Vec<Fault>,
-    /// Sections that every node's configuration has besides.
+    /// Extra sections for every node's configuration.
     pub overlay: String,
     _turn: Turn,
 }
 
 impl Colony {
-    /// Starts these nodes of so many seats and makes them a cluster.
+    /// Prepares a fleet of the given size, starts `members` and forms a cluster of them.
     pub async fn found(seats: u16, members: &[u64], overlay: &str) -> Self {
         let binary = binary::up_to_date().await.unwrap();
         let turn = Turn::wait().await.unwrap();
@@ -89,18 +89,18 @@ impl Colony {
         colony
     }
 
-    /// The usual seat of a node.
+    /// A node's default configuration.
     pub fn seat(&self, id: u64) -> Seat {
         self.fleet.seat(id).with_validators(BAIT + 1).with(&self.overlay)
     }
 
-    /// Starts a node on its usual seat.
+    /// Starts a node with its default configuration.
     pub fn start(&mut self, id: u64) {
         let seat = self.seat(id);
         self.start_at(&seat);
     }
 
-    /// Starts a node on this seat; it counts as running until it is stopped here.
+    /// Starts a node with this configuration; it counts as running until it is stopped here.
     pub fn start_at(&mut self, seat: &Seat) {
         let node = self.fleet.start(seat).unwrap();
         self.nodes.insert(seat.node, node);
@@ -111,14 +111,14 @@ impl Colony {
         self.nodes.get_mut(&id).unwrap()
     }
 
-    /// SIGTERM; it must end well.
+    /// Sends SIGTERM; the node must exit successfully.
     pub async fn stop(&mut self, id: u64) {
         let node = self.nodes.remove(&id).unwrap();
         let status = node.stop(DEADLINE).await.unwrap();
         assert!(status.success(), "node {id} ended with {status}\n{}", self.fleet.tail(id));
     }
 
-    /// Ends the process of a node that was removed, or sees that it has ended itself.
+    /// Stops the process of a removed node, unless it has already exited.
     pub async fn dismiss(&mut self, id: u64) {
         let mut node = self.nodes.remove(&id).unwrap();
         if !node.is_over() {
@@ -131,7 +131,7 @@ impl Colony {
         self.nodes.remove(&id).unwrap().kill().await.unwrap();
     }
 
-    /// `kill -9`, written down as a fault that leaves a quorum.
+    /// `kill -9`, recorded as a fault that leaves a quorum.
     pub async fn kill_noted(&mut self, id: u64) {
         let (at, pids) = (self.now(), vec![self.node(id).pid()]);
         self.faults.push(Fault { name: "kill".to_owned(), nodes: vec![id], pids, at, quorum_at: at, healed_at: None });
@@ -143,12 +143,12 @@ impl Colony {
         self.fleet.until_ready(&self.courier, ids).await.unwrap();
     }
 
-    /// Who of these leads.
+    /// The leader among these nodes.
     pub async fn leader(&self, ids: &[u64]) -> u64 {
         self.fleet.leader(&self.courier, ids).await.unwrap()
     }
 
-    /// One of these that does not lead.
+    /// A follower among these nodes.
     pub async fn follower(&self, ids: &[u64]) -> u64 {
         let leader = self.leader(ids).await;
         ids.iter().copied().find(|id| *id != leader).unwrap()
@@ -159,7 +159,7 @@ impl Colony {
         self.fleet.data(&self.seat(id))
     }
 
-    /// A place for a disk that is in no node.
+    /// A path for storing a disk outside any node.
     pub fn shelf(&self, name: &str) -> PathBuf {
         self.fleet.dir().join(name)
     }
@@ -169,13 +169,13 @@ impl Colony {
         self.courier.history().clock().now()
     }
 
-    /// Validator clients that perform duties through the doors.
+    /// Starts validator clients that perform duties.
     pub fn duties(&self, epoch: Epoch) -> Duties {
         let keys: Vec<PublicKey> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
         Duties::start(&self.courier, &self.chain, &keys, &self.doors, epoch)
     }
 
-    /// Somebody who asks one place for signatures, whoever answers there.
+    /// Starts a client that requests signatures from one node's port, whichever process listens there.
     pub fn asking(&self, place: u64, epoch: Epoch) -> Steady {
         Steady::start(&self.courier, &self.chain, &[key(BAIT)], &[place], epoch)
     }
@@ -187,8 +187,8 @@ impl Colony {
         ended
     }
 
-    /// Starts a node on this seat while somebody asks its place for signatures. It must refuse to run, say the way out
-    /// and sign nothing; meanwhile the cluster goes on. Answers with what it said.
+    /// Starts a node with this configuration while a client asks it for signatures. It must refuse to run, name the fix
+    /// and sign nothing, while the cluster keeps signing. Returns its output.
     pub async fn refused(&mut self, seat: &Seat, place: u64, load: &Duties, way_out: &str) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
         let mut node = self.fleet.start(seat).unwrap();
@@ -201,8 +201,8 @@ impl Colony {
         said
     }
 
-    /// As [`Colony::refused`], of a node with an empty disk: it knows nobody whom it could believe that it must end. It is
-    /// left alone, says the way out and signs nothing.
+    /// Like [`Colony::refused`], for a node with an empty disk, which knows no peer that it could trust to tell it to
+    /// exit. It stays isolated, names the fix and signs nothing.
     pub async fn left_alone(&mut self, seat: &Seat, place: u64, load: &Duties, way_out: &str) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
         let mut node = self.fleet.start(seat).unwrap();
@@ -214,7 +214,7 @@ impl Colony {
         said
     }
 
-    /// While the cluster goes on, nobody gets a signature at this place.
+    /// Asserts that this node signs nothing while the cluster keeps signing.
     async fn signs_nothing(&self, place: u64, since: Duration, asking: Steady, load: &Duties, said: &str) {
         goes_on(load).await;
         asking.stop().await;
@@ -223,12 +223,12 @@ impl Colony {
         assert!(signed.next().is_none(), "place {place} signed:\n{said}");
     }
 
-    /// An epoch for whom nobody should answer: above all that was asked of that key so far.
+    /// An epoch for requests that must not be signed: above all requested for that key so far.
     fn bait(&self) -> Epoch {
         first_epoch(&self.chain) + self.courier.history().exchanges().len() as u64
     }
 
-    /// Asks one node for a signature of the last attacked validator; the status of its answer.
+    /// Asks one node to sign for the last attacked validator, and returns the status.
     pub async fn asked(&self, node: u64, content: Content, root: u64) -> Option<u16> {
         let message = Arc::new(self.chain.message(key(ATTACKED - 1), content, root).unwrap());
         match self.courier.ask(node, &message, Agent::Unknown, Phase::Storm).await {
@@ -243,7 +243,7 @@ impl Colony {
         of_place.map(|sample| format!("{sample:?}\n")).collect()
     }
 
-    /// Waits until these nodes have applied the same, and looks at all of them.
+    /// Waits until these nodes have applied the same index, and samples all of them.
     pub async fn until_level(&self, ids: &[u64]) {
         let level = async || {
             let states = self.watch.states().await;
@@ -268,7 +268,7 @@ pub fn key(number: u64) -> PublicKey {
     interop_secret(number).public_key()
 }
 
-/// Duties go on being performed.
+/// Asserts that duties are still being signed.
 pub async fn goes_on(load: &Duties) {
     assert!(load.more(SOME_DUTIES, DEADLINE).await, "the cluster does not sign any more");
 }

@@ -1,4 +1,4 @@
-//! A cluster that lost its quorum, and the one that an operator makes of what is left.
+//! A cluster that lost its quorum, and its restore by an operator.
 
 use super::colony::{ATTACKED, Colony, PERFORMING, key, until};
 use consigner_chaos::fleet::{Seat, new_cluster_id};
@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Mainnet's genesis, in seconds since 1970, and the seconds of an epoch: the present by the network's clock.
+/// Mainnet's genesis (Unix time) and the seconds of an epoch, for computing the current epoch.
 const GENESIS: u64 = 1_606_824_023;
 const EPOCH_SECONDS: u64 = 32 * 12;
 
-/// How far behind the present an operator lets the new cluster begin: more than the margin that is asked for.
+/// How far past the current epoch the new cluster resumes: more than the required margin.
 const MARGIN: Epoch = 4;
 
-/// A backup and what opens it.
+/// A backup and its secret.
 pub struct Backup {
     file: PathBuf,
     passphrase: PathBuf,
@@ -35,7 +35,7 @@ pub async fn back_up(colony: &Colony, members: &[u64]) -> Backup {
     Backup { file, passphrase }
 }
 
-/// The node sees nothing any more.
+/// Freezes the node, so that it misses all later entries.
 pub fn freeze(colony: &mut Colony, id: u64) {
     colony.node(id).signal(Signal::STOP).unwrap();
 }
@@ -62,7 +62,7 @@ pub async fn restored(colony: &mut Colony, id: u64, backup: &Backup, survivor: u
     seat
 }
 
-/// `cluster resume` at an epoch past everything; answers with the first epoch that may be signed then.
+/// Runs `cluster resume` at an epoch past everything, and returns the first epoch that may be signed.
 pub async fn resumed(colony: &Colony, seat: &Seat) -> Epoch {
     let epoch = present() + MARGIN;
     let signed = colony.courier.history().exchanges().into_iter().filter_map(|one| target(&one)).max();
@@ -72,7 +72,7 @@ pub async fn resumed(colony: &Colony, seat: &Seat) -> Epoch {
     epoch
 }
 
-/// The newest message of every validator, and a rival of it, are refused now: nobody knows any more who signed what.
+/// The newest message of every validator and a rival of it are both refused, as the signed roots are no longer known.
 pub async fn nothing_from_before_is_signed(colony: &Colony, seat: &Seat) {
     let exchanges = colony.courier.history().exchanges();
     let keys: Vec<PublicKey> = (0..ATTACKED + PERFORMING).map(key).collect();

@@ -5,7 +5,7 @@ use super::colony::{Colony, until};
 use consigner_chaos::fleet::Seat;
 use serde_json::Value;
 
-/// Starts node `id` with a join token and adds it through `members`, up to its vote.
+/// Starts node `id` with a join token and adds it through `members`, until it is a voter.
 pub async fn add(colony: &mut Colony, members: &[u64], id: u64) {
     let seat = newcomer(colony, members, id).await;
     let (peer, url) = (seat.peer_addr(), seat.api_url());
@@ -54,7 +54,7 @@ async fn newcomer(colony: &mut Colony, members: &[u64], id: u64) -> Seat {
     seat
 }
 
-/// The members, as a node of the cluster tells.
+/// The members, as a node of the cluster reports them.
 pub async fn members(colony: &Colony, through: &[u64]) -> Vec<Value> {
     let ended = colony.fleet.cli(through).run(&["cluster", "status"], &["--json"]).await.unwrap();
     let status: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();

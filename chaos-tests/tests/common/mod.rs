@@ -1,4 +1,4 @@
-//! One scenario as a test: its turn on this machine, a seed that is printed, the judgement.
+//! Runs one scenario as a test: takes the machine's lock, prints the seed and checks the result.
 
 use consigner_chaos::binary;
 use consigner_chaos::cluster::ports::Turn;
@@ -17,7 +17,7 @@ const ROUNDS_PER_SECOND: u32 = 30;
 /// Beside a rush the storm only shows that others go on signing.
 const ROUNDS_BESIDE_A_RUSH: u32 = 5;
 
-/// Runs a scenario and holds it to every invariant and to answers that a client may get.
+/// Runs a scenario, and asserts that every invariant held and no answer was unexpected.
 pub async fn storm(scenario: Scenario) -> Report {
     let seed = match std::env::var(SEED) {
         Ok(seed) => seed.parse().expect("CONSIGNER_CHAOS_SEED is a number"),

@@ -26,9 +26,9 @@ pub fn everybody(names: &[&str]) -> String {
     )
 }
 
-/// Applies a document through a door for operators; what it answered.
+/// Applies a document through an admin listener, and returns the response.
 ///
-/// Repeated while no leader confirms: elections take their time, and applying the same document twice is one change.
+/// Retries while no leader confirms; applying the same document twice is one change.
 pub async fn apply(world: &World, door: SocketAddr, policy: &str) -> Value {
     let call = Call::post(APPLY, json!({"policy": policy, "dry_run": false}).to_string());
     let begun = Instant::now();

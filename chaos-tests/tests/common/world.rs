@@ -1,4 +1,4 @@
-//! A cluster whose certificates are the test's own: its files, its doors, its metrics, its callers.
+//! A cluster that uses the test's own certificates, with access to its files, listeners and metrics.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use consigner_chaos::binary;
@@ -21,10 +21,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A loaded machine with debug binaries.
+/// Allows for a loaded machine with debug binaries.
 pub const DEADLINE: Duration = Duration::from_secs(240);
 
-/// Between two looks.
+/// The polling interval.
 pub const POLL: Duration = Duration::from_millis(50);
 
 /// All nodes.
@@ -36,7 +36,7 @@ pub struct World {
     pub cluster: Cluster,
     /// Their authorities.
     pub credentials: Credentials,
-    /// What they sign for.
+    /// The chain that they sign for.
     pub chain: Chain,
     /// Their commands.
     pub cli: Cli,
@@ -76,7 +76,7 @@ impl World {
         credentials::lay(self.cluster.dir(), files).unwrap();
     }
 
-    /// Somebody new.
+    /// Issues a new client identity.
     pub fn identity(&self, stem: &str, subject: &Subject) -> Identity {
         self.credentials.client(self.cluster.dir(), stem, subject).unwrap()
     }
@@ -86,24 +86,24 @@ impl World {
         Caller::new(&self.cluster.manifest().admin()).unwrap()
     }
 
-    /// The door for clients.
+    /// The address of the API listener.
     pub fn api(&self, node: u64) -> SocketAddr {
         let entry = self.cluster.manifest().nodes.iter().find(|entry| entry.id == node).unwrap();
         entry.api_url.trim_start_matches("https://").parse().unwrap()
     }
 
-    /// The door for Prometheus.
+    /// The address of the metrics listener.
     pub fn metrics_door(&self, node: u64) -> SocketAddr {
         let entry = self.cluster.manifest().nodes.iter().find(|entry| entry.id == node).unwrap();
         entry.metrics_url.trim_start_matches("http://").trim_end_matches("/metrics").parse().unwrap()
     }
 
-    /// A way to the nodes with a history of its own.
+    /// A client of the nodes with its own history.
     pub fn courier(&self) -> Courier {
         Courier::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap()
     }
 
-    /// A way to the nodes for another client.
+    /// A client of the nodes with another certificate.
     pub fn courier_of(&self, files: &ClientTls) -> Arc<Courier> {
         Arc::new(self.courier().signing_as(files).unwrap())
     }
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    /// The highest term that any node tells.
+    /// The highest term that any node reports.
     pub async fn term(&self) -> u64 {
         let (admin, begun) = (self.admin(), Instant::now());
         loop {

@@ -1,11 +1,11 @@
-//! One row of the table: who asks for what, through which door, and what comes of it.
+//! One row of the table: the caller, the listener, the request and the expected result.
 
 use std::net::Ipv4Addr;
 
 /// No answer: the connection ends before one.
 pub const CUT: u16 = 0;
 
-/// A door of a node.
+/// A listener of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Door {
     /// `api.listen`.
@@ -20,7 +20,7 @@ pub enum Door {
     Metrics,
 }
 
-/// What is asked for.
+/// The request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ask {
     /// A vote with the key of this number.
@@ -52,43 +52,43 @@ pub enum Ask {
 pub enum Shows {
     /// None.
     Nothing,
-    /// A token of the cluster; before there is a policy there is none, and one of the right shape stands for it.
+    /// A token of the cluster; before there is a policy, a dummy of the right shape.
     Token(&'static str),
     /// The same as a password.
     Password(&'static str),
-    /// A text of the test's.
+    /// A literal text.
     Text(&'static str),
 }
 
-/// The line of the audit that a call leaves on the node that was asked.
+/// The audit line that a call leaves on the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Line {
     /// `operation`.
     pub operation: &'static str,
     /// `outcome`.
     pub outcome: &'static str,
-    /// Stands in `identity` or in `reason`.
+    /// Appears in `identity` or in `reason`.
     pub names: &'static str,
 }
 
 /// One row.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
-    /// For people.
+    /// The name in failure messages.
     pub name: &'static str,
-    /// Through which door.
+    /// The listener.
     pub door: Door,
-    /// With whose certificate; empty: with none.
+    /// The name of the certificate; empty for none.
     pub who: &'static str,
-    /// With what on top.
+    /// The `Authorization` header.
     pub shows: Shows,
     /// `Host`, if not the address.
     pub host: Option<&'static str>,
-    /// From where, if not from the first address of loopback.
+    /// The source address, if not `127.0.0.1`.
     pub from: Option<Ipv4Addr>,
     /// Through a balancer that names this client.
     pub on_behalf_of: Option<Ipv4Addr>,
-    /// What for.
+    /// The request.
     pub ask: Ask,
     /// Status before there is a policy, and after; [`CUT`]: none.
     pub status: (u16, u16),
@@ -96,7 +96,7 @@ pub struct Row {
     pub line: (Option<Line>, Option<Line>),
 }
 
-/// A row in which nothing is special yet.
+/// A row with default values.
 pub const fn row(name: &'static str, door: Door, who: &'static str, ask: Ask) -> Row {
     let (shows, host, from, on_behalf_of) = (Shows::Nothing, None, None, None);
     Row { name, door, who, shows, host, from, on_behalf_of, ask, status: (200, 200), line: (None, None) }
@@ -129,18 +129,18 @@ impl Row {
         Self { status: (before, after), ..self }
     }
 
-    /// What is recorded in both cases.
+    /// The audit line, both before and after the policy.
     pub const fn line(self, operation: &'static str, outcome: &'static str, names: &'static str) -> Self {
         let line = Some(Line { operation, outcome, names });
         Self { line: (line, line), ..self }
     }
 
-    /// What is recorded before.
+    /// The audit line before the policy.
     pub const fn line_before(self, operation: &'static str, outcome: &'static str, names: &'static str) -> Self {
         Self { line: (Some(Line { operation, outcome, names }), self.line.1), ..self }
     }
 
-    /// What is recorded after.
+    /// The audit line after the policy.
     pub const fn line_after(self, operation: &'static str, outcome: &'static str, names: &'static str) -> Self {
         Self { line: (self.line.0, Some(Line { operation, outcome, names })), ..self }
     }

@@ -1,4 +1,4 @@
-//! The cluster of the table, everybody who calls it, and what its audit says.
+//! The cluster that the table runs against, its callers and its audit logs.
 
 use super::document::{OVERLAY, policy};
 use super::policy::apply;
@@ -24,18 +24,18 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// Interop validators; the last one is for loads beside the table.
 pub const VALIDATORS: u64 = 4;
 
-/// Offsets of the listeners of their own from the API port.
+/// Port offsets of the dedicated listeners from the API port.
 const KEYMANAGER_OFFSET: u16 = 3;
 const ADMIN_OFFSET: u16 = 4;
 const TOKEN_OFFSET: u16 = 5;
 
-/// Differences after which no more are looked for on a node.
+/// Checking a node stops after this many differences.
 const DIFFERENCES_MAX: usize = 12;
 
-/// A line of the audit is written beside the answer, by another thread.
+/// Audit lines are written by another thread, so they may lag the answer.
 const LINE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Whose certificates are out of their time.
+/// Callers whose certificates are outside their validity period.
 const UNTIMELY: [&str; 2] = ["early", "expired"];
 
 /// A slot of many centuries ahead.
@@ -50,16 +50,16 @@ pub enum Phase {
     After,
 }
 
-/// The cluster and everybody around it.
+/// The cluster and its callers.
 pub struct Scene {
     /// The cluster.
     pub world: World,
     callers: BTreeMap<&'static str, Caller>,
-    /// Those for whom curl calls.
+    /// Callers that need curl.
     untimely: BTreeMap<&'static str, Identity>,
     texts: BTreeMap<&'static str, String>,
     curl: Option<Tool>,
-    /// Of the pinned certificate.
+    /// The fingerprint of the pinned certificate.
     pinned: String,
     steps: AtomicU64,
 }
@@ -109,7 +109,7 @@ impl Scene {
         self.until_back(&victims).await;
     }
 
-    /// Waits until nodes run as other processes and all are ready.
+    /// Waits until the nodes have been restarted and all are ready.
     pub async fn until_back(&self, victims: &[(u64, u32)]) {
         until_restarted(&self.world.cluster, &self.world.courier(), victims).await.unwrap();
     }
@@ -125,7 +125,7 @@ impl Scene {
         address
     }
 
-    /// Where a door is.
+    /// The address of a listener.
     pub fn door(&self, node: u64, door: Door) -> SocketAddr {
         match door {
             Door::Api => self.world.api(node),
@@ -161,11 +161,11 @@ impl Scene {
         serde_json::from_str(&came.text()).unwrap()
     }
 
-    /// Asks one node everything; what did not come as the table says.
+    /// Runs every row against one node, and returns the differences from the table.
     pub async fn differences(&self, node: u64, phase: Phase, rows: &[&Row]) -> Vec<String> {
         let mut differences = Vec::new();
         for row in rows {
-            // A line that does not come is waited for; so many do not come by mistake.
+            // Each missing audit line costs a timeout, and this many differences are no accident.
             if differences.len() >= DIFFERENCES_MAX {
                 break;
             }
@@ -233,7 +233,7 @@ impl Scene {
         Call { authorization, host, from: row.from, on_behalf_of: row.on_behalf_of, ..call }
     }
 
-    /// Each message is a new one, so that nothing is a repetition that was judged before.
+    /// Each message is new, so that none is treated as a repeat.
     fn signing(&self, ask: Ask) -> Call {
         let step = self.steps.fetch_add(1, Ordering::Relaxed);
         let (chain, epoch) = (&self.world.chain, self.world.chain.modern_epoch() + step);
@@ -258,7 +258,7 @@ impl Scene {
         Call::post(&format!("/api/v1/eth2/sign/{}", key(number)), body)
     }
 
-    /// Every line of a node's audit that tells of an event.
+    /// The event lines of a node's audit log.
     pub fn audit(&self, node: u64) -> Vec<String> {
         let dir = self.world.cluster.dir().join(format!("node{node}/data/audit"));
         let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
@@ -274,7 +274,7 @@ impl Scene {
         whole.filter(|line| line.contains("\"kind\":\"event\"")).collect()
     }
 
-    /// Waits for a line after the first `known` ones; else those that came.
+    /// Waits for a line after the first `known` ones; the error lists the lines that came instead.
     async fn line_since(&self, node: u64, known: usize, line: Line) -> Result<(), Vec<String>> {
         let until = Instant::now() + LINE_DEADLINE;
         loop {
@@ -306,7 +306,7 @@ fn is_like(text: &str, line: Line) -> bool {
     seen["operation"] == line.operation && seen["outcome"] == line.outcome && (names("identity") || names("reason"))
 }
 
-/// Everybody, and the serial number of the one that is revoked.
+/// All identities, and the serial number of the revoked one.
 fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Identity>, u64) {
     let client = Subject::client;
     let subjects = [
@@ -338,7 +338,7 @@ fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Iden
     (identities, revoked)
 }
 
-/// Texts of tokens; those of the cluster are only shaped like one until there are some.
+/// The tokens; those of the cluster are dummies until real ones exist.
 fn texts(issuer: &Issuer) -> BTreeMap<&'static str, String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let claims = |audience: &str, group: &str, ends: u64| {

@@ -1,4 +1,4 @@
-//! The table: door x identity x Host x address x operation x key, and what comes of it before and after `policy apply`.
+//! The table: listener x identity x Host x address x operation x key, with the results before and after `policy apply`.
 //!
 //! Statuses: first without a policy, where the node's own configuration decides, then with [`super::document`].
 
@@ -16,7 +16,7 @@ const METRICS: Ask = Get("/metrics");
 
 type Ask = super::row::Ask;
 
-/// Who signs, by every kind of name, what, and with which key.
+/// Signing requests, by kind of client name, message type and key.
 pub const SIGNING: &[Row] = &[
     row("listed by the node, not in the policy", Api, "dev-client", Vote(0)).brings(200, 403).line_after(
         "access",
@@ -88,7 +88,7 @@ pub const SIGNING: &[Row] = &[
     ),
 ];
 
-/// What else clients ask, with which host, from where.
+/// Other client requests, hosts and source addresses.
 pub const AROUND: &[Row] = &[
     row("who signs may list", Api, "vc-cn", LIST),
     row("who only lists", Api, "viewer", LIST),
