@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the archive in a database. docs/API.md describes each metric, docs/ARCHIVE.md what to do.
+# Prometheus alerting rules for the archive database. See docs/reference/metrics.md, and docs/ARCHIVE.md for what to do.
 groups:
   - name: consigner-archive
     rules:
@@ -11,7 +11,8 @@ groups:
           summary: "The archive takes no records from {{ $labels.instance }}"
           description: "`consigner archive status` says why; consigner_archive_errors_total has the class."
       - alert: ConsignerTwoClusters
-        # A cluster was restored from this one, and both run: with the same keys they sign rivals sooner or later.
+        # A cluster was restored from this one and both are running: with the same keys they will sign conflicting
+        # messages.
         expr: increase(consigner_archive_errors_total{class="superseded"}[15m]) > 0
         labels: {severity: critical}
         annotations:

@@ -1,4 +1,4 @@
-# Prometheus alerting rules: does each cluster sign? docs/ALERTS.md says what to do, docs/API.md describes each metric.
+# Prometheus alerting rules: does each cluster sign? See docs/reference/alerts.md and docs/reference/metrics.md.
 # Scrape all nodes of a cluster in one job, every 30 s or more often. The job may have any name and hold several clusters.
 groups:
   - name: consigner-availability

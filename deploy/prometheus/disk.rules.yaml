@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the disk of each node. docs/API.md describes each metric, docs/DISK.md what to do.
+# Prometheus alerting rules for each node's disk. See docs/reference/metrics.md, and docs/OPERATIONS.md for what to do.
 groups:
   - name: consigner-disk
     rules:
@@ -10,7 +10,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} is past disk.warn-percent"
           description: consigner_data_bytes says which part of it is this node's; the archive takes the outbox.
       - alert: ConsignerDiskTooFull
-        # The node waits for room; the others sign on as long as they are a quorum.
+        # The node waits for free space; the others keep signing as long as they are a quorum.
         expr: consigner_disk_level == 2
         labels: {severity: critical}
         annotations:

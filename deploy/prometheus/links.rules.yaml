@@ -1,4 +1,5 @@
-# Prometheus alerting rules for the links between nodes. docs/API.md describes each metric, docs/CLUSTER.md the limits.
+# Prometheus alerting rules for the links between nodes. See docs/reference/metrics.md, and docs/OPERATIONS.md
+# ("Distance") for the limits.
 groups:
   - name: consigner-links
     rules:

@@ -1,9 +1,9 @@
-# Prometheus alerting rules for the perimeter: certificates, revocation lists, audit. docs/API.md describes each metric.
+# Prometheus alerting rules for certificates, revocation lists and the audit log. See docs/reference/metrics.md.
 groups:
   - name: consigner-perimeter
     rules:
       - alert: ConsignerCertificateEndsSoon
-        # Certificates and CAs of the doors; a renewal that works replaces them weeks before.
+        # Certificates and CAs of the listeners; a working renewal replaces them weeks earlier.
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 14
         for: 1h
         labels: {severity: warning}

@@ -1,4 +1,4 @@
-# What one recorded outage does not show. Each check lists every alert that fires, so instances called good stay quiet.
+# Cases that outage.yaml does not cover. Each check lists every alert that fires, so instances called good stay quiet.
 rule_files: [../availability.rules.yaml]
 evaluation_interval: 1m
 tests:
