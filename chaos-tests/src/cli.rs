@@ -20,7 +20,7 @@ pub struct Cli {
 
 /// The result of a command.
 #[derive(Debug, Clone)]
-pub struct Ended {
+pub struct CommandOutput {
     /// Exit code; `None`: a signal.
     pub code: Option<i32>,
     /// Standard output.
@@ -48,24 +48,24 @@ impl Cli {
     }
 
     /// Runs `consigner ARGUMENTS`, followed by the cluster's flags and `more`.
-    pub async fn run(&self, arguments: &[&str], more: &[&str]) -> std::io::Result<Ended> {
+    pub async fn run(&self, arguments: &[&str], more: &[&str]) -> std::io::Result<CommandOutput> {
         let mut command = Command::new(&self.binary);
         command.args(arguments).args(&self.access).args(more);
         ended(command).await
     }
 
     /// Runs `consigner ARGUMENTS` without the cluster's flags.
-    pub async fn plainly(&self, arguments: &[&str]) -> std::io::Result<Ended> {
+    pub async fn plainly(&self, arguments: &[&str]) -> std::io::Result<CommandOutput> {
         let mut command = Command::new(&self.binary);
         command.args(arguments);
         ended(command).await
     }
 }
 
-async fn ended(mut command: Command) -> std::io::Result<Ended> {
+async fn ended(mut command: Command) -> std::io::Result<CommandOutput> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let output = tokio::time::timeout(DEADLINE, command.output()).await??;
-    Ok(Ended {
+    Ok(CommandOutput {
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),

@@ -1,10 +1,10 @@
 //! A client of the key manager API that records imports and deletions in the [`History`](crate::oracle::History).
 //!
 //! Statuses are not trusted; [`crate::invariants::s6`] checks them. Only imports that get 503 and
-//! [`KeyManager::delete_until_promised`] retry.
+//! [`KeyManager::delete_until_acknowledged`] retry.
 
 use crate::oracle::observation;
-use crate::oracle::{Courier, Marks, Promise};
+use crate::oracle::{DeletionAck, Marks, RequestRecorder};
 use bytes::Bytes;
 use consigner_keys::keystore::Kdf;
 use consigner_keys::{Keystore, KeystoreError, Password, SecretKey};
@@ -84,7 +84,7 @@ pub enum KeyManagerError {
 /// A client of every node's key manager API, with an operator's certificate.
 #[derive(Debug, Clone)]
 pub struct KeyManager {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
 }
 
 #[derive(Deserialize)]
@@ -110,8 +110,8 @@ impl LockedKey {
 impl KeyManager {
     /// Wraps the given client.
     #[must_use]
-    pub const fn new(courier: Arc<Courier>) -> Self {
-        Self { courier }
+    pub const fn new(recorder: Arc<RequestRecorder>) -> Self {
+        Self { recorder }
     }
 
     /// Imports keystores, with a history if given, and returns the status of each. Retries while the cluster answers
@@ -122,7 +122,7 @@ impl KeyManager {
         keys: &[LockedKey],
         interchange: Option<&str>,
     ) -> Result<Vec<String>, KeyManagerError> {
-        let history = self.courier.history();
+        let history = self.recorder.history();
         let marks = interchange.and_then(|text| observation::marks(text.as_bytes()).ok()).unwrap_or_default();
         let begin = |key: &LockedKey| history.importing(node, key.validator, marks.get(&key.validator).copied());
         let places: Vec<usize> = keys.iter().map(begin).collect();
@@ -154,7 +154,7 @@ impl KeyManager {
 
     /// Deletes keys, without retrying. After an error the keys may still have been deleted.
     pub async fn delete(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
-        let history = self.courier.history();
+        let history = self.recorder.history();
         let places: Vec<usize> = keys.iter().map(|key| history.deleting(node, *key)).collect();
         let response = self.call(node, Method::DELETE, json!({"pubkeys": keys}).to_string()).await?;
         let at = history.acknowledged().await;
@@ -166,14 +166,14 @@ impl KeyManager {
         for ((key, place), status) in keys.iter().zip(places).zip(&statuses) {
             if matches!(status.as_str(), "deleted" | "not_active") {
                 let marks: Marks = all.get(key).copied().unwrap_or_default();
-                history.deleted(place, Promise { at, marks });
+                history.deleted(place, DeletionAck { at, marks });
             }
         }
         Ok(Deleted { statuses, interchange })
     }
 
     /// Retries a deletion until it is acknowledged for all keys, or times out.
-    pub async fn delete_until_promised(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
+    pub async fn delete_until_acknowledged(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
         let until = Instant::now() + PROMISE_DEADLINE;
         loop {
             let outcome = self.delete(node, keys).await;
@@ -187,7 +187,7 @@ impl KeyManager {
     }
 
     async fn call(&self, node: u64, method: Method, body: String) -> Result<Response, KeyManagerError> {
-        let response = self.courier.operate(node, method, KEYSTORES, Bytes::from(body), CALL_DEADLINE).await?;
+        let response = self.recorder.operate(node, method, KEYSTORES, Bytes::from(body), CALL_DEADLINE).await?;
         if response.status == 200 {
             return Ok(response);
         }

@@ -7,7 +7,7 @@
 use clap::{Parser, ValueEnum as _};
 use consigner_base::error::one_line;
 use consigner_chaos::archive::throughput::{self, ThroughputOptions};
-use consigner_chaos::archive::{self, ArchiveOptions, Trouble, Way};
+use consigner_chaos::archive::{self, ArchiveOptions, ConnectionMode, DatabaseFault};
 use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
 use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
@@ -100,10 +100,10 @@ struct Archive {
     seed: Option<u64>,
     /// How the nodes connect to the database [default: one run of each]
     #[arg(long, value_enum)]
-    way: Option<Way>,
+    way: Option<ConnectionMode>,
     /// Faults to inject into Postgres
-    #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT,..", default_values_t = Trouble::ALL)]
-    postgres_faults: Vec<Trouble>,
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT,..", default_values_t = DatabaseFault::ALL)]
+    postgres_faults: Vec<DatabaseFault>,
     /// Number of additional leader kills
     #[arg(long, value_name = "N", default_value_t = 10)]
     kills: usize,
@@ -171,7 +171,7 @@ const EXAMPLES: &str = "Examples:
 /// The run could not take place.
 const COULD_NOT: u8 = 2;
 
-// One thread: what is read first is stamped first (see `consigner_chaos::oracle::custody`).
+// One thread: what is read first is stamped first (see `consigner_chaos::oracle::key_events`).
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let args = Args::parse();
@@ -268,12 +268,13 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
     let _turn = Turn::wait().await?;
     if args.throughput {
         let Archive { rounds, slots, validators, way, .. } = args;
-        let options = ThroughputOptions { binary, rounds, slots, validators, way: way.unwrap_or(Way::Direct) };
+        let options =
+            ThroughputOptions { binary, rounds, slots, validators, way: way.unwrap_or(ConnectionMode::Direct) };
         let report = throughput::measure(&options).await?.ok_or("there is no Postgres")?;
         return Ok((text(&report, json), true));
     }
     let seed = seed_or_random(args.seed)?;
-    let ways = args.way.map_or_else(|| vec![Way::Direct, Way::Pgbouncer], |way| vec![way]);
+    let ways = args.way.map_or_else(|| vec![ConnectionMode::Direct, ConnectionMode::Pgbouncer], |way| vec![way]);
     let (mut reports, mut is_good) = (Vec::new(), true);
     for way in &ways {
         let options = ArchiveOptions {

@@ -2,7 +2,7 @@
 //! every decision must be archived exactly once. For a larger run, use `consigner-chaos archive`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
-use consigner_chaos::archive::{ArchiveOptions, ArchiveReport, Trouble, Way, run};
+use consigner_chaos::archive::{ArchiveOptions, ArchiveReport, ConnectionMode, DatabaseFault, run};
 use consigner_chaos::binary;
 use consigner_chaos::cluster::ports::Turn;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const SEED: &str = "CONSIGNER_CHAOS_SEED";
 const DECISIONS: u64 = 1_500;
 
 /// `None`: a server is not installed, which has been reported.
-async fn proved(way: Way, troubles: &[Trouble]) -> Option<ArchiveReport> {
+async fn proved(way: ConnectionMode, troubles: &[DatabaseFault]) -> Option<ArchiveReport> {
     let seed = match std::env::var(SEED) {
         Ok(seed) => seed.parse().expect("CONSIGNER_CHAOS_SEED is a number"),
         Err(_) => u64::from(getrandom::u32().unwrap()),
@@ -43,14 +43,15 @@ async fn proved(way: Way, troubles: &[Trouble]) -> Option<ArchiveReport> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
-    let troubles = [Trouble::Kill, Trouble::ReadOnly, Trouble::RotateServer, Trouble::KillWithLeader];
-    let Some(report) = proved(Way::Direct, &troubles).await else { return };
+    let troubles =
+        [DatabaseFault::Kill, DatabaseFault::ReadOnly, DatabaseFault::RotateServer, DatabaseFault::KillWithLeader];
+    let Some(report) = proved(ConnectionMode::Direct, &troubles).await else { return };
     assert_eq!(report.outages.len(), troubles.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_decision_is_archived_once_through_a_pooler() {
-    let troubles = [Trouble::EndSessions, Trouble::Stop, Trouble::Untrusted];
-    let Some(report) = proved(Way::Pgbouncer, &troubles).await else { return };
+    let troubles = [DatabaseFault::EndSessions, DatabaseFault::Stop, DatabaseFault::Untrusted];
+    let Some(report) = proved(ConnectionMode::Pgbouncer, &troubles).await else { return };
     assert_eq!(report.outages.len(), troubles.len());
 }

@@ -11,12 +11,12 @@ mod balancer;
 mod world;
 
 use balancer::{Balancer, HAPROXY, HAPROXY_LEADER, NGINX, Shipped};
-use consigner_chaos::oracle::courier::Address;
+use consigner_chaos::host_load::HostLoad;
 use consigner_chaos::oracle::history::Clock;
-use consigner_chaos::oracle::{Courier, Exchange, History};
+use consigner_chaos::oracle::recorder::Address;
+use consigner_chaos::oracle::{Exchange, History, RequestRecorder};
 use consigner_chaos::perimeter::{Call, Subject};
 use consigner_chaos::storm::Steady;
-use consigner_chaos::weather::Weather;
 use consigner_rules::PublicKey;
 use rustix::process::Signal;
 use std::ops::Range;
@@ -82,7 +82,7 @@ async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
 struct Line {
     shipped: Shipped,
     _balancer: Balancer,
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     load: Steady,
 }
 
@@ -100,17 +100,17 @@ impl Line {
             let before = Address { node: BALANCER, url: format!("https://{}", balancer.address()) };
             let addresses = nodes.chain([before]).collect();
             let history = Arc::new(History::new(Clock::start()));
-            let courier = Courier::to(addresses, &manifest.client(), &manifest.admin(), history).unwrap();
-            let (courier, keys) = (Arc::new(courier), keys(place * CLIENTS..(place + 1) * CLIENTS));
-            balancer.until_it_carries(&courier, BALANCER).await;
-            let load = Steady::start(&courier, &world.chain, &keys, &[BALANCER], world.chain.modern_epoch());
-            lines.push(Self { shipped: *one, _balancer: balancer, courier, load });
+            let recorder = RequestRecorder::to(addresses, &manifest.client(), &manifest.admin(), history).unwrap();
+            let (recorder, keys) = (Arc::new(recorder), keys(place * CLIENTS..(place + 1) * CLIENTS));
+            balancer.until_it_carries(&recorder, BALANCER).await;
+            let load = Steady::start(&recorder, &world.chain, &keys, &[BALANCER], world.chain.modern_epoch());
+            lines.push(Self { shipped: *one, _balancer: balancer, recorder, load });
         }
         lines
     }
 
     fn exchanges(&self) -> Vec<Exchange> {
-        self.courier.history().exchanges()
+        self.recorder.history().exchanges()
     }
 
     /// The failures so far.
@@ -128,15 +128,15 @@ fn keys(numbers: Range<u64>) -> Vec<PublicKey> {
 /// suspect a healthy leader; if that is seen, the fault is repeated.
 async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
     for tries in 1.. {
-        let (weather, term) = (Weather::observe(), world.term().await);
+        let (host_load, term) = (HostLoad::observe(), world.term().await);
         let broken = struck(world, lines, node, signal).await;
         // A leader that ends has a successor; more elections have other reasons.
         let elections = world.term().await.saturating_sub(term);
-        let is_disturbed = elections > 1 || weather.worst() > STARVED;
+        let is_disturbed = elections > 1 || host_load.worst() > STARVED;
         if broken.is_empty() {
             return;
         }
-        let seen = format!("{elections} elections, starved for {:?}", weather.worst());
+        let seen = format!("{elections} elections, starved for {:?}", host_load.worst());
         assert!(is_disturbed && tries < TRIES, "{seen}:\n{}\n{}", broken.join("\n"), world.cluster.log_tails());
         println!("again, {seen}: {}", broken.join("\n"));
     }

@@ -1,35 +1,35 @@
 //! 1 -> 3 -> 5 -> 3 members under load: no duty fails, none takes longer than an election, nothing is forgotten (S3).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
-#[path = "common/colony.rs"]
-mod colony;
 #[path = "common/growth.rs"]
 mod growth;
+#[path = "common/harness.rs"]
+mod harness;
 
-use colony::{Colony, first_epoch, goes_on, longest};
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
+use harness::{Harness, first_epoch, goes_on, longest};
 use std::time::Duration;
 
 #[tokio::test]
 async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
-    let mut colony = Colony::found(5, &[1], "").await;
-    let load = colony.duties(first_epoch(&colony.chain));
+    let mut harness = Harness::found(5, &[1], "").await;
+    let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
     let mut members = vec![1];
     for id in 2..=5 {
-        growth::add(&mut colony, &members, id).await;
+        growth::add(&mut harness, &members, id).await;
         members.push(id);
-        colony.doors.set(&members);
+        harness.targets.set(&members);
         goes_on(&load).await;
     }
     // The leader is among the removed nodes, so it transfers leadership first.
-    let leader = colony.leader(&members).await;
+    let leader = harness.leader(&members).await;
     let other = members.iter().copied().find(|id| *id != leader).unwrap();
     for gone in [leader, other] {
         let rest: Vec<u64> = members.iter().copied().filter(|id| *id != gone).collect();
-        colony.doors.set(&rest);
-        growth::remove(&mut colony, &rest, gone).await;
+        harness.targets.set(&rest);
+        growth::remove(&mut harness, &rest, gone).await;
         members = rest;
         goes_on(&load).await;
     }
@@ -37,9 +37,9 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
     assert!(longest < RESUME_MAX, "a duty took {longest:?}: longer than an election on a loaded machine");
-    colony.until_level(&members).await;
-    let to = colony.now() + Duration::from_secs(1);
-    let evidence = colony.evidence(members.clone()).await;
+    harness.until_level(&members).await;
+    let to = harness.now() + Duration::from_secs(1);
+    let evidence = harness.evidence(members.clone()).await;
     let era = Era { members, nodes: (1..=5).collect(), from: Duration::ZERO, to, is_raised: true };
     assert_eq!(judge_life(&evidence, &[era]), []);
 }

@@ -7,13 +7,13 @@ mod balancer;
 
 use balancer::{Balancer, HAPROXY, HAPROXY_SOURCE};
 use consigner_chaos::binary;
-use consigner_chaos::cli::Ended;
+use consigner_chaos::cli::CommandOutput;
 use consigner_chaos::cluster::ports::Turn;
-use consigner_chaos::fleet::{DEADLINE, Fleet, Node, Seat, new_cluster_id};
+use consigner_chaos::fleet::{DEADLINE, Fleet, Node, NodeConfig, new_cluster_id};
 use consigner_chaos::keymanager::LockedKey;
-use consigner_chaos::oracle::courier::{Address, Agent};
 use consigner_chaos::oracle::history::Clock;
-use consigner_chaos::oracle::{Content, Courier, History, Phase, Reply};
+use consigner_chaos::oracle::recorder::{Address, Agent};
+use consigner_chaos::oracle::{Content, History, Phase, Reply, RequestRecorder};
 use consigner_chaos::services::{ServiceError, Vault};
 use consigner_chaos::storm::Chain;
 use consigner_keys::development::interop_secret;
@@ -60,23 +60,24 @@ async fn no_mistake_of_an_operator_costs_duties_in_silence() {
 }
 
 async fn a_node_of_another_network_is_refused(site: &mut Site) {
-    site.seat(3).network = "hoodi".to_owned();
+    site.node_config(3).network = "hoodi".to_owned();
     for id in NODES {
         site.start(id).await;
     }
-    let members: Vec<String> = NODES.iter().flat_map(|id| ["--member".to_owned(), site.seats[id].member()]).collect();
+    let members: Vec<String> =
+        NODES.iter().flat_map(|id| ["--member".to_owned(), site.node_configs[id].member()]).collect();
     let members: Vec<&str> = members.iter().map(String::as_str).collect();
     let refused = site.command(&[1], &["cluster", "init"], &members).await;
     assert_said(&refused, 1, &["node 3", "hoodi", "mainnet"]);
 
-    site.seat(3).network = "mainnet".to_owned();
+    site.node_config(3).network = "mainnet".to_owned();
     site.start(3).await;
     site.fleet.init(&NODES).await.unwrap();
     site.until_all_sign(HEALTHY).await;
 
     // The same mistake on a node that already has data.
     site.nodes.remove(&3).unwrap().stop(DEADLINE).await.unwrap();
-    let slipped = Seat { network: "hoodi".to_owned(), ..site.seats[&3].clone() };
+    let slipped = NodeConfig { network: "hoodi".to_owned(), ..site.node_configs[&3].clone() };
     let mut node = site.fleet.start(&slipped).unwrap();
     assert!(!node.ended(DEADLINE).await.unwrap().success());
     assert!(node.said().contains("hoodi") && node.said().contains("mainnet"), "{}", node.said());
@@ -109,14 +110,14 @@ clients:
         let before = site.health_checks(id, &tight).await;
         until("more health checks", async || site.health_checks(id, &tight).await > before + 2).await;
     }
-    site.courier.reconnect(&site.balancer_url());
+    site.recorder.reconnect(&site.balancer_url());
     site.until_all_sign(HEALTHY).await;
 }
 
 async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(site: &mut Site, vault: &Vault) {
     let transit = format!("vault-transit: {}", vault.section(&site.write("vault-token", vault.token())));
     let both = format!("{{use: vault-transit, {KEY_FILE}, {transit}}}");
-    site.seat(1).sealer.clone_from(&both);
+    site.node_config(1).sealer.clone_from(&both);
     site.start(1).await;
     site.until_all_sign(HEALTHY).await;
 
@@ -130,14 +131,14 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(site: &mu
     let refused = site.command(&[1], &["keys", "rewrap"], &[]).await;
     assert_said(&refused, 1, &["vault-transit", "local"]);
     for id in [2, 3] {
-        site.seat(id).sealer.clone_from(&both);
+        site.node_config(id).sealer.clone_from(&both);
         site.start(id).await;
         site.until_all_sign(IMPORTED).await;
     }
     assert_said(&site.command(&NODES, &["keys", "rewrap"], &[]).await, 0, &["0 left"]);
     // Every node starts without the old master key.
     for id in NODES {
-        site.seat(id).sealer = format!("{{use: vault-transit, {transit}}}");
+        site.node_config(id).sealer = format!("{{use: vault-transit, {transit}}}");
         site.start(id).await;
         site.until_all_sign(IMPORTED).await;
     }
@@ -164,23 +165,23 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         node.kill().await.unwrap();
     }
 
-    let sealer = site.seats[&1].sealer.clone();
-    let seat = Seat { cluster_id: new_cluster_id().unwrap(), sealer, ..site.fleet.seat(RESTORED) };
-    let config = site.fleet.configure(&seat).unwrap().display().to_string();
-    let survivor = site.fleet.data(&site.seats[&2]).display().to_string();
+    let sealer = site.node_configs[&1].sealer.clone();
+    let node_config = NodeConfig { cluster_id: new_cluster_id().unwrap(), sealer, ..site.fleet.node_config(RESTORED) };
+    let config = site.fleet.configure(&node_config).unwrap().display().to_string();
+    let survivor = site.fleet.data(&site.node_configs[&2]).display().to_string();
     let sources = ["--backup", &backup, "--passphrase-file", &passphrase, "--survivor", &survivor];
     let restore = [&["cluster", "restore", "--yes", "--config", &config], &sources[..]].concat();
     assert_said(&site.fleet.cli(&[RESTORED]).plainly(&restore).await.unwrap(), 0, &[&poisoned]);
-    site.seats.insert(RESTORED, seat);
+    site.node_configs.insert(RESTORED, node_config);
     site.start(RESTORED).await;
     until("the restored node to wait for `cluster resume`", async || {
-        let answer = site.courier.look(&site.seats[&RESTORED].api_url(), "/ready").await;
+        let answer = site.recorder.look(&site.node_configs[&RESTORED].api_url(), "/ready").await;
         answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains("cluster resume"))
     })
     .await;
     let resumed = site.command(&[RESTORED], &["cluster", "resume"], &["--at-epoch", "now"]).await;
     assert_said(&resumed, 0, &[&poisoned]);
-    site.fleet.until_ready(&site.courier, &[RESTORED]).await.unwrap();
+    site.fleet.until_ready(&site.recorder, &[RESTORED]).await.unwrap();
     let soon = present() + 5;
     for (validator, target, status) in [
         (HEALTHY, site.epoch, 412),
@@ -198,9 +199,9 @@ struct Site {
     /// Running processes by node id; dropped before their files.
     nodes: BTreeMap<u64, Node>,
     balancer: Balancer,
-    seats: BTreeMap<u64, Seat>,
+    node_configs: BTreeMap<u64, NodeConfig>,
     fleet: Fleet,
-    courier: Courier,
+    recorder: RequestRecorder,
     chain: Chain,
     /// The epoch of the one vote that is asked for again and again.
     epoch: Epoch,
@@ -209,27 +210,28 @@ struct Site {
 impl Site {
     fn new(binary: &Path, haproxy: &Path) -> Self {
         let fleet = Fleet::new(binary, 4).unwrap();
-        let seat = |id| Seat { balancers: vec![HAPROXY_SOURCE.to_owned()], ..fleet.seat(id).with_validators(2) };
-        let seats = NODES.into_iter().map(|id| (id, seat(id))).collect();
-        let apis = NODES.map(|id| SocketAddr::from((Ipv4Addr::LOCALHOST, fleet.seat(id).port)));
+        let node_config =
+            |id| NodeConfig { balancers: vec![HAPROXY_SOURCE.to_owned()], ..fleet.node_config(id).with_validators(2) };
+        let node_configs = NODES.into_iter().map(|id| (id, node_config(id))).collect();
+        let apis = NODES.map(|id| SocketAddr::from((Ipv4Addr::LOCALHOST, fleet.node_config(id).port)));
         let balancer = Balancer::start(apis, &fleet.signer(), HAPROXY, haproxy);
-        let nodes = (1..=RESTORED).map(|node| Address { node, url: fleet.seat(node).api_url() });
+        let nodes = (1..=RESTORED).map(|node| Address { node, url: fleet.node_config(node).api_url() });
         let addresses = nodes.chain([Address { node: BALANCER, url: format!("https://{}", balancer.address()) }]);
         let history = Arc::new(History::new(Clock::start()));
-        let courier = Courier::to(addresses.collect(), &fleet.signer(), &fleet.operator(), history).unwrap();
+        let recorder = RequestRecorder::to(addresses.collect(), &fleet.signer(), &fleet.operator(), history).unwrap();
         Self {
             nodes: BTreeMap::new(),
             balancer,
-            seats,
+            node_configs,
             fleet,
-            courier,
+            recorder,
             chain: Chain::mainnet().unwrap(),
             epoch: present(),
         }
     }
 
-    fn seat(&mut self, id: u64) -> &mut Seat {
-        self.seats.get_mut(&id).unwrap()
+    fn node_config(&mut self, id: u64) -> &mut NodeConfig {
+        self.node_configs.get_mut(&id).unwrap()
     }
 
     fn balancer_url(&self) -> String {
@@ -241,15 +243,15 @@ impl Site {
         if let Some(node) = self.nodes.remove(&id) {
             node.stop(DEADLINE).await.unwrap();
         }
-        let seat = &self.seats[&id];
-        let config = self.fleet.configure(seat).unwrap().display().to_string();
+        let node_config = &self.node_configs[&id];
+        let config = self.fleet.configure(node_config).unwrap().display().to_string();
         let checked = self.fleet.cli(&[id]).plainly(&["config", "check", "--config", &config]).await.unwrap();
         assert_said(&checked, 0, &[]);
-        self.nodes.insert(id, self.fleet.start(seat).unwrap());
-        until("a node to answer", async || self.courier.look(&seat.api_url(), "/upcheck").await.is_ok()).await;
+        self.nodes.insert(id, self.fleet.start(node_config).unwrap());
+        until("a node to answer", async || self.recorder.look(&node_config.api_url(), "/upcheck").await.is_ok()).await;
     }
 
-    async fn command(&self, through: &[u64], command: &[&str], flags: &[&str]) -> Ended {
+    async fn command(&self, through: &[u64], command: &[&str], flags: &[&str]) -> CommandOutput {
         println!("$ consigner {}", command.join(" "));
         self.fleet.cli(through).run(command, flags).await.unwrap()
     }
@@ -275,7 +277,7 @@ impl Site {
     async fn vote(&self, node: u64, validator: u64, target: Epoch) -> Option<u16> {
         let message =
             self.chain.message(key(validator), Content::Attestation { source: target - 1, target }, 0).unwrap();
-        match self.courier.ask(node, &Arc::new(message), Agent::Unknown, Phase::Storm).await? {
+        match self.recorder.ask(node, &Arc::new(message), Agent::Unknown, Phase::Storm).await? {
             Reply::Answer { status, .. } => Some(status),
             Reply::Lost(_) => None,
         }
@@ -283,7 +285,7 @@ impl Site {
 
     /// Every node is ready, and signs for this validator, directly and through HAProxy.
     async fn until_all_sign(&self, validator: u64) {
-        self.fleet.until_ready(&self.courier, &NODES).await.unwrap();
+        self.fleet.until_ready(&self.recorder, &NODES).await.unwrap();
         for place in NODES.into_iter().chain([BALANCER]) {
             let signs = async || self.vote(place, validator, self.epoch).await == Some(200);
             until(&format!("a signature of validator {validator} at {place}"), signs).await;
@@ -293,7 +295,7 @@ impl Site {
 
 /// The command ended with this code, and printed each of these.
 #[track_caller]
-fn assert_said(ended: &Ended, code: i32, parts: &[&str]) {
+fn assert_said(ended: &CommandOutput, code: i32, parts: &[&str]) {
     let said = format!("{}{}", ended.stdout, ended.stderr);
     print!("{said}");
     assert_eq!(ended.code, Some(code), "{said}");

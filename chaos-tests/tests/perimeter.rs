@@ -14,10 +14,10 @@ mod table;
 #[path = "common/world.rs"]
 mod world;
 
-use consigner_chaos::oracle::Courier;
+use consigner_chaos::oracle::RequestRecorder;
 use consigner_chaos::storm::Steady;
 use consigner_net::ClientTls;
-use row::{Door, Row};
+use row::{Listener, Row};
 use rustix::process::Signal;
 use scene::{Phase, Scene};
 use std::net::SocketAddr;
@@ -67,7 +67,7 @@ async fn as_the_table_says(scene: &Scene, nodes: &[u64], phase: Phase) {
 struct Absent {
     node: u64,
     pid: u32,
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     asking: Steady,
 }
 
@@ -75,19 +75,19 @@ impl Absent {
     /// Starts the client and takes the node down. The supervisor keeps restarting it without a configuration.
     async fn go(scene: &Scene, node: u64) -> Self {
         let (world, last) = (&scene.world, key(scene::VALIDATORS - 1));
-        let courier = world.courier_of(&scene.client());
-        let asking = Steady::start(&courier, &world.chain, &[last], &[node], world.chain.modern_epoch());
+        let recorder = world.recorder_for(&scene.client());
+        let asking = Steady::start(&recorder, &world.chain, &[last], &[node], world.chain.modern_epoch());
         until("signatures of the node that will be down", async || asking.signed() >= ANSWERS_MIN).await;
         let pid = world.cluster.pid(node).unwrap();
         let file = scene.config(node);
         std::fs::rename(&file, file.with_extension("away")).unwrap();
         world.cluster.signal(pid, Signal::KILL).unwrap();
         scene.until_gone(pid).await;
-        Self { node, pid, courier, asking }
+        Self { node, pid, recorder, asking }
     }
 
     fn now(&self) -> Duration {
-        self.courier.history().clock().now()
+        self.recorder.history().clock().now()
     }
 
     /// Gives the node its configuration back; from its first answer on it refuses the client.
@@ -95,7 +95,7 @@ impl Absent {
         let file = scene.config(self.node);
         std::fs::rename(file.with_extension("away"), &file).unwrap();
         scene.until_back(&[(self.node, self.pid)]).await;
-        let answers = || self.courier.history().answers_of(self.node, &key(scene::VALIDATORS - 1), acknowledged);
+        let answers = || self.recorder.history().answers_of(self.node, &key(scene::VALIDATORS - 1), acknowledged);
         let refused = || answers().iter().filter(|one| one.status() == Some(403)).count();
         until("refusals of the node that was down", async || refused() >= ANSWERS_MIN).await;
         let signed: Vec<String> = answers().iter().filter(|one| one.is_ok()).map(ToString::to_string).collect();
@@ -110,7 +110,7 @@ async fn every_chain_is_whole(scene: &Scene) {
     for node in NODES {
         let lines = scene.audit(node).len();
         assert!(lines > rows().len() / 2, "node {node} recorded {lines} events only");
-        let other = scene.door(node % 3 + 1, Door::Admin);
+        let other = scene.door(node % 3 + 1, Listener::Admin);
         let dir = scene.world.cluster.dir().join(format!("node{node}/data"));
         let verify = [&["audit", "verify", "--data-dir", dir.to_str().unwrap()][..], &operator(scene, other)].concat();
         let ended = scene.world.cli.plainly(&verify).await.unwrap();

@@ -1,6 +1,6 @@
 //! S9 under load: a client is removed from the policy while it asks all nodes for signatures.
 //!
-//! Uses a single-threaded runtime, so that "after the acknowledgement" is well defined (`oracle::custody`).
+//! Uses a single-threaded runtime, so that "after the acknowledgement" is well defined (`oracle::key_events`).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 #[path = "common/policy.rs"]
@@ -11,7 +11,7 @@ mod world;
 use consigner_chaos::faults::until_restarted;
 use consigner_chaos::invariants::s6::FREEZE;
 use consigner_chaos::invariants::s9::{self, Revocation};
-use consigner_chaos::oracle::{Courier, Fault};
+use consigner_chaos::oracle::{Fault, RequestRecorder};
 use consigner_chaos::perimeter::Subject;
 use consigner_chaos::storm::rush::{CALM, everything};
 use consigner_chaos::storm::{Rush, Steady};
@@ -66,7 +66,7 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
         let epoch = world.chain.modern_epoch() + number * 100_000;
         let staying = [key(4), key(5)];
         let others = (frozen == Frozen::Nobody)
-            .then(|| Steady::start(&world.courier_of(&stays.files), &world.chain, &staying, &NODES, epoch));
+            .then(|| Steady::start(&world.recorder_for(&stays.files), &world.chain, &staying, &NODES, epoch));
         inside.retain(|other| *other != name);
         leaver.leaves(&inside, frozen).await;
         if let Some(others) = others {
@@ -82,7 +82,7 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
 /// A client that will be taken out.
 struct Leaver<'w> {
     world: &'w World,
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     /// Of its own validator.
     number: u64,
 }
@@ -90,13 +90,13 @@ struct Leaver<'w> {
 impl<'w> Leaver<'w> {
     fn new(world: &'w World, name: &str, number: u64) -> Self {
         let files = world.identity(name, &Subject::client(name)).files;
-        Self { world, courier: world.courier_of(&files), number }
+        Self { world, recorder: world.recorder_for(&files), number }
     }
 
     async fn leaves(&self, inside: &[&str], frozen: Frozen) {
         let (chain, seed) = (&self.world.chain, u64::from(std::process::id()));
         let everything = everything(chain, key(self.number), chain.modern_epoch() + 10, seed).unwrap();
-        let mut rush = Rush::start(&self.courier, &everything, CLIENTS, CALM);
+        let mut rush = Rush::start(&self.recorder, &everything, CLIENTS, CALM);
         self.until_answered(&NODES, self.now(), 200).await;
         let freeze = self.freeze(frozen, &mut rush).await;
         let asked = NODES.into_iter().find(|node| freeze.as_ref().is_none_or(|fault| !fault.nodes.contains(node)));
@@ -104,7 +104,7 @@ impl<'w> Leaver<'w> {
         let policy = everybody(inside);
         let applied = apply(self.world, self.world.api(asked.unwrap()), &policy);
         tokio::join!(applied, self.thaw_soon(frozen, freeze.as_ref()));
-        let revocation = Revocation { sent_at, at: self.courier.history().acknowledged().await };
+        let revocation = Revocation { sent_at, at: self.recorder.history().acknowledged().await };
         // If a node has been silent until now, the change must have waited for its lease. The lease runs from the
         // freeze, which on a starved machine is well before the policy is sent.
         let was_silent = matches!(frozen, Frozen::Follower | Frozen::Leader);
@@ -116,7 +116,7 @@ impl<'w> Leaver<'w> {
         };
         self.until_answered(&NODES, self.now(), 403).await;
         rush.stop().await;
-        let violations = s9::check(&NODES, &self.courier.history().exchanges(), &revocation, &faults);
+        let violations = s9::check(&NODES, &self.recorder.history().exchanges(), &revocation, &faults);
         let shown: Vec<String> = violations.iter().map(ToString::to_string).collect();
         assert!(shown.is_empty(), "{frozen:?} frozen: {}\n{}", shown.join("\n"), self.world.cluster.log_tails());
     }
@@ -164,7 +164,7 @@ impl<'w> Leaver<'w> {
         let others: Vec<u64> = NODES.into_iter().filter(|node| !freeze.nodes.contains(node)).collect();
         self.until_answered(&others, self.now(), 403).await;
         self.go_on(&freeze);
-        until_restarted(&self.world.cluster, &self.world.courier(), &[]).await.unwrap();
+        until_restarted(&self.world.cluster, &self.world.recorder(), &[]).await.unwrap();
         Fault { healed_at: Some(self.now()), ..freeze }
     }
 
@@ -172,7 +172,7 @@ impl<'w> Leaver<'w> {
     async fn until_answered(&self, nodes: &[u64], since: Duration, status: u16) {
         for node in nodes {
             let enough = async || {
-                let answers = self.courier.history().answers_of(*node, &key(self.number), since);
+                let answers = self.recorder.history().answers_of(*node, &key(self.number), since);
                 answers.iter().filter(|one| one.status() == Some(status)).count() >= ANSWERS_MIN
             };
             until(&format!("answers {status} of node {node}"), enough).await;
@@ -180,6 +180,6 @@ impl<'w> Leaver<'w> {
     }
 
     fn now(&self) -> Duration {
-        self.courier.history().clock().now()
+        self.recorder.history().clock().now()
     }
 }

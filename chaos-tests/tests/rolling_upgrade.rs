@@ -5,14 +5,14 @@
 //! consigner-cli/next-rules`. Without it the test is skipped and says so.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
-#[path = "common/colony.rs"]
-mod colony;
+#[path = "common/harness.rs"]
+mod harness;
 
-use colony::{ATTACKED, Colony, PERFORMING, first_epoch, goes_on, key, longest, until};
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
 use consigner_chaos::storm::Duties;
 use consigner_rules::RULES_VERSION;
+use harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on, key, longest, until};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -35,47 +35,47 @@ const WAY_OUT: &str = "run a newer binary";
 #[tokio::test]
 async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     let Some(next) = next_binary() else { return };
-    let mut colony = Colony::found(3, &MEMBERS, "").await;
-    let old = colony.fleet.binary().to_owned();
-    let load = colony.duties(first_epoch(&colony.chain));
+    let mut harness = Harness::found(3, &MEMBERS, "").await;
+    let old = harness.fleet.binary().to_owned();
+    let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
-    until("the rules of this binary", async || all_judge_by(&colony, THIS).await).await;
+    until("the rules of this binary", async || all_judge_by(&harness, THIS).await).await;
 
     // The leader first, so that a new binary leads old ones or is led by them by turns.
-    let leader = colony.leader(&MEMBERS).await;
+    let leader = harness.leader(&MEMBERS).await;
     let order = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];
-    colony.fleet.upgrade(&next);
-    roll(&mut colony, &load, order[0]).await;
-    roll(&mut colony, &load, order[1]).await;
-    mixed(&colony, &load, order[2]).await;
+    harness.fleet.upgrade(&next);
+    roll(&mut harness, &load, order[0]).await;
+    roll(&mut harness, &load, order[1]).await;
+    mixed(&harness, &load, order[2]).await;
 
     // Rolls one back, which works because the rules version has not risen.
-    colony.fleet.upgrade(&old);
-    roll(&mut colony, &load, order[0]).await;
-    assert_eq!(known(&colony).await.values().filter(|(_, max)| *max == NEXT).count(), 1);
-    assert!(all_judge_by(&colony, THIS).await);
+    harness.fleet.upgrade(&old);
+    roll(&mut harness, &load, order[0]).await;
+    assert_eq!(known(&harness).await.values().filter(|(_, max)| *max == NEXT).count(), 1);
+    assert!(all_judge_by(&harness, THIS).await);
 
-    colony.fleet.upgrade(&next);
-    roll(&mut colony, &load, order[0]).await;
-    roll(&mut colony, &load, order[2]).await;
-    until("the rules of the next binary", async || all_judge_by(&colony, NEXT).await).await;
+    harness.fleet.upgrade(&next);
+    roll(&mut harness, &load, order[0]).await;
+    roll(&mut harness, &load, order[2]).await;
+    until("the rules of the next binary", async || all_judge_by(&harness, NEXT).await).await;
     goes_on(&load).await;
 
     // Now the old binary must refuse to run, and leave the data usable by the new one.
-    let late = colony.follower(&MEMBERS).await;
+    let late = harness.follower(&MEMBERS).await;
     let rest: Vec<u64> = MEMBERS.into_iter().filter(|id| *id != late).collect();
-    colony.doors.set(&rest);
-    colony.stop(late).await;
-    colony.fleet.upgrade(&old);
-    let seat = colony.seat(late);
-    let said = colony.refused(&seat, late, &load, WAY_OUT).await;
+    harness.targets.set(&rest);
+    harness.stop(late).await;
+    harness.fleet.upgrade(&old);
+    let node_config = harness.node_config(late);
+    let said = harness.refused(&node_config, late, &load, WAY_OUT).await;
     println!("the old binary: {}", said.lines().last().unwrap_or_default());
-    colony.fleet.upgrade(&next);
-    colony.start(late);
-    colony.until_ready(&MEMBERS).await;
-    colony.doors.set(&MEMBERS);
+    harness.fleet.upgrade(&next);
+    harness.start(late);
+    harness.until_ready(&MEMBERS).await;
+    harness.targets.set(&MEMBERS);
     goes_on(&load).await;
-    judged(colony, load).await;
+    judged(harness, load).await;
 }
 
 /// The next binary, or `None` after saying plainly that there is none.
@@ -89,34 +89,34 @@ fn next_binary() -> Option<PathBuf> {
 }
 
 /// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only by its `/ready`.
-async fn roll(colony: &mut Colony, load: &Duties, id: u64) {
-    colony.stop(id).await;
+async fn roll(harness: &mut Harness, load: &Duties, id: u64) {
+    harness.stop(id).await;
     goes_on(load).await;
-    colony.start(id);
-    colony.until_ready(&MEMBERS).await;
+    harness.start(id);
+    harness.until_ready(&MEMBERS).await;
     goes_on(load).await;
 }
 
 /// Two nodes are new: the cluster signs by the old rules, for as long as the last one is old.
-async fn mixed(colony: &Colony, load: &Duties, last: u64) {
-    let seen = known(colony).await;
+async fn mixed(harness: &Harness, load: &Duties, last: u64) {
+    let seen = known(harness).await;
     let expected = |id: u64| (THIS, if id == last { THIS } else { NEXT });
     assert_eq!(seen, MEMBERS.into_iter().map(|id| (id, expected(id))).collect());
     // Far longer than a leader takes to poll all members: a round of duties per check.
     for _ in 0..3 {
         goes_on(load).await;
-        assert!(all_judge_by(colony, THIS).await, "{:?}", known(colony).await);
+        assert!(all_judge_by(harness, THIS).await, "{:?}", known(harness).await);
     }
 }
 
-async fn all_judge_by(colony: &Colony, rules: u64) -> bool {
-    let known = known(colony).await;
+async fn all_judge_by(harness: &Harness, rules: u64) -> bool {
+    let known = known(harness).await;
     known.len() == MEMBERS.len() && known.values().all(|(judges_by, _)| *judges_by == rules)
 }
 
 /// For each member that answers: its active rules version, and the newest that its binary knows.
-async fn known(colony: &Colony) -> BTreeMap<u64, (u64, u64)> {
-    let ended = colony.fleet.cli(&MEMBERS).run(&["cluster", "status"], &["--json"]).await.unwrap();
+async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
+    let ended = harness.fleet.cli(&MEMBERS).run(&["cluster", "status"], &["--json"]).await.unwrap();
     let told: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
     let nodes = told["nodes"].as_array().cloned().unwrap_or_default();
     let of = |node: &Value| {
@@ -127,14 +127,14 @@ async fn known(colony: &Colony) -> BTreeMap<u64, (u64, u64)> {
 }
 
 /// Every duty was performed, none waited longer than one election, and no signatures conflict.
-async fn judged(colony: Colony, load: Duties) {
+async fn judged(harness: Harness, load: Duties) {
     let (duties, _) = load.stop().await;
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
     assert!(longest < RESUME_MAX, "a duty took {longest:?}: longer than an election on a loaded machine");
-    colony.until_level(&MEMBERS).await;
-    let (to, nodes) = (colony.now() + Duration::from_secs(1), MEMBERS.to_vec());
-    let evidence = colony.evidence(nodes.clone()).await;
+    harness.until_level(&MEMBERS).await;
+    let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
+    let evidence = harness.evidence(nodes.clone()).await;
     let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
     assert!(performing.iter().all(|key| evidence.genuine().any(|release| release.validator == *key)));
     // Marked as raised: there was no final probe, so S4 has nothing to check.

@@ -81,7 +81,7 @@ async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
 
 fn load_of(world: &World, files: &ClientTls, keys: [u64; 2]) -> Steady {
     let epoch = world.chain.modern_epoch();
-    Steady::start(&world.courier_of(files), &world.chain, &keys.map(key), &NODES, epoch)
+    Steady::start(&world.recorder_for(files), &world.chain, &keys.map(key), &NODES, epoch)
 }
 
 /// Ends a load; not one of its requests may have failed.

@@ -95,7 +95,7 @@ impl World {
         let bench = Bench::start(turn, &setup, None).await;
         let locked: Vec<LockedKey> =
             (0..KEYS).map(|number| LockedKey::new(&interop_secret(2_000 + number), "a password").unwrap()).collect();
-        let statuses = KeyManager::new(bench.courier.clone()).import(2, &locked, None).await.unwrap();
+        let statuses = KeyManager::new(bench.recorder.clone()).import(2, &locked, None).await.unwrap();
         assert!(statuses.iter().all(|status| status == "imported"), "{statuses:?}");
         let keys = locked.iter().map(|key| key.validator).collect();
         Self { bench, kms, vault, keys, loads: 0 }
@@ -104,7 +104,7 @@ impl World {
     fn load(&mut self, nodes: &[u64]) -> Steady {
         self.loads += 1;
         let epoch = self.bench.chain.modern_epoch() + self.loads * EPOCHS_PER_LOAD;
-        Steady::start(&self.bench.courier, &self.bench.chain, &self.keys, nodes, epoch)
+        Steady::start(&self.bench.recorder, &self.bench.chain, &self.keys, nodes, epoch)
     }
 
     /// Moves all keys, with signatures before, during and after.
@@ -157,7 +157,7 @@ impl World {
         signs_without_failure(load).await;
         let load = self.load(&[1, 2]);
         self.vault.restore().await.unwrap();
-        until_restarted(&self.bench.cluster, &self.bench.courier, &victims).await.unwrap();
+        until_restarted(&self.bench.cluster, &self.bench.recorder, &victims).await.unwrap();
         signs_without_failure(load).await;
         let load = self.load(&[3]);
         signs_without_failure(load).await;
@@ -182,8 +182,8 @@ impl World {
     async fn until_not_opened(&self, id: &str) -> String {
         let until = Instant::now() + DEADLINE;
         loop {
-            let url = &self.bench.courier.nodes()[2].url;
-            let answer = self.bench.courier.look(url, "/admin/v1/keys/data-keys").await;
+            let url = &self.bench.recorder.nodes()[2].url;
+            let answer = self.bench.recorder.look(url, "/admin/v1/keys/data-keys").await;
             if let Ok(answer) = answer.as_ref().map(|answer| &answer.body) {
                 let seen: Value = serde_json::from_slice(answer).unwrap_or_default();
                 let mut data_keys = seen["data"].as_array().cloned().unwrap_or_default().into_iter();

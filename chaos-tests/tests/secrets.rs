@@ -131,7 +131,7 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
 async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let ((secret, _), password) = (vault.key("key of a keystore"), vault.text("password of a keystore"));
     let locked = LockedKey::new(&secret, &password).unwrap();
-    let manager = KeyManager::new(bench.courier.clone());
+    let manager = KeyManager::new(bench.recorder.clone());
     assert_eq!(manager.import(2, std::slice::from_ref(&locked), None).await.unwrap(), ["imported"]);
     assert_eq!(manager.import(3, std::slice::from_ref(&locked), None).await.unwrap(), ["duplicate"]);
     // A keystore with another password, and one that names another validator.
@@ -250,7 +250,7 @@ async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
 
 async fn sign(bench: &Bench, keys: &[PublicKey], epochs: u64) {
     let epoch = bench.chain.modern_epoch() + epochs;
-    let load = Steady::start(&bench.courier, &bench.chain, keys, &[1, 2, 3], epoch);
+    let load = Steady::start(&bench.recorder, &bench.chain, keys, &[1, 2, 3], epoch);
     let until = Instant::now() + DEADLINE;
     while load.signed() < SIGNED_MIN {
         assert!(Instant::now() < until, "{} signatures only", load.signed());
@@ -262,7 +262,7 @@ async fn sign(bench: &Bench, keys: &[PublicKey], epochs: u64) {
 /// Collects everything that can be queried, and all answers so far.
 async fn look_around(bench: &Bench, heard: &mut Heard) {
     for node in &bench.cluster.manifest().nodes {
-        let metrics = bench.courier.look(&node.metrics_url, "").await.unwrap();
+        let metrics = bench.recorder.look(&node.metrics_url, "").await.unwrap();
         assert!(metrics.status == 200 && !metrics.body.is_empty());
         heard.hear("metrics", metrics.body);
         let pid = bench.cluster.pid(node.id).unwrap();
@@ -273,7 +273,7 @@ async fn look_around(bench: &Bench, heard: &mut Heard) {
             heard.hear(path, bench.operate(node.id, Method::GET, path, String::new()).await.1);
         }
     }
-    for exchange in bench.courier.history().exchanges() {
+    for exchange in bench.recorder.history().exchanges() {
         heard.hear("an answer to a request to sign", exchange.to_string());
     }
 }

@@ -71,7 +71,7 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
             app.cluster.commit(proposal::reseal(moved), COMMIT_DEADLINE).await?;
         }
         app.barrier().await?;
-        report.moved += app.cluster.read(|state| batch.iter().filter(|key| lies_under(state, key, &to)).count());
+        report.moved += app.cluster.read(|state| batch.iter().filter(|key| is_sealed_under(state, key, &to)).count());
     }
     report.remaining = app.cluster.read(|state| state.keys().filter(|sealed| sealed.data_key != to).count());
     Ok(report)
@@ -106,7 +106,7 @@ fn candidates(state: &Agreed, key_loader: &KeyLoader, to: &[u8; 16]) -> (Vec<Arc
     (movable, blocked)
 }
 
-fn lies_under(state: &Agreed, key: &SealedKey, data_key: &[u8; 16]) -> bool {
+fn is_sealed_under(state: &Agreed, key: &SealedKey, data_key: &[u8; 16]) -> bool {
     let held = state.validator(&key.public_key).and_then(|known| known.key.as_ref());
     held.is_some_and(|sealed| sealed.data_key == *data_key)
 }

@@ -89,7 +89,7 @@ pub(super) async fn authorize(shared: &ListenerState, caller: &Caller, needs: Re
     }
     match decision {
         // A node that waits to rejoin has no quorum to ask, and may have to be told where the others are.
-        Ok(()) if needs.wants_barrier() && !(manages_cluster && cluster.entry_waits_for().is_some()) => {
+        Ok(()) if needs.wants_barrier() && !(manages_cluster && cluster.rejoin_waits_for().is_some()) => {
             shared.app.barrier().await?;
             authorize_locally(shared, caller, needs).map(drop)
         }

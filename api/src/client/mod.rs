@@ -35,7 +35,7 @@ pub const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// Deadline for the remaining endpoints once a stale node has answered: during an outage they may never answer.
-const SECOND_OPINION: Duration = Duration::from_secs(4);
+const FALLBACK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How much of an unexpected answer an error quotes.
 const SHOWN_BYTES_MAX: usize = 400;
@@ -145,7 +145,7 @@ impl ClusterClient {
         let is_read = method == Method::GET || path == path::POLICY_CHECK;
         for endpoint in &self.endpoints {
             let has_answer = best.as_ref().is_some_and(|(_, answer)| answer.response.status.is_success());
-            let deadline = if has_answer { deadline.min(SECOND_OPINION) } else { deadline };
+            let deadline = if has_answer { deadline.min(FALLBACK_TIMEOUT) } else { deadline };
             let url = format!("{endpoint}{path}");
             let named = self.instance.get().map(|instance| (INSTANCE_HEADER, instance.clone()));
             let headers: Vec<_> = headers.iter().cloned().chain(named).collect();

@@ -15,7 +15,7 @@ const NAME: &str = "consigner";
 /// How the nodes connect to the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Way {
+pub enum ConnectionMode {
     /// Directly, with channel binding.
     Direct,
     /// Through `PgBouncer` in transaction mode, without channel binding.
@@ -26,19 +26,19 @@ pub enum Way {
 pub struct Database {
     postgres: Arc<Postgres>,
     pooler: Option<PgBouncer>,
-    way: Way,
+    way: ConnectionMode,
     _home: TempDir,
 }
 
 impl Database {
     /// Starts the database. If a program is missing, prints why and returns `None`.
-    pub fn start(way: Way) -> std::io::Result<Option<Self>> {
+    pub fn start(way: ConnectionMode) -> std::io::Result<Option<Self>> {
         let home = tempfile::Builder::new().prefix("consigner-archive-").tempdir()?;
         let Some(postgres) = Postgres::start(home.path()) else { return Ok(None) };
         postgres.archive(NAME);
         let pooler = match way {
-            Way::Direct => None,
-            Way::Pgbouncer => match PgBouncer::start(&postgres, WRITER) {
+            ConnectionMode::Direct => None,
+            ConnectionMode::Pgbouncer => match PgBouncer::start(&postgres, WRITER) {
                 Some(pooler) => Some(pooler),
                 None => return Ok(None),
             },
@@ -54,8 +54,8 @@ impl Database {
             None => self.postgres.url(WRITER, NAME),
         };
         let binding = match self.way {
-            Way::Direct => "require",
-            Way::Pgbouncer => "prefer",
+            ConnectionMode::Direct => "require",
+            ConnectionMode::Pgbouncer => "prefer",
         };
         let (ca, password) = (self.file("ca.pem"), self.file("password"));
         let (cert, key) = (self.file(&format!("{WRITER}.pem")), self.file(&format!("{WRITER}-key.pem")));
@@ -134,43 +134,43 @@ impl Database {
 }
 
 /// Injects a fault; [`end`] removes it.
-pub(super) fn begin(postgres: &Postgres, trouble: Trouble) {
+pub(super) fn begin(postgres: &Postgres, trouble: DatabaseFault) {
     match trouble {
-        Trouble::Kill | Trouble::KillWithLeader => postgres.kill(),
-        Trouble::Stop => postgres.stop(),
-        Trouble::ReadOnly => postgres.read_only(NAME, true),
-        Trouble::Untrusted => {
+        DatabaseFault::Kill | DatabaseFault::KillWithLeader => postgres.kill(),
+        DatabaseFault::Stop => postgres.stop(),
+        DatabaseFault::ReadOnly => postgres.read_only(NAME, true),
+        DatabaseFault::Untrusted => {
             postgres.show(ServerCertificate::UnknownCa);
             postgres.end_sessions();
         }
-        Trouble::RotateServer => {
+        DatabaseFault::RotateServer => {
             postgres.show(ServerCertificate::Right);
             postgres.end_sessions();
         }
-        Trouble::RotateClient => {
+        DatabaseFault::RotateClient => {
             postgres.issue(WRITER, WRITER);
             postgres.end_sessions();
         }
-        Trouble::EndSessions => postgres.end_sessions(),
+        DatabaseFault::EndSessions => postgres.end_sessions(),
     }
 }
 
 /// Removes a fault.
-pub(super) fn end(postgres: &Postgres, trouble: Trouble) {
+pub(super) fn end(postgres: &Postgres, trouble: DatabaseFault) {
     match trouble {
-        Trouble::Kill | Trouble::KillWithLeader | Trouble::Stop => postgres.go(),
-        Trouble::ReadOnly => postgres.read_only(NAME, false),
-        Trouble::Untrusted => {
+        DatabaseFault::Kill | DatabaseFault::KillWithLeader | DatabaseFault::Stop => postgres.go(),
+        DatabaseFault::ReadOnly => postgres.read_only(NAME, false),
+        DatabaseFault::Untrusted => {
             postgres.show(ServerCertificate::Right);
             postgres.end_sessions();
         }
-        Trouble::RotateServer | Trouble::RotateClient | Trouble::EndSessions => {}
+        DatabaseFault::RotateServer | DatabaseFault::RotateClient | DatabaseFault::EndSessions => {}
     }
 }
 
 /// A database fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Trouble {
+pub enum DatabaseFault {
     /// `kill -9` of Postgres.
     Kill,
     /// The same, and the leader is killed during the outage, so its successor finds no database.
@@ -190,14 +190,14 @@ pub enum Trouble {
 }
 
 /// As on the command line.
-impl std::fmt::Display for Trouble {
+impl std::fmt::Display for DatabaseFault {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         use clap::ValueEnum as _;
         self.to_possible_value().map_or(Ok(()), |value| formatter.write_str(value.get_name()))
     }
 }
 
-impl Trouble {
+impl DatabaseFault {
     /// All of them.
     pub const ALL: [Self; 8] = [
         Self::Kill,

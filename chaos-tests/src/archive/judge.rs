@@ -45,7 +45,7 @@ pub struct Outage {
 
 /// The input of the checks.
 #[derive(Debug, Default)]
-pub struct Proof {
+pub struct ArchiveEvidence {
     /// Every request and answer.
     pub exchanges: Vec<Exchange>,
     /// Rows of signatures.
@@ -62,7 +62,7 @@ pub struct Proof {
 
 /// The known outcomes of one message.
 #[derive(Debug, Default, Clone)]
-struct Fate {
+struct Outcomes {
     acknowledged: usize,
     refused: usize,
     /// Requests whose outcome the client never learned.
@@ -73,7 +73,7 @@ struct Fate {
 
 /// Runs all checks.
 #[must_use]
-pub fn judge(proof: &Proof) -> Vec<Violation> {
+pub fn judge(proof: &ArchiveEvidence) -> Vec<Violation> {
     let fates = fates(&proof.exchanges);
     let mut violations = signatures(proof, &fates);
     violations.extend(refusals(proof, &fates));
@@ -86,13 +86,13 @@ pub fn judge(proof: &Proof) -> Vec<Violation> {
 
 /// The number of signature rows whose reply no client received.
 #[must_use]
-pub fn untold(proof: &Proof) -> usize {
+pub fn untold(proof: &ArchiveEvidence) -> usize {
     let fates = fates(&proof.exchanges);
     proof.signed.iter().filter(|row| fates.get(&row.claim).is_none_or(|fate| fate.acknowledged == 0)).count()
 }
 
-fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Fate> {
-    let mut fates: BTreeMap<Claim, Fate> = BTreeMap::new();
+fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Outcomes> {
+    let mut fates: BTreeMap<Claim, Outcomes> = BTreeMap::new();
     for exchange in exchanges {
         let message = &exchange.message;
         let fate = fates.entry((message.validator, message.content, message.root)).or_default();
@@ -108,7 +108,7 @@ fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Fate> {
     fates
 }
 
-fn signatures(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
+fn signatures(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
     let counts = counts(proof.signed.iter().map(|row| row.claim));
     let acknowledged = fates.iter().filter(|(_, fate)| fate.acknowledged > 0);
     let missing = acknowledged.filter(|(claim, _)| !counts.contains_key(claim)).map(|(claim, _)| text(claim));
@@ -135,7 +135,7 @@ fn signatures(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
 
 /// A node may forward a refused request to the leader twice, so a refusal may be archived more often than it was
 /// answered, but never less often.
-fn refusals(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
+fn refusals(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
     let counts = counts(proof.refused.iter().map(|row| row.claim));
     let answered = fates.iter().filter(|(_, fate)| fate.refused > 0);
     let missing = answered.filter(|(claim, fate)| counts.get(claim).is_none_or(|count| *count < fate.refused));
@@ -158,7 +158,7 @@ fn refusals(proof: &Proof, fates: &BTreeMap<Claim, Fate>) -> Vec<Violation> {
 }
 
 /// Runs the S1 check over the rows.
-fn s1(proof: &Proof) -> Vec<Violation> {
+fn s1(proof: &ArchiveEvidence) -> Vec<Violation> {
     let release = |row: &Row| Release {
         exchange: 0,
         node: row.node,
@@ -176,7 +176,7 @@ fn s1(proof: &Proof) -> Vec<Violation> {
     s1::check(&evidence).into_iter().map(|found| Violation { invariant: SAFE, ..found }).collect()
 }
 
-fn live(proof: &Proof) -> Vec<Violation> {
+fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
     let mut maxima: BTreeMap<PublicKey, Marks> = BTreeMap::new();
     for row in &proof.signed {
         let (key, content, root) = row.claim;
@@ -211,7 +211,7 @@ fn live(proof: &Proof) -> Vec<Violation> {
     none.into_iter().chain(some(LIVE, "watermarks differ", differing.into_iter())).collect()
 }
 
-fn export(proof: &Proof) -> Vec<Violation> {
+fn export(proof: &ArchiveEvidence) -> Vec<Violation> {
     let (archived, exported) =
         (counts(proof.signed.iter().map(|row| row.claim)), counts(proof.exported.iter().copied()));
     let lacking = archived.keys().filter(|claim| !exported.contains_key(claim)).map(text);
@@ -227,7 +227,7 @@ fn export(proof: &Proof) -> Vec<Violation> {
     .collect()
 }
 
-fn outages(proof: &Proof) -> Vec<Violation> {
+fn outages(proof: &ArchiveEvidence) -> Vec<Violation> {
     let silent = proof.outages.iter().filter(|outage| outage.lasts && outage.signed == 0);
     some(L2, "nothing was signed while the database was away", silent.map(|outage| outage.what.to_owned()))
         .into_iter()

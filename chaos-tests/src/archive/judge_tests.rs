@@ -20,11 +20,11 @@ fn lost(content: Content, root: u8) -> Exchange {
 }
 
 /// A vote and a block that were acknowledged, a rival that was refused, a vote whose reply was lost.
-fn good() -> Proof {
+fn good() -> ArchiveEvidence {
     let marks =
         Marks { block: Some((9, Some(Root([3; 32])))), source: Some(2), target: Some((3, Some(Root([4; 32])))) };
     let signed = vec![row(vote(1, 2), 1, 5), row(block(9), 3, 6), row(vote(2, 3), 4, 8)];
-    Proof {
+    ArchiveEvidence {
         exchanges: vec![
             asked(vote(1, 2), 1, 200),
             asked(vote(1, 2), 2, 412),
@@ -40,7 +40,7 @@ fn good() -> Proof {
     }
 }
 
-fn names(proof: &Proof) -> Vec<&'static str> {
+fn names(proof: &ArchiveEvidence) -> Vec<&'static str> {
     judge(proof).iter().map(|violation| violation.invariant).collect()
 }
 

@@ -4,8 +4,8 @@
 //! Like a validator client, each client tries the next node until it learns the outcome. A few hang up early and never
 //! do.
 
-use crate::oracle::courier::Agent;
-use crate::oracle::{Content, Courier, Message, Phase, Reply};
+use crate::oracle::recorder::Agent;
+use crate::oracle::{Content, Message, Phase, Reply, RequestRecorder};
 use crate::rng::Rng;
 use crate::storm::Chain;
 use consigner_rules::{Epoch, PublicKey};
@@ -63,15 +63,21 @@ pub struct Load {
 impl Load {
     /// Starts the load; epochs rise from `epoch`.
     #[must_use]
-    pub fn start(courier: &Arc<Courier>, chain: &Chain, keys: &[PublicKey], epoch: Epoch, pace: &Pace) -> Self {
+    pub fn start(
+        recorder: &Arc<RequestRecorder>,
+        chain: &Chain,
+        keys: &[PublicKey],
+        epoch: Epoch,
+        pace: &Pace,
+    ) -> Self {
         let (stop, _) = watch::channel(false);
         let (mut committees, counts) = (JoinSet::new(), Arc::<Counts>::default());
         for (number, keys) in keys.chunks(COMMITTEE).enumerate() {
             let committee = Committee {
-                courier: courier.clone(),
+                recorder: recorder.clone(),
                 chain: chain.clone(),
                 keys: keys.to_vec(),
-                nodes: courier.nodes().iter().map(|address| address.node).collect(),
+                nodes: recorder.nodes().iter().map(|address| address.node).collect(),
                 rng: Rng::new(pace.seed.wrapping_add(number as u64)),
                 counts: counts.clone(),
                 epoch,
@@ -111,7 +117,7 @@ struct Duty {
 }
 
 struct Committee {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     chain: Chain,
     keys: Vec<PublicKey>,
     nodes: Vec<u64>,
@@ -170,13 +176,13 @@ impl Committee {
 
     async fn ask_until_decided(&self, duty: &Duty) {
         let Duty { message, first, .. } = duty;
-        let clock = *self.courier.history().clock();
+        let clock = *self.recorder.history().clock();
         let until = clock.now() + DUTY_MAX;
         for number in *first.. {
             let Some(node) = number.checked_rem(self.nodes.len()).and_then(|place| self.nodes.get(place)) else {
                 return;
             };
-            match self.courier.ask(*node, message, Agent::Unknown, Phase::Storm).await {
+            match self.recorder.ask(*node, message, Agent::Unknown, Phase::Storm).await {
                 Some(Reply::Answer { status: 200, .. }) => {
                     self.counts.signed.fetch_add(1, Ordering::Relaxed);
                     return;

@@ -23,23 +23,23 @@ pub mod script;
 pub mod throughput;
 pub mod view;
 
-pub use database::{Trouble, Way};
+pub use database::{ConnectionMode, DatabaseFault};
 pub use report::ArchiveReport;
 
-use crate::cli::{Cli, Ended};
+use crate::cli::{Cli, CommandOutput};
 use crate::cluster::{Cluster, ClusterError, Setup, SignalError};
 use crate::faults::FaultError;
 use crate::invariants::{Violation, s1};
 use crate::oracle::history::Clock;
 use crate::oracle::observation::marks;
 use crate::oracle::release::releases;
-use crate::oracle::{Courier, Evidence, History};
+use crate::oracle::{Evidence, History, RequestRecorder};
 use crate::storm::Chain;
 use consigner_keys::development::interop_secret;
 use consigner_net::TlsError;
 use consigner_rules::PublicKey;
 use database::Database;
-use judge::{Proof, judge, untold};
+use judge::{ArchiveEvidence, judge, untold};
 use load::{COMMITTEE, Load, Pace};
 use script::{Stage, Step, steps};
 use std::collections::BTreeMap;
@@ -63,9 +63,9 @@ pub struct ArchiveOptions {
     /// The minimum number of decisions that clients receive.
     pub decisions: u64,
     /// How the nodes connect to the database.
-    pub way: Way,
+    pub way: ConnectionMode,
     /// The database faults to inject.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<DatabaseFault>,
     /// The number of additional leader kills.
     pub leader_kills: usize,
     /// Committees of eight validators.
@@ -118,8 +118,8 @@ impl ArchiveOptions {
     #[must_use]
     pub fn command(&self) -> String {
         let way = match self.way {
-            Way::Direct => "direct",
-            Way::Pgbouncer => "pgbouncer",
+            ConnectionMode::Direct => "direct",
+            ConnectionMode::Pgbouncer => "pgbouncer",
         };
         let Self { seed, decisions, leader_kills, committees, .. } = self;
         format!(
@@ -170,11 +170,11 @@ async fn migrate(options: &ArchiveOptions, database: &Database) -> Result<(), Ar
     must("consigner archive migrate", cli.plainly(&arguments).await?).map(|_said| ())
 }
 
-fn must(what: &'static str, ended: Ended) -> Result<Ended, ArchiveError> {
+fn must(what: &'static str, ended: CommandOutput) -> Result<CommandOutput, ArchiveError> {
     if ended.code == Some(0) {
         return Ok(ended);
     }
-    let Ended { code, stdout, stderr } = ended;
+    let CommandOutput { code, stdout, stderr } = ended;
     Err(ArchiveError::Broken { what, why: format!("exit {code:?}: {stdout}{stderr}") })
 }
 
@@ -185,18 +185,18 @@ async fn played(
     begun: Instant,
 ) -> Result<ArchiveReport, ArchiveError> {
     let chain = Chain::mainnet().ok_or(ArchiveError::Network)?;
-    let courier = Arc::new(Courier::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
+    let recorder = Arc::new(RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
     let keys = keys(options.committees);
     let pace = Pace { seed: options.seed, pause: options.pause };
-    let load = Load::start(&courier, &chain, &keys, chain.modern_epoch(), &pace);
-    let stage = Stage { cluster, courier: &courier, database, load: &load };
+    let load = Load::start(&recorder, &chain, &keys, chain.modern_epoch(), &pace);
+    let stage = Stage { cluster, recorder: &recorder, database, load: &load };
     let steps = steps(options.seed, &options.troubles, options.leader_kills);
     let outages = stage.play(&steps, options.decisions).await?;
     let (signed, refused) = load.stop().await;
     // The clients are gone, so the archive backlog no longer grows.
-    let idle = Load::start(&courier, &chain, &[], 0, &pace);
-    let stage = Stage { cluster, courier: &courier, database, load: &idle };
-    let proof = Proof { outages, ..settled(options, &stage).await? };
+    let idle = Load::start(&recorder, &chain, &[], 0, &pace);
+    let stage = Stage { cluster, recorder: &recorder, database, load: &idle };
+    let proof = ArchiveEvidence { outages, ..settled(options, &stage).await? };
     let views = stage.until_archived().await?;
     let verify = verified(options, database, cluster).await?;
     let mut violations = judge(&proof);
@@ -225,7 +225,7 @@ async fn played(
 fn is_kill(step: Step) -> bool {
     match step {
         Step::KillLeader => true,
-        Step::Trouble(trouble) => trouble == Trouble::KillWithLeader,
+        Step::DatabaseFault(trouble) => trouble == DatabaseFault::KillWithLeader,
     }
 }
 
@@ -234,7 +234,7 @@ fn keys(committees: usize) -> Vec<PublicKey> {
 }
 
 /// Checks that the released signatures are genuine and that no two conflict.
-fn of_answers(proof: &Proof) -> Vec<Violation> {
+fn of_answers(proof: &ArchiveEvidence) -> Vec<Violation> {
     let releases = releases(&proof.exchanges);
     let evidence = Evidence { releases, ..Evidence::default() };
     let mut violations = crate::invariants::genuine::check(&evidence);
@@ -255,7 +255,7 @@ async fn verified(
 
 /// Reads rows, watermarks and exports of one state: everything was archived before and after the read, with nothing new
 /// between.
-async fn settled(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<Proof, ArchiveError> {
+async fn settled(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<ArchiveEvidence, ArchiveError> {
     for _ in 0..SETTLED_TRIES {
         stage.until_archived().await?;
         let found = proof(options, stage).await?;
@@ -268,19 +268,19 @@ async fn settled(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<Proof, A
     Err(ArchiveError::Broken { what: "an archive at rest", why: "rows came after all clients were gone".to_owned() })
 }
 
-async fn proof(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<Proof, ArchiveError> {
-    let Stage { cluster, courier, database, .. } = stage;
+async fn proof(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<ArchiveEvidence, ArchiveError> {
+    let Stage { cluster, recorder, database, .. } = stage;
     let broken = |what| move |why| ArchiveError::Broken { what, why };
     let (signed, refused) = database.rows().await.map_err(broken("the rows"))?;
     let mut live = BTreeMap::new();
-    for address in courier.nodes() {
-        let answer = courier.look(&address.url, "/admin/v1/history/export").await;
+    for address in recorder.nodes() {
+        let answer = recorder.look(&address.url, "/admin/v1/history/export").await;
         let answer = answer.map_err(|error| broken("an export")(error.to_string()))?;
         live.insert(address.node, marks(&answer.body).map_err(broken("an export"))?);
     }
     let cli = Cli::new(&options.binary, cluster.dir());
     let complete = must("history export --complete", cli.run(&["history", "export", "--complete"], &[]).await?)?;
     let exported = rows::records(&complete.stdout).map_err(broken("the complete export"))?;
-    let exchanges = courier.history().exchanges();
-    Ok(Proof { exchanges, signed, refused, exported, live, outages: Vec::new() })
+    let exchanges = recorder.history().exchanges();
+    Ok(ArchiveEvidence { exchanges, signed, refused, exported, live, outages: Vec::new() })
 }

@@ -1,6 +1,6 @@
 //! The result of an archive run, as text or JSON.
 
-use super::database::Way;
+use super::database::ConnectionMode;
 use super::judge::Outage;
 use crate::invariants::Violation;
 use serde::Serialize;
@@ -12,7 +12,7 @@ pub struct ArchiveReport {
     /// The command that reproduces the run.
     pub command: String,
     /// How the nodes connected to the database.
-    pub way: Way,
+    pub way: ConnectionMode,
     /// Length, seconds.
     pub seconds: f64,
     /// Requests that were sent.

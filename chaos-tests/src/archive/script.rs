@@ -6,20 +6,20 @@
 //! ```
 
 use super::ArchiveError;
-use super::database::{Database, Trouble, begin, end};
+use super::database::{Database, DatabaseFault, begin, end};
 use super::judge::Outage;
 use super::load::Load;
 use super::view::{Views, look};
 use crate::cluster::Cluster;
 use crate::faults::until_restarted;
-use crate::oracle::Courier;
+use crate::oracle::RequestRecorder;
 use crate::rng::Rng;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// The timeout of every wait. Allows for a debug build on a loaded machine and the exporter's longest backoff (a
 /// minute).
-const PATIENCE: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
@@ -31,7 +31,7 @@ const SIGNED_IN_AN_OUTAGE: u64 = 60;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// A database fault.
-    Trouble(Trouble),
+    DatabaseFault(DatabaseFault),
     /// `kill -9` of the leader.
     KillLeader,
 }
@@ -41,7 +41,7 @@ pub struct Stage<'s> {
     /// The nodes.
     pub cluster: &'s Cluster,
     /// Sends requests to the nodes.
-    pub courier: &'s Courier,
+    pub recorder: &'s RequestRecorder,
     /// The archive database.
     pub database: &'s Database,
     /// The clients.
@@ -50,8 +50,8 @@ pub struct Stage<'s> {
 
 /// The steps of a run, in an order that the seed chooses.
 #[must_use]
-pub fn steps(seed: u64, troubles: &[Trouble], kills: usize) -> Vec<Step> {
-    let mut steps: Vec<Step> = troubles.iter().map(|trouble| Step::Trouble(*trouble)).collect();
+pub fn steps(seed: u64, troubles: &[DatabaseFault], kills: usize) -> Vec<Step> {
+    let mut steps: Vec<Step> = troubles.iter().map(|trouble| Step::DatabaseFault(*trouble)).collect();
     steps.extend(std::iter::repeat_n(Step::KillLeader, kills));
     Rng::new(seed).shuffle(&mut steps);
     steps
@@ -66,7 +66,7 @@ impl Stage<'_> {
             let enough = share * number;
             self.until("the next decisions", async || self.decided() >= enough).await?;
             match step {
-                Step::Trouble(trouble) => outages.push(self.trouble(*trouble).await?),
+                Step::DatabaseFault(trouble) => outages.push(self.trouble(*trouble).await?),
                 Step::KillLeader => self.kill_leader().await?,
             }
         }
@@ -78,10 +78,10 @@ impl Stage<'_> {
         self.load.signed() + self.load.refused()
     }
 
-    async fn trouble(&self, trouble: Trouble) -> Result<Outage, ArchiveError> {
+    async fn trouble(&self, trouble: DatabaseFault) -> Result<Outage, ArchiveError> {
         self.act("the trouble", move |postgres| begin(postgres, trouble)).await?;
         let before = self.load.signed();
-        if trouble == Trouble::KillWithLeader {
+        if trouble == DatabaseFault::KillWithLeader {
             self.kill_leader().await?;
         }
         if trouble.lasts() {
@@ -91,7 +91,7 @@ impl Stage<'_> {
         }
         let signed = self.load.signed() - before;
         self.act("its end", move |postgres| end(postgres, trouble)).await?;
-        self.until_the_mark_moves().await?;
+        self.until_the_cursor_moves().await?;
         Ok(Outage { what: trouble.name(), signed, lasts: trouble.lasts() })
     }
 
@@ -104,30 +104,30 @@ impl Stage<'_> {
     }
 
     /// The export resumes by itself.
-    async fn until_the_mark_moves(&self) -> Result<(), ArchiveError> {
-        let mark = || async { look(self.courier).await.mark() };
+    async fn until_the_cursor_moves(&self) -> Result<(), ArchiveError> {
+        let mark = || async { look(self.recorder).await.mark() };
         let before = mark().await;
         self.until("the archive's mark to move again", async || mark().await > before).await
     }
 
     async fn kill_leader(&self) -> Result<(), ArchiveError> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let victim = loop {
             if let Some(leader) = self.leader().await {
                 break (leader, self.cluster.pid(leader)?);
             }
             if Instant::now() > until {
-                return Err(ArchiveError::Late { what: "a leader", seen: format!("{:?}", look(self.courier).await) });
+                return Err(ArchiveError::Late { what: "a leader", seen: format!("{:?}", look(self.recorder).await) });
             }
             tokio::time::sleep(POLL).await;
         };
         self.cluster.signal(victim.1, Signal::KILL)?;
-        Ok(until_restarted(self.cluster, self.courier, &[victim]).await?)
+        Ok(until_restarted(self.cluster, self.recorder, &[victim]).await?)
     }
 
     async fn leader(&self) -> Option<u64> {
-        for address in self.courier.nodes() {
-            let answer = self.courier.look(&address.url, "/leader").await;
+        for address in self.recorder.nodes() {
+            let answer = self.recorder.look(&address.url, "/leader").await;
             if answer.is_ok_and(|answer| answer.status == 200) {
                 return Some(address.node);
             }
@@ -137,16 +137,17 @@ impl Stage<'_> {
 
     /// Waits until everything is archived and no outbox holds an archived row.
     pub async fn until_archived(&self) -> Result<Views, ArchiveError> {
-        let nodes = self.courier.nodes().len();
-        self.until("a lag of nothing and empty outboxes", async || look(self.courier).await.is_archived(nodes)).await?;
-        Ok(look(self.courier).await)
+        let nodes = self.recorder.nodes().len();
+        self.until("a lag of nothing and empty outboxes", async || look(self.recorder).await.is_archived(nodes))
+            .await?;
+        Ok(look(self.recorder).await)
     }
 
     async fn until(&self, what: &'static str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), ArchiveError> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !holds().await {
             if Instant::now() > until {
-                let seen = format!("{:?}, {} decided", look(self.courier).await, self.decided());
+                let seen = format!("{:?}, {} decided", look(self.recorder).await, self.decided());
                 return Err(ArchiveError::Late { what, seen });
             }
             tokio::time::sleep(POLL).await;
@@ -161,12 +162,12 @@ mod tests {
 
     #[test]
     fn a_seed_reproduces_its_steps_and_nothing_is_left_out() {
-        let one = steps(7, &Trouble::ALL, 10);
-        assert_eq!(one, steps(7, &Trouble::ALL, 10));
-        assert_ne!(one, steps(8, &Trouble::ALL, 10));
+        let one = steps(7, &DatabaseFault::ALL, 10);
+        assert_eq!(one, steps(7, &DatabaseFault::ALL, 10));
+        assert_ne!(one, steps(8, &DatabaseFault::ALL, 10));
         assert_eq!(one.iter().filter(|step| **step == Step::KillLeader).count(), 10);
-        for trouble in Trouble::ALL {
-            assert!(one.contains(&Step::Trouble(trouble)), "{trouble:?}");
+        for trouble in DatabaseFault::ALL {
+            assert!(one.contains(&Step::DatabaseFault(trouble)), "{trouble:?}");
         }
     }
 }

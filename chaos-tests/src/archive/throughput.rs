@@ -9,11 +9,11 @@
 
 use super::database::Database;
 use super::view::look;
-use super::{ArchiveError, Way, cpu, must};
+use super::{ArchiveError, ConnectionMode, cpu, must};
 use crate::cli::Cli;
 use crate::cluster::{Cluster, Setup};
 use crate::oracle::history::Clock;
-use crate::oracle::{Courier, History};
+use crate::oracle::{History, RequestRecorder};
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
@@ -38,7 +38,7 @@ pub struct ThroughputOptions {
     /// Interop validators of each cluster.
     pub validators: u64,
     /// How the nodes connect to the database.
-    pub way: Way,
+    pub way: ConnectionMode,
 }
 
 /// One phase.
@@ -70,7 +70,7 @@ pub struct ThroughputReport {
 /// A cluster that is measured.
 struct Side<'d> {
     cluster: Cluster,
-    courier: Courier,
+    recorder: RequestRecorder,
     database: Option<&'d Database>,
 }
 
@@ -107,8 +107,8 @@ async fn side<'d>(options: &ThroughputOptions, database: Option<&'d Database>) -
     let overlay = database.map(Database::overlay);
     let setup = Setup { validators: options.validators, overlay, ..Setup::default() };
     let cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let courier = Courier::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?;
-    Ok(Side { cluster, courier, database })
+    let recorder = RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?;
+    Ok(Side { cluster, recorder, database })
 }
 
 async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseReport, ArchiveError> {
@@ -137,8 +137,8 @@ async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseRepo
 async fn archived(side: &Side<'_>) -> Result<(), ArchiveError> {
     let until = Instant::now() + ARCHIVED_MAX;
     loop {
-        let views = look(&side.courier).await;
-        if views.is_archived(side.courier.nodes().len()) {
+        let views = look(&side.recorder).await;
+        if views.is_archived(side.recorder.nodes().len()) {
             return Ok(());
         }
         if Instant::now() > until {

@@ -3,7 +3,7 @@
 //! It decides only when a run is over; correctness is checked from rows and replies. The exception is the content of
 //! the outboxes, which cannot be observed otherwise.
 
-use crate::oracle::Courier;
+use crate::oracle::RequestRecorder;
 use serde::Deserialize;
 
 /// One node's archive status.
@@ -55,10 +55,10 @@ pub struct Exporter {
 pub struct Views(pub Vec<View>);
 
 /// Queries all nodes.
-pub async fn look(courier: &Courier) -> Views {
+pub async fn look(recorder: &RequestRecorder) -> Views {
     let mut views = Vec::new();
-    for address in courier.nodes() {
-        if let Ok(answer) = courier.look(&address.url, "/admin/v1/archive").await
+    for address in recorder.nodes() {
+        if let Ok(answer) = recorder.look(&address.url, "/admin/v1/archive").await
             && answer.status == 200
         {
             views.extend(serde_json::from_slice::<View>(&answer.body).ok());

@@ -1,9 +1,9 @@
 //! A real cluster of processes, started by `consigner dev` and killed on drop, even when a test panics.
 
 pub mod manifest;
-pub mod patience;
 pub mod ports;
 pub mod process;
+pub mod timeouts;
 
 pub use manifest::{Manifest, NodeEntry};
 pub use process::SignalError;
@@ -105,7 +105,7 @@ impl Cluster {
         for (name, content) in &setup.private_files {
             write_private(&dir.join(name), content).map_err(system(name))?;
         }
-        let overlay = patience::patient(setup.overlay.as_deref().unwrap_or_default());
+        let overlay = timeouts::with_test_defaults(setup.overlay.as_deref().unwrap_or_default());
         let file = dir.join(OVERLAY_FILE);
         std::fs::write(&file, overlay).map_err(system("the overlay"))?;
         command.arg("--config-overlay").arg(file);

@@ -1,8 +1,8 @@
 //! Routes clients to the nodes that answer `/ready` with success, as a load balancer does.
 
-use crate::oracle::Courier;
-use crate::oracle::courier::Address;
-use crate::storm::Doors;
+use crate::oracle::RequestRecorder;
+use crate::oracle::recorder::Address;
+use crate::storm::Targets;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -21,27 +21,27 @@ pub struct Balancer {
 
 impl Balancer {
     /// Starts the health checks.
-    pub fn start(courier: Arc<Courier>, doors: Doors) -> Self {
+    pub fn start(recorder: Arc<RequestRecorder>, targets: Targets) -> Self {
         let mut running = JoinSet::new();
-        running.spawn(watch(courier, doors));
+        running.spawn(watch(recorder, targets));
         Self { _running: running }
     }
 }
 
-async fn watch(courier: Arc<Courier>, doors: Doors) {
+async fn watch(recorder: Arc<RequestRecorder>, targets: Targets) {
     loop {
-        let looks = courier.nodes().iter().map(|address| is_ready(&courier, address));
+        let looks = recorder.nodes().iter().map(|address| is_ready(&recorder, address));
         let answers = futures::future::join_all(looks).await;
         let ready: Vec<u64> = answers.into_iter().flatten().collect();
         // If no node is ready, keeps the old list: during an election requests wait at the nodes.
         if !ready.is_empty() {
-            doors.set(&ready);
+            targets.set(&ready);
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
-async fn is_ready(courier: &Courier, address: &Address) -> Option<u64> {
-    let answer = timeout(ANSWER_MAX, courier.look(&address.url, "/ready")).await.ok()?.ok()?;
+async fn is_ready(recorder: &RequestRecorder, address: &Address) -> Option<u64> {
+    let answer = timeout(ANSWER_MAX, recorder.look(&address.url, "/ready")).await.ok()?.ok()?;
     (answer.status == 200).then_some(address.node)
 }

@@ -15,11 +15,11 @@ pub use report::{FailoverReport, Fault, FaultReport, Millis, Round};
 
 use crate::cluster::{Cluster, ClusterError, Setup};
 use crate::faults::FaultError;
+use crate::host_load::HostLoad;
 use crate::invariants::{genuine, s1};
 use crate::oracle::history::Clock;
-use crate::oracle::{Courier, Evidence, History, Watch};
-use crate::storm::{Chain, Doors, Duties};
-use crate::weather::Weather;
+use crate::oracle::{Evidence, History, RequestRecorder, Watch};
+use crate::storm::{Chain, Duties, Targets};
 use balancer::Balancer;
 use consigner_keys::development::interop_secret;
 use consigner_net::TlsError;
@@ -90,27 +90,27 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
         ..Setup::default()
     };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let courier = Arc::new(Courier::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
-    let watch = Watch::start(courier.clone());
-    let nodes: Vec<u64> = courier.nodes().iter().map(|address| address.node).collect();
+    let recorder = Arc::new(RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
+    let watch = Watch::start(recorder.clone());
+    let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
     let keys: Vec<PublicKey> = (0..options.validators).map(|number| interop_secret(number).public_key()).collect();
-    let doors = Doors::to(&nodes);
-    let balancer = Balancer::start(courier.clone(), doors.clone());
-    let duties = Duties::start(&courier, &chain, &keys, &doors, chain.modern_epoch());
+    let targets = Targets::to(&nodes);
+    let balancer = Balancer::start(recorder.clone(), targets.clone());
+    let duties = Duties::start(&recorder, &chain, &keys, &targets, chain.modern_epoch());
     if !duties.more(WARM_UP, WARM_UP_MAX).await {
         return Err(FailoverError::Cold);
     }
-    let (load_before, weather) = (load(), Weather::observe());
-    let bench = round::Bench { cluster: &cluster, courier: &courier, watch: &watch, duties: &duties };
+    let (load_before, host_load) = (load(), HostLoad::observe());
+    let bench = round::Bench { cluster: &cluster, recorder: &recorder, watch: &watch, duties: &duties };
     let mut rounds = Vec::new();
     for fault in plan(options) {
         rounds.push(bench.run(fault, options.freeze).await?);
     }
-    let (load_after, starved) = (load(), weather.worst());
+    let (load_after, starved) = (load(), host_load.worst());
     let (duties, _) = duties.stop().await;
     drop(balancer);
     let seen = watch.stop().await;
-    let history = courier.history();
+    let history = recorder.history();
     let given_up = duties.iter().filter(|duty| duty.signed.is_none()).map(ToString::to_string).collect();
     let evidence = Evidence::new(nodes, history, seen.exports, seen.statuses, Vec::new());
     let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();

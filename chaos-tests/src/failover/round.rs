@@ -3,7 +3,7 @@
 use super::report::{Fault, Round};
 use crate::cluster::Cluster;
 use crate::faults::{FaultError, until_restarted};
-use crate::oracle::{Courier, Watch};
+use crate::oracle::{RequestRecorder, Watch};
 use crate::storm::Duties;
 use rustix::process::Signal;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const CALM: usize = 60;
 /// The context of a round.
 pub struct Bench<'b> {
     pub cluster: &'b Cluster,
-    pub courier: &'b Arc<Courier>,
+    pub recorder: &'b Arc<RequestRecorder>,
     pub watch: &'b Watch,
     pub duties: &'b Duties,
 }
@@ -37,7 +37,7 @@ impl Bench<'_> {
             Fault::FreezeFollower => self.follower(leader),
         };
         let pid = self.cluster.pid(victim)?;
-        let at = self.courier.history().clock().now();
+        let at = self.recorder.history().clock().now();
         match fault {
             Fault::Kill => self.cluster.signal(pid, Signal::KILL)?,
             Fault::Stop => self.cluster.signal(pid, Signal::TERM)?,
@@ -48,18 +48,18 @@ impl Bench<'_> {
                 self.cluster.signal(pid, Signal::CONT)?;
             }
         }
-        let settled = self.courier.history().clock().now() + SETTLED;
+        let settled = self.recorder.history().clock().now() + SETTLED;
         if !self.duties.more(1, WAIT_MAX).await {
             return Err(late("a signature after the fault", &fault));
         }
         match fault {
-            Fault::Kill | Fault::Stop => until_restarted(self.cluster, self.courier, &[(victim, pid)]).await?,
-            Fault::FreezeLeader | Fault::FreezeFollower => until_restarted(self.cluster, self.courier, &[]).await?,
+            Fault::Kill | Fault::Stop => until_restarted(self.cluster, self.recorder, &[(victim, pid)]).await?,
+            Fault::FreezeLeader | Fault::FreezeFollower => until_restarted(self.cluster, self.recorder, &[]).await?,
         }
         if !self.duties.more(CALM, WAIT_MAX).await {
             return Err(late("signing in full swing after the fault", &fault));
         }
-        let until = self.courier.history().clock().now();
+        let until = self.recorder.history().clock().now();
         Ok(Round { fault, victim, at, settled, until, terms: self.term().await.saturating_sub(term) })
     }
 
@@ -79,7 +79,7 @@ impl Bench<'_> {
         let until = Instant::now() + WAIT_MAX;
         loop {
             let states = self.watch.states().await;
-            if states.len() == self.courier.nodes().len() || Instant::now() > until {
+            if states.len() == self.recorder.nodes().len() || Instant::now() > until {
                 return states.iter().map(|state| state.term).max().unwrap_or_default();
             }
             tokio::time::sleep(POLL).await;
@@ -87,15 +87,15 @@ impl Bench<'_> {
     }
 
     fn follower(&self, leader: u64) -> u64 {
-        self.courier.nodes().iter().map(|address| address.node).find(|node| *node != leader).unwrap_or(leader)
+        self.recorder.nodes().iter().map(|address| address.node).find(|node| *node != leader).unwrap_or(leader)
     }
 
     /// The node that reports itself leader at `/leader`.
     async fn leader(&self) -> Result<u64, FaultError> {
         let until = Instant::now() + WAIT_MAX;
         loop {
-            for address in self.courier.nodes() {
-                if matches!(self.courier.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200) {
+            for address in self.recorder.nodes() {
+                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200) {
                     return Ok(address.node);
                 }
             }

@@ -1,9 +1,9 @@
 //! `kill -9` of the leader: the others elect, the supervisor starts it again.
 
-use super::{FaultError, Field};
+use super::{FaultContext, FaultError};
 use rustix::process::Signal;
 
-pub(super) async fn run(field: &mut Field<'_>) -> Result<(), FaultError> {
+pub(super) async fn run(field: &mut FaultContext<'_>) -> Result<(), FaultError> {
     let leader = field.leader().await?;
     let fault = field.begin("kill-leader", &[leader]);
     let since = field.now();

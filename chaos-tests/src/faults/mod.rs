@@ -8,7 +8,7 @@ mod pause_leader;
 mod restart_all;
 
 use crate::cluster::{Cluster, ClusterError, SignalError};
-use crate::oracle::{Courier, Fault, Watch};
+use crate::oracle::{Fault, RequestRecorder, Watch};
 use crate::storm::Challenger;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,11 +34,11 @@ pub enum Kind {
 }
 
 /// Everything that a fault acts on.
-pub struct Field<'c> {
+pub struct FaultContext<'c> {
     /// The processes.
     pub cluster: &'c Cluster,
     /// Sends requests to the nodes.
-    pub courier: Arc<Courier>,
+    pub recorder: Arc<RequestRecorder>,
     /// Samples the nodes' states.
     pub watch: &'c Watch,
     /// Triggers rival requests from the running storm.
@@ -76,7 +76,7 @@ pub enum FaultError {
 
 impl Kind {
     /// Injects the fault and waits for recovery. The fault is recorded in `field.faults` even on error.
-    pub async fn run(self, field: &mut Field<'_>) -> Result<(), FaultError> {
+    pub async fn run(self, field: &mut FaultContext<'_>) -> Result<(), FaultError> {
         match self {
             Self::KillLeader => kill_leader::run(field).await,
             Self::PauseLeader => pause_leader::run(field).await,
@@ -86,9 +86,9 @@ impl Kind {
     }
 }
 
-impl Field<'_> {
+impl FaultContext<'_> {
     fn now(&self) -> Duration {
-        self.courier.history().clock().now()
+        self.recorder.history().clock().now()
     }
 
     fn begin(&mut self, name: &'static str, victims: &[(u64, u32)]) -> usize {
@@ -109,8 +109,8 @@ impl Field<'_> {
     async fn leader(&self) -> Result<(u64, u32), FaultError> {
         let until = Instant::now() + HEAL_MAX;
         loop {
-            for address in self.courier.nodes() {
-                if matches!(self.courier.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200) {
+            for address in self.recorder.nodes() {
+                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200) {
                     return Ok((address.node, self.cluster.pid(address.node)?));
                 }
             }
@@ -124,7 +124,7 @@ impl Field<'_> {
     /// Waits until a request sent after the fault is signed.
     async fn until_signing(&self, since: Duration) -> Result<(), FaultError> {
         let until = Instant::now() + HEAL_MAX;
-        while self.courier.history().signers_since(since).is_empty() {
+        while self.recorder.history().signers_since(since).is_empty() {
             if Instant::now() > until {
                 let seen = format!("{:?}", self.watch.states().await);
                 return Err(FaultError::Late { what: "a signature after the fault", seen });
@@ -136,7 +136,7 @@ impl Field<'_> {
 
     /// Waits until the victims have been restarted and every node is ready.
     async fn until_restarted(&self, victims: &[(u64, u32)]) -> Result<(), FaultError> {
-        until_restarted(self.cluster, &self.courier, victims).await
+        until_restarted(self.cluster, &self.recorder, victims).await
     }
 
     /// Waits until every node is ready and all have applied the same index.
@@ -145,7 +145,7 @@ impl Field<'_> {
         let until = Instant::now() + HEAL_MAX;
         loop {
             let states = self.watch.states().await;
-            let is_all = states.len() == self.courier.nodes().len() && states.iter().all(|state| state.is_ready);
+            let is_all = states.len() == self.recorder.nodes().len() && states.iter().all(|state| state.is_ready);
             if is_all && states.windows(2).all(|pair| pair[0].applied_index == pair[1].applied_index) {
                 return Ok(());
             }
@@ -158,7 +158,11 @@ impl Field<'_> {
 }
 
 /// Waits until the victims have been restarted and every node is ready.
-pub async fn until_restarted(cluster: &Cluster, courier: &Courier, victims: &[(u64, u32)]) -> Result<(), FaultError> {
+pub async fn until_restarted(
+    cluster: &Cluster,
+    recorder: &RequestRecorder,
+    victims: &[(u64, u32)],
+) -> Result<(), FaultError> {
     let until = Instant::now() + HEAL_MAX;
     loop {
         let mut missing = Vec::new();
@@ -167,8 +171,8 @@ pub async fn until_restarted(cluster: &Cluster, courier: &Courier, victims: &[(u
                 missing.push(format!("node {node} was not started again"));
             }
         }
-        for address in courier.nodes() {
-            match courier.look(&address.url, "/ready").await {
+        for address in recorder.nodes() {
+            match recorder.look(&address.url, "/ready").await {
                 Ok(answer) if answer.status == 200 => {}
                 Ok(answer) => {
                     missing.push(format!("node {}: {}", address.node, String::from_utf8_lossy(&answer.body)));

@@ -1,15 +1,15 @@
 //! `kill -9` of all nodes at once: only what is on disk survives.
 
-use super::{FaultError, Field, HEAL_MAX};
+use super::{FaultContext, FaultError, HEAL_MAX};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// How often `cluster.json` is read while a quorum is awaited: the gap is measured from then.
 const POLL: Duration = Duration::from_millis(10);
 
-pub(super) async fn run(field: &mut Field<'_>) -> Result<(), FaultError> {
+pub(super) async fn run(field: &mut FaultContext<'_>) -> Result<(), FaultError> {
     let mut victims = Vec::new();
-    for address in field.courier.nodes() {
+    for address in field.recorder.nodes() {
         victims.push((address.node, field.cluster.pid(address.node)?));
     }
     let fault = field.begin("restart-all", &victims);
@@ -30,7 +30,7 @@ pub(super) async fn run(field: &mut Field<'_>) -> Result<(), FaultError> {
     Ok(())
 }
 
-async fn until_quorum_runs(field: &Field<'_>, victims: &[(u64, u32)]) -> Result<(), FaultError> {
+async fn until_quorum_runs(field: &FaultContext<'_>, victims: &[(u64, u32)]) -> Result<(), FaultError> {
     let until = Instant::now() + HEAL_MAX;
     loop {
         let mut running = 0;

@@ -5,16 +5,16 @@
 
 pub mod disk;
 mod node;
-mod seat;
+mod node_config;
 
 pub(crate) use node::tail;
 pub use node::{Node, NodeError};
-pub use seat::Seat;
+pub use node_config::NodeConfig;
 
-use crate::cli::{Cli, Ended};
+use crate::cli::{Cli, CommandOutput};
 use crate::cluster::ports;
-use crate::oracle::courier::Address;
-use crate::oracle::{Courier, History};
+use crate::oracle::recorder::Address;
+use crate::oracle::{History, RequestRecorder};
 use crate::perimeter::credentials::{Credentials, CredentialsError, lay};
 use crate::perimeter::pki::PkiError;
 use consigner_net::{ClientTls, TlsError};
@@ -74,7 +74,7 @@ pub struct Fleet {
     binary: PathBuf,
     dir: PathBuf,
     base: u16,
-    seats: u16,
+    node_count: u16,
     cluster_id: String,
     /// Removed last.
     _home: TempDir,
@@ -82,16 +82,16 @@ pub struct Fleet {
 
 impl Fleet {
     /// Creates a directory with certificates and ports for this many nodes, numbered from 1. Starts nothing.
-    pub fn new(binary: &Path, seats: u16) -> Result<Self, FleetError> {
-        let base = ports::free_base_for(seats).ok_or(FleetError::Ports(seats))?;
+    pub fn new(binary: &Path, node_count: u16) -> Result<Self, FleetError> {
+        let base = ports::free_base_for(node_count).ok_or(FleetError::Ports(node_count))?;
         let home = tempfile::Builder::new().prefix("consigner-fleet-").tempdir().map_err(system("a directory"))?;
         let dir = home.path().canonicalize().map_err(system("a directory"))?;
-        let ids: Vec<u64> = (1..=u64::from(seats)).collect();
+        let ids: Vec<u64> = (1..=u64::from(node_count)).collect();
         let mut files = Credentials::new("fleet")?.files_of(&ids)?;
         files.push((SEALING_KEY.to_owned(), random_hex::<32>()?));
         lay(&dir, &files)?;
         let (binary, cluster_id) = (binary.to_owned(), new_cluster_id()?);
-        Ok(Self { binary, dir, base, seats, cluster_id, _home: home })
+        Ok(Self { binary, dir, base, node_count, cluster_id, _home: home })
     }
 
     /// The fleet's directory.
@@ -113,8 +113,8 @@ impl Fleet {
 
     /// The default configuration of node `id` in this fleet's cluster.
     #[must_use]
-    pub fn seat(&self, id: u64) -> Seat {
-        Seat::new(id, self.port_of(id), &self.cluster_id)
+    pub fn node_config(&self, id: u64) -> NodeConfig {
+        NodeConfig::new(id, self.port_of(id), &self.cluster_id)
     }
 
     /// The first port of a node.
@@ -126,29 +126,29 @@ impl Fleet {
     /// The configuration of a second process that claims to be node `id`, with the ports of node `place` and its own
     /// directory.
     #[must_use]
-    pub fn twin(&self, id: u64, place: u64) -> Seat {
-        Seat { name: format!("twin-of-node{id}"), ..Seat::new(id, self.port_of(place), &self.cluster_id) }
+    pub fn twin(&self, id: u64, place: u64) -> NodeConfig {
+        NodeConfig { name: format!("twin-of-node{id}"), ..NodeConfig::new(id, self.port_of(place), &self.cluster_id) }
     }
 
     /// Writes a node's configuration file, leaving its disk alone.
-    pub fn configure(&self, seat: &Seat) -> Result<PathBuf, FleetError> {
-        let (dir, file) = (seat.dir(&self.dir), seat.config_file(&self.dir));
-        std::fs::create_dir_all(&dir).map_err(system(&seat.name))?;
-        std::fs::write(&file, seat.config()).map_err(system(&seat.name))?;
+    pub fn configure(&self, node_config: &NodeConfig) -> Result<PathBuf, FleetError> {
+        let (dir, file) = (node_config.dir(&self.dir), node_config.config_file(&self.dir));
+        std::fs::create_dir_all(&dir).map_err(system(&node_config.name))?;
+        std::fs::write(&file, node_config.config()).map_err(system(&node_config.name))?;
         Ok(file)
     }
 
     /// Writes the configuration and starts the process, which may still exit at once.
-    pub fn start(&self, seat: &Seat) -> Result<Node, FleetError> {
-        let config = self.configure(seat)?;
-        let log = seat.log_file(&self.dir);
-        Node::start(&self.binary, &config, &log, &self.dir).map_err(system(&seat.name))
+    pub fn start(&self, node_config: &NodeConfig) -> Result<Node, FleetError> {
+        let config = self.configure(node_config)?;
+        let log = node_config.log_file(&self.dir);
+        Node::start(&self.binary, &config, &log, &self.dir).map_err(system(&node_config.name))
     }
 
     /// A node's data directory.
     #[must_use]
-    pub fn data(&self, seat: &Seat) -> PathBuf {
-        seat.dir(&self.dir).join("data")
+    pub fn data(&self, node_config: &NodeConfig) -> PathBuf {
+        node_config.dir(&self.dir).join("data")
     }
 
     /// The certificate that may sign.
@@ -164,16 +164,16 @@ impl Fleet {
     }
 
     /// A client for all of the fleet's nodes, running or not.
-    pub fn courier(&self, history: Arc<History>) -> Result<Courier, FleetError> {
-        let address = |id: u64| Address { node: id, url: self.seat(id).api_url() };
-        let nodes = (1..=u64::from(self.seats)).map(address).collect();
-        Ok(Courier::to(nodes, &self.signer(), &self.operator(), history)?)
+    pub fn recorder(&self, history: Arc<History>) -> Result<RequestRecorder, FleetError> {
+        let address = |id: u64| Address { node: id, url: self.node_config(id).api_url() };
+        let nodes = (1..=u64::from(self.node_count)).map(address).collect();
+        Ok(RequestRecorder::to(nodes, &self.signer(), &self.operator(), history)?)
     }
 
     /// A command line that uses these nodes as endpoints.
     #[must_use]
     pub fn cli(&self, ids: &[u64]) -> Cli {
-        let endpoints: Vec<String> = ids.iter().map(|id| self.seat(*id).api_url()).collect();
+        let endpoints: Vec<String> = ids.iter().map(|id| self.node_config(*id).api_url()).collect();
         Cli::at(&self.binary, &endpoints, &self.operator())
     }
 
@@ -181,7 +181,7 @@ impl Fleet {
     pub async fn init(&self, ids: &[u64]) -> Result<(), FleetError> {
         let mut more = Vec::new();
         for id in ids {
-            more.extend(["--member".to_owned(), self.seat(*id).member()]);
+            more.extend(["--member".to_owned(), self.node_config(*id).member()]);
         }
         let more: Vec<&str> = more.iter().map(String::as_str).collect();
         let cli = self.cli(ids.get(..1).unwrap_or(ids));
@@ -199,12 +199,12 @@ impl Fleet {
     }
 
     /// Waits until these nodes are ready.
-    pub async fn until_ready(&self, courier: &Courier, ids: &[u64]) -> Result<(), FleetError> {
+    pub async fn until_ready(&self, recorder: &RequestRecorder, ids: &[u64]) -> Result<(), FleetError> {
         let until = Instant::now() + DEADLINE;
         loop {
             let mut missing = Vec::new();
             for id in ids {
-                match courier.look(&self.seat(*id).api_url(), "/ready").await {
+                match recorder.look(&self.node_config(*id).api_url(), "/ready").await {
                     Ok(answer) if answer.status == 200 => {}
                     Ok(answer) => missing.push(format!("node {id}: {}", String::from_utf8_lossy(&answer.body))),
                     Err(error) => missing.push(format!("node {id}: {error}")),
@@ -223,11 +223,11 @@ impl Fleet {
     }
 
     /// Waits for a node that reports itself leader.
-    pub async fn leader(&self, courier: &Courier, ids: &[u64]) -> Result<u64, FleetError> {
+    pub async fn leader(&self, recorder: &RequestRecorder, ids: &[u64]) -> Result<u64, FleetError> {
         let until = Instant::now() + DEADLINE;
         loop {
             for id in ids {
-                let answer = courier.look(&self.seat(*id).api_url(), "/leader").await;
+                let answer = recorder.look(&self.node_config(*id).api_url(), "/leader").await;
                 if matches!(answer, Ok(answer) if answer.status == 200) {
                     return Ok(*id);
                 }
@@ -242,7 +242,7 @@ impl Fleet {
     /// The tail of a node's log, for debugging only; no check uses it.
     #[must_use]
     pub fn tail(&self, id: u64) -> String {
-        node::tail(&self.seat(id).log_file(&self.dir))
+        node::tail(&self.node_config(id).log_file(&self.dir))
     }
 }
 
@@ -263,7 +263,7 @@ pub(crate) fn random_hex<const LENGTH: usize>() -> Result<String, getrandom::Err
     Ok(hex::encode(bytes))
 }
 
-fn said(ended: &Ended) -> String {
+fn said(ended: &CommandOutput) -> String {
     format!("exit {:?}: {}{}", ended.code, ended.stdout, ended.stderr)
 }
 

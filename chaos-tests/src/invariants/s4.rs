@@ -42,31 +42,31 @@ fn two_signatures(evidence: &Evidence) -> Vec<Violation> {
 
 /// The position that rivals compete for: a block's slot or a vote's target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Seat {
+enum Position {
     Slot(u64),
     Target(u64),
 }
 
-const fn seat(content: Content) -> Option<Seat> {
+const fn position(content: Content) -> Option<Position> {
     match content {
-        Content::Block { slot } => Some(Seat::Slot(slot)),
-        Content::Attestation { target, .. } => Some(Seat::Target(target)),
+        Content::Block { slot } => Some(Position::Slot(slot)),
+        Content::Attestation { target, .. } => Some(Position::Target(target)),
         Content::Unslashable { .. } => None,
     }
 }
 
 fn rivals_not_refused(evidence: &Evidence) -> Vec<Violation> {
-    let mut taken: BTreeMap<(PublicKey, Seat), Vec<&Release>> = BTreeMap::new();
+    let mut taken: BTreeMap<(PublicKey, Position), Vec<&Release>> = BTreeMap::new();
     for release in evidence.genuine() {
-        if let Some(seat) = seat(release.content) {
-            taken.entry((release.validator, seat)).or_default().push(release);
+        if let Some(position) = position(release.content) {
+            taken.entry((release.validator, position)).or_default().push(release);
         }
     }
     let mut violations = Vec::new();
     for exchange in evidence.exchanges.iter().filter(|exchange| exchange.is_ok()) {
         let message = &exchange.message;
-        let Some(seat) = seat(message.content) else { continue };
-        let owners = taken.get(&(message.validator, seat)).map(Vec::as_slice).unwrap_or_default();
+        let Some(position) = position(message.content) else { continue };
+        let owners = taken.get(&(message.validator, position)).map(Vec::as_slice).unwrap_or_default();
         let before = owners.iter().find(|owner| owner.root != message.root && owner.at <= exchange.sent_at);
         violations.extend(before.map(|owner| {
             let shown = vec![owner.to_string(), exchange.to_string()];
@@ -100,7 +100,7 @@ fn disagreement(evidence: &Evidence) -> Vec<Violation> {
 /// For each validator and kind of message ever signed, every node must have repeated the newest message and refused a
 /// rival of it. A deleted key signs no repeats, even after it is imported again, so the refusal is enough.
 fn not_shown(evidence: &Evidence) -> Vec<Violation> {
-    let slashable = evidence.genuine().filter(|release| seat(release.content).is_some());
+    let slashable = evidence.genuine().filter(|release| position(release.content).is_some());
     let signed: BTreeSet<(PublicKey, bool)> =
         slashable.map(|release| (release.validator, is_block(release.content))).collect();
     if signed.is_empty() {

@@ -1,14 +1,14 @@
 //! S6: after a deletion is acknowledged, no node releases a signature of that key until it is imported again, and the
 //! returned interchange covers every slashable signature that ever left.
 //!
-//! [`crate::oracle::custody`] defines "after" across sockets. One exception is unavoidable: a process frozen between
+//! [`crate::oracle::key_events`] defines "after" across sockets. One exception is unavoidable: a process frozen between
 //! its last check of the key and the write of the reply writes when it thaws. So a node frozen across the
 //! acknowledgement is allowed one late reply for each thread that can be at that point, and only to requests from
 //! before the freeze.
 
 use super::Violation;
 use super::s2::marks_gap;
-use crate::oracle::{Content, Deletion, Evidence, Fault, Promise, Release};
+use crate::oracle::{Content, Deletion, DeletionAck, Evidence, Fault, Release};
 use std::num::NonZero;
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     violations
 }
 
-fn of_deletion(evidence: &Evidence, deletion: &Deletion, promise: &Promise) -> Vec<Violation> {
+fn of_deletion(evidence: &Evidence, deletion: &Deletion, promise: &DeletionAck) -> Vec<Violation> {
     let end = deletion.ends_at(&evidence.imports).unwrap_or(Duration::MAX);
     let of_key = || evidence.genuine().filter(|one| one.validator == deletion.validator && one.at < end);
     let mut violations: Vec<Violation> = late(&evidence.faults, promise.at, of_key())
@@ -78,7 +78,7 @@ fn spans(fault: &Fault, at: Duration) -> bool {
     fault.at <= at && fault.healed_at.is_none_or(|healed| at <= healed)
 }
 
-fn not_asked(evidence: &Evidence, deletion: &Deletion, promise: &Promise, end: Duration) -> Vec<Violation> {
+fn not_asked(evidence: &Evidence, deletion: &Deletion, promise: &DeletionAck, end: Duration) -> Vec<Violation> {
     let in_vain = |node: u64| {
         evidence.exchanges.iter().any(|one| {
             one.node == node
@@ -108,7 +108,7 @@ fn nothing_shown(evidence: &Evidence) -> Option<Violation> {
     (!evidence.deletions.iter().any(is_shown)).then(|| Violation::new(NAME, text, Vec::new()))
 }
 
-fn line(deletion: &Deletion, promise: &Promise) -> String {
+fn line(deletion: &Deletion, promise: &DeletionAck) -> String {
     let Deletion { node, sent_at, .. } = deletion;
     let (sent, at) = (sent_at.as_secs_f64(), promise.at.as_secs_f64());
     format!("DELETE through node {node} sent {sent:.3} s, acknowledged {at:.3} s with {:?}", promise.marks)

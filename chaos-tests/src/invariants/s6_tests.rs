@@ -6,7 +6,7 @@ use consigner_rules::SigningType;
 const RANDAO: Content = Content::Unslashable { kind: SigningType::RandaoReveal };
 
 fn deletion(sent: u64, acknowledged: u64, marks: Marks) -> Deletion {
-    let promise = Some(Promise { at: at(acknowledged), marks });
+    let promise = Some(DeletionAck { at: at(acknowledged), marks });
     Deletion { node: 1, validator: KEY, sent_at: at(sent), promise }
 }
 

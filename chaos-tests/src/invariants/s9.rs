@@ -1,7 +1,7 @@
 //! S9: once a policy that removes a client is acknowledged, no node releases a signature to that client; until that
 //! policy is sent, no node refuses one.
 //!
-//! Takes the exchanges of that client only. [`crate::oracle::custody`] defines "after" across sockets, and
+//! Takes the exchanges of that client only. [`crate::oracle::key_events`] defines "after" across sockets, and
 //! [`super::s6`] the exception for frozen nodes.
 
 use super::{Violation, s6};

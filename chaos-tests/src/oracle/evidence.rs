@@ -1,7 +1,7 @@
 //! Everything that a run saw, as the invariants read it.
 
-use super::custody::{Deletion, Import};
 use super::history::{Exchange, History};
+use super::key_events::{Deletion, Import};
 use super::observation::{ExportSample, StatusSample};
 use super::release::{Release, releases};
 use consigner_rules::PublicKey;

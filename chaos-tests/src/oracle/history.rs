@@ -3,7 +3,7 @@
 //! Requests are recorded before they are sent, answers once they are fully read. All times come from one monotonic
 //! clock, so they can be compared.
 
-use super::custody::{Deletion, Import, Promise};
+use super::key_events::{Deletion, DeletionAck, Import};
 use super::message::Message;
 use super::observation::Marks;
 use bytes::Bytes;
@@ -242,14 +242,14 @@ impl History {
     }
 
     /// Records the acknowledgement of a deletion.
-    pub fn deleted(&self, deletion: usize, promise: Promise) {
+    pub fn deleted(&self, deletion: usize, promise: DeletionAck) {
         let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(deletion) = deletions.get_mut(deletion) {
             deletion.promise = Some(promise);
         }
     }
 
-    /// The timestamp for an acknowledgement that was just read; see [`super::custody`].
+    /// The timestamp for an acknowledgement that was just read; see [`super::key_events`].
     pub async fn acknowledged(&self) -> Duration {
         for _ in 0..TURNS {
             // Not synchronisation with the cluster: the timer makes the reactor poll every socket.

@@ -2,9 +2,9 @@
 //!
 //! A node that does not answer is asked again; an unreadable answer is recorded as a problem.
 
-use super::courier::{Address, Courier};
 use super::evidence::Election;
 use super::observation::{ExportSample, StatusSample, marks, statuses};
+use super::recorder::{Address, RequestRecorder};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -39,7 +39,7 @@ pub struct Seen {
 /// A running sampler.
 #[derive(Debug)]
 pub struct Watch {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     nodes: Vec<Address>,
     seen: Arc<Mutex<Seen>>,
     stop: watch::Sender<bool>,
@@ -49,19 +49,19 @@ pub struct Watch {
 impl Watch {
     /// Starts sampling.
     #[must_use]
-    pub fn start(courier: Arc<Courier>) -> Self {
-        Self::over(courier, PAUSE, |_| true)
+    pub fn start(recorder: Arc<RequestRecorder>) -> Self {
+        Self::over(recorder, PAUSE, |_| true)
     }
 
     /// Starts sampling some of the nodes, at this interval.
     #[must_use]
-    pub fn over(courier: Arc<Courier>, pause: Duration, is_watched: impl Fn(u64) -> bool) -> Self {
+    pub fn over(recorder: Arc<RequestRecorder>, pause: Duration, is_watched: impl Fn(u64) -> bool) -> Self {
         let (stop, _) = watch::channel(false);
-        let nodes = courier.nodes().iter().filter(|address| is_watched(address.node)).cloned().collect();
-        let watch = Self { courier, nodes, seen: Arc::default(), stop, tasks: Mutex::new(JoinSet::new()) };
+        let nodes = recorder.nodes().iter().filter(|address| is_watched(address.node)).cloned().collect();
+        let watch = Self { recorder, nodes, seen: Arc::default(), stop, tasks: Mutex::new(JoinSet::new()) };
         for address in &watch.nodes {
             let look =
-                look_on(watch.courier.clone(), address.clone(), pause, watch.seen.clone(), watch.stop.subscribe());
+                look_on(watch.recorder.clone(), address.clone(), pause, watch.seen.clone(), watch.stop.subscribe());
             watch.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(look);
         }
         watch
@@ -71,7 +71,7 @@ impl Watch {
     #[must_use]
     pub fn with_elections(self) -> Self {
         for address in &self.nodes {
-            let look = elections(self.courier.clone(), address.clone(), self.seen.clone(), self.stop.subscribe());
+            let look = elections(self.recorder.clone(), address.clone(), self.seen.clone(), self.stop.subscribe());
             self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(look);
         }
         self
@@ -80,8 +80,8 @@ impl Watch {
     /// Samples every node once, now.
     pub async fn look_once(&self) {
         for address in &self.nodes {
-            export(&self.courier, address, &self.seen).await;
-            status(&self.courier, address, &self.seen).await;
+            export(&self.recorder, address, &self.seen).await;
+            status(&self.recorder, address, &self.seen).await;
         }
     }
 
@@ -89,7 +89,7 @@ impl Watch {
     pub async fn states(&self) -> Vec<StatusSample> {
         let mut own = Vec::new();
         for address in &self.nodes {
-            let told = status(&self.courier, address, &self.seen).await;
+            let told = status(&self.recorder, address, &self.seen).await;
             own.extend(told.into_iter().filter(|sample| sample.node == address.node));
         }
         own
@@ -117,30 +117,30 @@ impl Watch {
 }
 
 async fn look_on(
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     address: Address,
     pause: Duration,
     seen: Arc<Mutex<Seen>>,
     mut stopped: watch::Receiver<bool>,
 ) {
     while !*stopped.borrow() {
-        export(&courier, &address, &seen).await;
-        status(&courier, &address, &seen).await;
+        export(&recorder, &address, &seen).await;
+        status(&recorder, &address, &seen).await;
         let _elapsed = timeout(pause, stopped.changed()).await;
     }
 }
 
 async fn elections(
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     address: Address,
     seen: Arc<Mutex<Seen>>,
     mut stopped: watch::Receiver<bool>,
 ) {
     let mut led = false;
     while !*stopped.borrow() {
-        let leads = courier.look(&address.url, "/leader").await.is_ok_and(|answer| answer.status == 200);
+        let leads = recorder.look(&address.url, "/leader").await.is_ok_and(|answer| answer.status == 200);
         if leads && !led {
-            let election = Election { at: courier.history().clock().now().as_secs_f64(), node: address.node };
+            let election = Election { at: recorder.history().clock().now().as_secs_f64(), node: address.node };
             seen.lock().unwrap_or_else(PoisonError::into_inner).elections.push(election);
         }
         led = leads;
@@ -148,10 +148,10 @@ async fn elections(
     }
 }
 
-async fn export(courier: &Courier, address: &Address, seen: &Mutex<Seen>) {
-    let asked_at = courier.history().clock().now();
-    let Ok(response) = courier.look(&address.url, "/admin/v1/history/export").await else { return };
-    let answered_at = courier.history().clock().now();
+async fn export(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen>) {
+    let asked_at = recorder.history().clock().now();
+    let Ok(response) = recorder.look(&address.url, "/admin/v1/history/export").await else { return };
+    let answered_at = recorder.history().clock().now();
     if response.status != 200 {
         return;
     }
@@ -165,12 +165,12 @@ async fn export(courier: &Courier, address: &Address, seen: &Mutex<Seen>) {
     }
 }
 
-async fn status(courier: &Courier, address: &Address, seen: &Mutex<Seen>) -> Vec<StatusSample> {
-    let Ok(response) = courier.look(&address.url, "/admin/v1/cluster/status").await else { return Vec::new() };
+async fn status(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen>) -> Vec<StatusSample> {
+    let Ok(response) = recorder.look(&address.url, "/admin/v1/cluster/status").await else { return Vec::new() };
     if response.status != 200 {
         return Vec::new();
     }
-    let told = statuses(&response.body, courier.history().clock().now());
+    let told = statuses(&response.body, recorder.history().clock().now());
     let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
     match told {
         Ok(told) => {

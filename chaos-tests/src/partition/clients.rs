@@ -2,9 +2,9 @@
 //!
 //! Their chain has an epoch every second, so that a floor costs seconds and not minutes.
 
-use crate::oracle::courier::Agent;
-use crate::oracle::{Content, Courier, Phase, Reply};
-use crate::storm::{Chain, Doors};
+use crate::oracle::recorder::Agent;
+use crate::oracle::{Content, Phase, Reply, RequestRecorder};
+use crate::storm::{Chain, Targets};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SigningType};
 use futures::future::join_all;
@@ -54,12 +54,12 @@ fn epoch() -> Epoch {
 }
 
 /// Signs a voluntary exit repeatedly, and returns the count. Each adds a log entry but moves no watermark.
-pub(super) async fn exits(courier: &Courier, node: u64, count: usize, within: Duration) -> usize {
+pub(super) async fn exits(recorder: &RequestRecorder, node: u64, count: usize, within: Duration) -> usize {
     let (key, content) = (interop_secret(0).public_key(), Content::Unslashable { kind: SigningType::VoluntaryExit });
     let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else { return 0 };
     let (path, begun, mut signed) = (format!("/api/v1/eth2/sign/{key}"), Instant::now(), 0);
     while signed < count && begun.elapsed() < within {
-        match courier.operate(node, http::Method::POST, &path, exit.body.clone(), within).await {
+        match recorder.operate(node, http::Method::POST, &path, exit.body.clone(), within).await {
             Ok(answer) if answer.status == 200 => signed += 1,
             _ => break,
         }
@@ -69,9 +69,9 @@ pub(super) async fn exits(courier: &Courier, node: u64, count: usize, within: Du
 
 #[derive(Clone)]
 pub(super) struct Clients {
-    pub courier: Arc<Courier>,
+    pub recorder: Arc<RequestRecorder>,
     pub chain: Arc<Chain>,
-    pub targets: Doors,
+    pub targets: Targets,
 }
 
 impl Clients {
@@ -128,7 +128,7 @@ impl Clients {
 
     async fn ask(self, node: u64, key: PublicKey, content: Content, head: u64) -> Option<u16> {
         let message = Arc::new(self.chain.message(key, content, head).ok()?);
-        match self.courier.ask(node, &message, Agent::Unknown, Phase::Storm).await? {
+        match self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await? {
             Reply::Answer { status, .. } => Some(status),
             Reply::Lost(_) => None,
         }

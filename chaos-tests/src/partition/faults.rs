@@ -181,7 +181,7 @@ impl Site {
     pub async fn fill_log(&mut self) {
         self.settle().await;
         if let Some(leader) = self.leader().await {
-            let entries = clients::exits(&self.courier, leader, ENTRIES_KEPT, Duration::from_secs(12)).await;
+            let entries = clients::exits(&self.recorder, leader, ENTRIES_KEPT, Duration::from_secs(12)).await;
             self.step(format!("{entries} more entries are agreed"));
         }
     }

@@ -5,6 +5,7 @@
 //! the oracle checks against it.
 
 mod clients;
+mod disasters;
 mod faults;
 mod machine;
 mod network;
@@ -13,19 +14,18 @@ mod plan;
 mod quorum;
 mod sandbox;
 mod site;
-mod worst_days;
 
 pub use plan::{Episode, Kind};
 pub use sandbox::enter;
 
 use crate::fleet::FleetError;
+use crate::host_load::HostLoad;
 use crate::invariants::{Violation, judge, l1, s8};
 use crate::oracle::{Evidence, Fault, Step, Watch};
 use crate::report::{Report, RunFacts};
 use crate::rng::Rng;
 use crate::scenario::{self, probe};
 use crate::storm::Chain;
-use crate::weather::Weather;
 use clients::Clients;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use site::Site;
@@ -119,23 +119,23 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).map_err(std::io::Error::from)?;
     let chain = Arc::new(clients::chain().ok_or_else(|| Error::Refused("the chain is not valid".to_owned()))?);
     let mut site = Site::new(options, dir).await?;
-    let courier = site.courier.clone();
-    let clients = Clients { courier: courier.clone(), chain: chain.clone(), targets: site.targets.clone() }.start();
+    let recorder = site.recorder.clone();
+    let clients = Clients { recorder: recorder.clone(), chain: chain.clone(), targets: site.targets.clone() }.start();
     site.form().await?;
     site.repair().await?;
-    let weather = Weather::observe();
-    let watch = Watch::over(courier.clone(), WATCH_PAUSE, |node| (1..site.stray()).contains(&node)).with_elections();
+    let host_load = HostLoad::observe();
+    let watch = Watch::over(recorder.clone(), WATCH_PAUSE, |node| (1..site.stray()).contains(&node)).with_elections();
     let (mut faults, mut skipped) = (Vec::new(), Vec::new());
     let mut outcome = play(options, &mut site, &mut faults, &mut skipped).await;
     drop(clients);
     site.steps.push(Step { at: site.now(), what: "the clients stop".to_owned(), quorum: None });
     if outcome.is_ok() {
-        outcome = last_word(&mut site, &watch, &chain).await;
+        outcome = final_probe(&mut site, &watch, &chain).await;
     }
     let not_healed = outcome.as_ref().err().map(ToString::to_string);
-    let stalls = weather.stalls(courier.history().clock());
+    let stalls = host_load.stalls(recorder.history().clock());
     let seen = watch.stop().await;
-    let whole = Evidence::new(Vec::from_iter(site.members()), courier.history(), seen.exports, seen.statuses, faults);
+    let whole = Evidence::new(Vec::from_iter(site.members()), recorder.history(), seen.exports, seen.statuses, faults);
     let mut evidence = Evidence { not_healed, stalls, steps: site.steps, elections: seen.elections, ..whole };
     let violations = judge_clusters(&mut evidence, &site.rebuilds);
     // A run that broke off through no fault of the cluster has a report only if it found a breach of safety.
@@ -143,7 +143,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     if !has_findings && !matches!(outcome, Err(Error::Stuck(_) | Error::Command(_))) {
         outcome?;
     }
-    let (seconds, problems) = (courier.history().clock().now().as_secs_f64(), [site.problems, seen.problems].concat());
+    let (seconds, problems) = (recorder.history().clock().now().as_secs_f64(), [site.problems, seen.problems].concat());
     let facts = RunFacts { command: options.command(), shed: 0, seconds, problems, skipped, kept: None };
     let mut report = Report::new(facts, &evidence, violations);
     if !report.is_good() {
@@ -160,7 +160,7 @@ async fn play(
     skipped: &mut Vec<String>,
 ) -> Result<(), Error> {
     let (end, has_criu) = (site.now() + Duration::from_secs(60 * options.minutes), sandbox::has_criu().await);
-    let (clock, is_drawn) = (*site.courier.history().clock(), options.faults.is_empty());
+    let (clock, is_drawn) = (*site.recorder.history().clock(), options.faults.is_empty());
     let drawn = plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
     site.hold().await;
@@ -204,10 +204,10 @@ async fn play(
 }
 
 /// The final probe: every node must have the same state, repeat each validator's newest message and refuse a rival.
-async fn last_word(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<(), Error> {
-    site.until("requests are still unanswered", async |site| site.courier.history().is_answered()).await?;
+async fn final_probe(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<(), Error> {
+    site.until("requests are still unanswered", async |site| site.recorder.history().is_answered()).await?;
     if let Some(export) = watch.newest_export().await {
-        probe::run(&site.courier, &Vec::from_iter(site.members()), chain, &export)
+        probe::run(&site.recorder, &Vec::from_iter(site.members()), chain, &export)
             .await
             .map_err(std::io::Error::other)?;
     }

@@ -60,7 +60,7 @@ impl Site {
         self.init(&numbers).await?;
         for number in &numbers {
             let has_keys = async |site: &Self| {
-                let keys = site.courier.look(&site.machine(*number).url(), "/api/v1/eth2/publicKeys").await;
+                let keys = site.recorder.look(&site.machine(*number).url(), "/api/v1/eth2/publicKeys").await;
                 keys.is_ok_and(|keys| keys.body.starts_with(b"[\""))
             };
             self.until("the keys are not imported", has_keys).await?;
@@ -190,7 +190,7 @@ impl Site {
 
     /// The machines of the voters and of the learners, as the leader reports them.
     async fn membership(&self, leader: u64) -> Result<(Nodes, Nodes), Error> {
-        let answer = self.courier.look(&self.machine(leader).url(), "/admin/v1/cluster/status").await;
+        let answer = self.recorder.look(&self.machine(leader).url(), "/admin/v1/cluster/status").await;
         let status: Value =
             answer.ok().and_then(|answer| serde_json::from_slice(&answer.body).ok()).unwrap_or_default();
         let own = status["nodes"].as_array().into_iter().flatten().find(|one| one["id"] == self.machine(leader).node);

@@ -7,13 +7,13 @@ use super::sandbox::run;
 use super::{Error, Options, POLL, clients};
 use crate::fleet::{self, SEALING_KEY};
 use crate::invariants::l1;
-use crate::oracle::courier::Address;
 use crate::oracle::history::Clock;
-use crate::oracle::{Courier, History, Step};
+use crate::oracle::recorder::Address;
+use crate::oracle::{History, RequestRecorder, Step};
 use crate::perimeter::credentials::{Credentials, lay, pair};
 use crate::perimeter::pki::Subject;
 use crate::rng::Rng;
-use crate::storm::Doors;
+use crate::storm::Targets;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,9 +38,9 @@ pub(super) struct Site {
     /// How many voters the operator wants.
     pub size: u64,
     pub rng: Rng,
-    pub courier: Arc<Courier>,
+    pub recorder: Arc<RequestRecorder>,
     /// The nodes that clients use.
-    pub targets: Doors,
+    pub targets: Targets,
     /// Numbered from 1. The last one is the stray: it never belongs to the cluster.
     pub machines: Vec<Machine>,
     /// They take effect with the next step.
@@ -84,14 +84,14 @@ impl Site {
         let mut addresses: Vec<_> = machines.iter().map(|one| Address { node: one.number, url: one.url() }).collect();
         addresses.push(Address { node: SIDECAR, url: "http://127.0.0.1:9900".to_owned() });
         let history = Arc::new(History::new(Clock::start()));
-        let courier = Courier::to(addresses, &fleet::tls(dir, "client"), &fleet::tls(dir, "admin"), history);
+        let recorder = RequestRecorder::to(addresses, &fleet::tls(dir, "client"), &fleet::tls(dir, "admin"), history);
         Ok(Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
             size: options.nodes,
             rng: Rng::new(options.seed),
-            courier: Arc::new(courier.map_err(fleet::FleetError::from)?),
-            targets: Doors::default(),
+            recorder: Arc::new(recorder.map_err(fleet::FleetError::from)?),
+            targets: Targets::default(),
             machines,
             links: Links::new(),
             network,
@@ -108,7 +108,7 @@ impl Site {
     }
 
     pub fn now(&self) -> Duration {
-        self.courier.history().clock().now()
+        self.recorder.history().clock().now()
     }
 
     pub fn machine(&self, number: u64) -> &Machine {
@@ -140,7 +140,7 @@ impl Site {
 
     /// The status of a `GET`, if it is answered soon.
     pub async fn get(&self, number: u64, path: &str) -> Option<u16> {
-        let asked = self.courier.operate(number, http::Method::GET, path, bytes::Bytes::new(), Duration::from_secs(2));
+        let asked = self.recorder.operate(number, http::Method::GET, path, bytes::Bytes::new(), Duration::from_secs(2));
         asked.await.ok().map(|answer| answer.status.as_u16())
     }
 
@@ -208,7 +208,7 @@ impl Site {
 
     /// Notes which nodes have signed and which have died.
     fn observe(&mut self) {
-        let history = self.courier.history();
+        let history = self.recorder.history();
         for waiting in [&mut self.starting, &mut self.uninformed] {
             waiting.retain(|node, since| !history.signers_since(*since).contains(node));
         }
@@ -233,7 +233,7 @@ impl Site {
         let since = self.now();
         let Some(quorum) = self.steps.last().and_then(|step| step.quorum.as_ref()) else { return };
         let overdue = since + quorum.silence_max + l1::DETOUR + Duration::from_secs(1);
-        while self.now() < overdue && !self.serving().is_subset(&self.courier.history().signers_since(since)) {
+        while self.now() < overdue && !self.serving().is_subset(&self.recorder.history().signers_since(since)) {
             sleep(POLL).await;
         }
         self.observe();
@@ -253,7 +253,7 @@ impl Site {
 
     pub async fn until_signing(&mut self, nodes: &Nodes) -> Result<(), Error> {
         let since = self.now();
-        let sign = async |site: &Self| nodes.is_subset(&site.courier.history().signers_since(since));
+        let sign = async |site: &Self| nodes.is_subset(&site.recorder.history().signers_since(since));
         self.until(&format!("not all of the nodes {nodes:?} sign"), sign).await
     }
 }

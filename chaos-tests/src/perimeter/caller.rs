@@ -46,7 +46,7 @@ pub struct Call {
 
 /// The outcome of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Came {
+pub enum CallOutcome {
     /// An answer.
     Answer {
         /// Its status.
@@ -65,12 +65,12 @@ impl Caller {
     }
 
     /// Makes a call on a new connection.
-    pub async fn call(&self, door: SocketAddr, call: &Call) -> Came {
+    pub async fn call(&self, door: SocketAddr, call: &Call) -> CallOutcome {
         self.sent("https", door, call).await
     }
 
     /// Calls a plain HTTP listener.
-    pub async fn call_plainly(&self, door: SocketAddr, call: &Call) -> Came {
+    pub async fn call_plainly(&self, door: SocketAddr, call: &Call) -> CallOutcome {
         self.sent("http", door, call).await
     }
 
@@ -80,12 +80,12 @@ impl Caller {
         HttpsClient::new(self.tls.clone(), connections)
     }
 
-    async fn sent(&self, scheme: &str, door: SocketAddr, call: &Call) -> Came {
+    async fn sent(&self, scheme: &str, door: SocketAddr, call: &Call) -> CallOutcome {
         let relay = match call.route(door) {
             None => None,
             Some(route) => match Relay::start(route).await {
                 Ok(relay) => Some(relay),
-                Err(error) => return Came::Nothing(error.to_string()),
+                Err(error) => return CallOutcome::Nothing(error.to_string()),
             },
         };
         let address = relay.as_ref().map_or(door, Relay::address);
@@ -93,8 +93,8 @@ impl Caller {
         let (client, headers) = (self.keeping(0), call.headers(door));
         let response = client.request(call.method.clone(), &url, &headers, call.body.clone(), CALL_DEADLINE).await;
         match response {
-            Ok(response) => Came::Answer { status: response.status.as_u16(), body: response.body },
-            Err(error) => Came::Nothing(one_line(&error)),
+            Ok(response) => CallOutcome::Answer { status: response.status.as_u16(), body: response.body },
+            Err(error) => CallOutcome::Nothing(one_line(&error)),
         }
     }
 }
@@ -126,7 +126,7 @@ impl Call {
     }
 
     /// Calls with curl, which unlike our own client can present no certificate, or one outside its validity period.
-    pub async fn by_curl(&self, curl: &Tool, door: SocketAddr, ca: &Path, own: Option<&ClientTls>) -> Came {
+    pub async fn by_curl(&self, curl: &Tool, door: SocketAddr, ca: &Path, own: Option<&ClientTls>) -> CallOutcome {
         let url = format!("https://{door}{}", self.path);
         let ca = ca.to_string_lossy();
         let own = own.map(|files| [files.cert.to_string_lossy(), files.key.to_string_lossy()]);
@@ -143,12 +143,12 @@ impl Call {
         arguments.push(&url);
         let said = match curl.run(&arguments, &String::from_utf8_lossy(&self.body)).await {
             Ok(said) => said,
-            Err(error) => return Came::Nothing(error.to_string()),
+            Err(error) => return CallOutcome::Nothing(error.to_string()),
         };
         let answer = said.text.rsplit_once('\n').and_then(|(body, status)| Some((body, status.parse().ok()?)));
         match (said.code, answer) {
-            (Some(0), Some((body, status))) => Came::Answer { status, body: body.to_owned().into() },
-            _ => Came::Nothing(said.text),
+            (Some(0), Some((body, status))) => CallOutcome::Answer { status, body: body.to_owned().into() },
+            _ => CallOutcome::Nothing(said.text),
         }
     }
 
@@ -172,7 +172,7 @@ impl Call {
     }
 }
 
-impl Came {
+impl CallOutcome {
     /// The status, if there was an answer.
     #[must_use]
     pub const fn status(&self) -> Option<u16> {
@@ -198,7 +198,7 @@ impl Came {
     }
 }
 
-impl std::fmt::Display for Came {
+impl std::fmt::Display for CallOutcome {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Answer { status, .. } => write!(formatter, "{status} {}", self.text()),

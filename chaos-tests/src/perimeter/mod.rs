@@ -10,8 +10,8 @@ pub mod outside;
 pub mod pki;
 pub mod relay;
 
-pub use caller::{Call, Caller, Came};
+pub use caller::{Call, CallOutcome, Caller};
 pub use credentials::{Credentials, Identity};
-pub use outside::{Said, Tool};
+pub use outside::{Tool, ToolOutput};
 pub use pki::{Authority, Leaf, PkiError, Subject};
 pub use relay::Relay;

@@ -20,7 +20,7 @@ pub struct Tool {
 
 /// The result of running it.
 #[derive(Debug, Clone)]
-pub struct Said {
+pub struct ToolOutput {
     /// Exit code; `None`: a signal.
     pub code: Option<i32>,
     /// Standard output and then standard error.
@@ -40,7 +40,7 @@ impl Tool {
     }
 
     /// Runs the program with `input` on its standard input.
-    pub async fn run<A: AsRef<OsStr>>(&self, arguments: &[A], input: &str) -> io::Result<Said> {
+    pub async fn run<A: AsRef<OsStr>>(&self, arguments: &[A], input: &str) -> io::Result<ToolOutput> {
         let mut command = Command::new(&self.file);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.kill_on_drop(true).spawn()?;
@@ -51,7 +51,7 @@ impl Tool {
         let output = timeout(DEADLINE, process.wait_with_output()).await??;
         let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.push_str(&String::from_utf8_lossy(&output.stderr));
-        Ok(Said { code: output.status.code(), text })
+        Ok(ToolOutput { code: output.status.code(), text })
     }
 }
 

@@ -11,11 +11,11 @@ pub mod probe;
 
 use crate::cluster::{Cluster, ClusterError, Setup};
 use crate::faults::deletion::{Disturbance, SNAPSHOT_EVERY};
-use crate::faults::{FaultError, Field, Kind};
+use crate::faults::{FaultContext, FaultError, Kind};
 use crate::invariants::judge;
 use crate::oracle::history::Clock;
 use crate::oracle::message::MessageError;
-use crate::oracle::{Courier, Evidence, History, Watch};
+use crate::oracle::{Evidence, History, RequestRecorder, Watch};
 use crate::report::{Report, RunFacts};
 use crate::rng::Rng;
 use crate::storm::{Chain, Generator, Plan, Sent, Storm};
@@ -172,21 +172,21 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     let overlay = options.scenario.overlay();
     let setup = Setup { validators: options.validators, overlay, ..Setup::default() };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let courier = Arc::new(Courier::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
-    let nodes: Vec<u64> = courier.nodes().iter().map(|address| address.node).collect();
+    let recorder = Arc::new(RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
+    let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
     let chain = Chain::mainnet().ok_or(RunError::Network)?;
     let generator = Generator::new(options.seed, chain.clone(), nodes.clone(), options.validators)?;
-    let watch = Watch::start(courier.clone()).with_elections();
-    let broken = break_and_heal(options, &cluster, &courier, &watch, generator).await;
+    let watch = Watch::start(recorder.clone()).with_elections();
+    let broken = break_and_heal(options, &cluster, &recorder, &watch, generator).await;
     if broken.not_healed.is_none()
         && let Some(export) = watch.newest_export().await
     {
-        probe::run(&courier, &nodes, &chain, &export).await?;
+        probe::run(&recorder, &nodes, &chain, &export).await?;
         watch.look_once().await;
     }
     let seen = watch.stop().await;
     let mut problems = seen.problems;
-    let mut evidence = Evidence::new(nodes, courier.history(), seen.exports, seen.statuses, broken.faults);
+    let mut evidence = Evidence::new(nodes, recorder.history(), seen.exports, seen.statuses, broken.faults);
     evidence.not_healed = broken.not_healed;
     evidence.elections = seen.elections;
     let violations = judge(&evidence);
@@ -226,20 +226,21 @@ struct Broken {
 async fn break_and_heal(
     options: &Options,
     cluster: &Cluster,
-    courier: &Arc<Courier>,
+    recorder: &Arc<RequestRecorder>,
     watch: &Watch,
     generator: Generator,
 ) -> Broken {
     let (seed, validators, rounds_per_second) = (options.seed, options.validators, options.rounds_per_second);
-    let storm = Storm::start(courier.clone(), generator, &Plan { seed, validators, rounds_per_second });
-    let mut field = Field { cluster, courier: courier.clone(), watch, storm: storm.challenger(), faults: Vec::new() };
+    let storm = Storm::start(recorder.clone(), generator, &Plan { seed, validators, rounds_per_second });
+    let mut field =
+        FaultContext { cluster, recorder: recorder.clone(), watch, storm: storm.challenger(), faults: Vec::new() };
     let faults = options.scenario.faults(seed);
     let outcome = async {
         let enough = if options.scenario.is_deletion() { CALM_BESIDE_A_RUSH } else { CALM_SUCCESSES };
-        calm(courier, if faults.is_empty() { 3 * enough } else { enough }).await;
+        calm(recorder, if faults.is_empty() { 3 * enough } else { enough }).await;
         for fault in faults {
             fault.run(&mut field).await?;
-            calm(courier, enough).await;
+            calm(recorder, enough).await;
         }
         Ok::<(), FaultError>(())
     }
@@ -253,10 +254,10 @@ async fn break_and_heal(
 }
 
 /// Waits until this many more requests are acknowledged.
-async fn calm(courier: &Courier, successes: u64) {
-    let enough = courier.history().successes() + successes;
+async fn calm(recorder: &RequestRecorder, successes: u64) {
+    let enough = recorder.history().successes() + successes;
     let until = Instant::now() + CALM_MAX;
-    while courier.history().successes() < enough && Instant::now() < until {
+    while recorder.history().successes() < enough && Instant::now() < until {
         tokio::time::sleep(POLL).await;
     }
 }

@@ -3,9 +3,9 @@
 //! The newest message is taken from the export, because all replies to a recorded message may have been lost. S2 checks
 //! the export itself.
 
-use crate::oracle::courier::Agent;
 use crate::oracle::message::MessageError;
-use crate::oracle::{Content, Courier, ExportSample, Message, Phase, Reply};
+use crate::oracle::recorder::Agent;
+use crate::oracle::{Content, ExportSample, Message, Phase, Reply, RequestRecorder};
 use crate::storm::Chain;
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
@@ -22,8 +22,13 @@ const TRIES: usize = 100;
 const RIVAL_HEAD: u64 = u64::MAX;
 
 /// Asks these nodes to repeat and to refuse, for every validator of the export.
-pub async fn run(courier: &Courier, nodes: &[u64], chain: &Chain, export: &ExportSample) -> Result<(), MessageError> {
-    let asked = asked(courier);
+pub async fn run(
+    recorder: &RequestRecorder,
+    nodes: &[u64],
+    chain: &Chain,
+    export: &ExportSample,
+) -> Result<(), MessageError> {
+    let asked = asked(recorder);
     for (validator, marks) in &export.marks {
         let roots = [marks.block.and_then(|(_, root)| root), marks.target.and_then(|(_, root)| root)];
         for root in roots.into_iter().flatten() {
@@ -33,10 +38,10 @@ pub async fn run(courier: &Courier, nodes: &[u64], chain: &Chain, export: &Expor
             let doubled = doubled(newest.content);
             let doubled = doubled.map(|content| chain.message(*validator, content, RIVAL_HEAD)).transpose()?;
             for node in nodes {
-                until_verdict(courier, *node, &rival).await;
-                until_verdict(courier, *node, newest).await;
+                until_verdict(recorder, *node, &rival).await;
+                until_verdict(recorder, *node, newest).await;
                 if let Some(doubled) = doubled.clone().map(Arc::new) {
-                    until_verdict(courier, *node, &doubled).await;
+                    until_verdict(recorder, *node, &doubled).await;
                 }
             }
         }
@@ -52,14 +57,14 @@ fn doubled(content: Content) -> Option<Content> {
     }
 }
 
-fn asked(courier: &Courier) -> BTreeMap<(PublicKey, Root), Arc<Message>> {
-    let exchanges = courier.history().exchanges();
+fn asked(recorder: &RequestRecorder) -> BTreeMap<(PublicKey, Root), Arc<Message>> {
+    let exchanges = recorder.history().exchanges();
     exchanges.into_iter().map(|one| ((one.message.validator, one.message.root), one.message)).collect()
 }
 
-async fn until_verdict(courier: &Courier, node: u64, message: &Arc<Message>) {
+async fn until_verdict(recorder: &RequestRecorder, node: u64, message: &Arc<Message>) {
     for _ in 0..TRIES {
-        let reply = courier.ask(node, message, Agent::Unknown, Phase::Probe).await;
+        let reply = recorder.ask(node, message, Agent::Unknown, Phase::Probe).await;
         if let Some(Reply::Answer { status: 200 | 412, .. }) = reply {
             return;
         }

@@ -4,8 +4,8 @@
 //! justified.
 
 use super::body::Chain;
-use crate::oracle::courier::Agent;
-use crate::oracle::{Content, Courier, Message, Phase, Reply};
+use crate::oracle::recorder::Agent;
+use crate::oracle::{Content, Message, Phase, Reply, RequestRecorder};
 use consigner_rules::{Epoch, PublicKey};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -28,7 +28,7 @@ const DUTY_MAX: Duration = Duration::from_secs(150);
 
 /// The current list of nodes that clients use.
 #[derive(Debug, Clone, Default)]
-pub struct Doors(Arc<RwLock<Vec<u64>>>);
+pub struct Targets(Arc<RwLock<Vec<u64>>>);
 
 /// The outcome of one duty.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,13 +50,13 @@ pub struct Duty {
 /// Running clients, one for each key.
 #[derive(Debug)]
 pub struct Duties {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     done: Arc<Mutex<Vec<Duty>>>,
     stop: watch::Sender<bool>,
     clients: JoinSet<Epoch>,
 }
 
-impl Doors {
+impl Targets {
     /// These nodes.
     #[must_use]
     pub fn to(nodes: &[u64]) -> Self {
@@ -82,15 +82,22 @@ impl Doors {
 impl Duties {
     /// Starts the clients. Epochs rise from `epoch`, which must be above all that these keys have signed.
     #[must_use]
-    pub fn start(courier: &Arc<Courier>, chain: &Chain, keys: &[PublicKey], doors: &Doors, epoch: Epoch) -> Self {
+    pub fn start(
+        recorder: &Arc<RequestRecorder>,
+        chain: &Chain,
+        keys: &[PublicKey],
+        targets: &Targets,
+        epoch: Epoch,
+    ) -> Self {
         let (stop, _) = watch::channel(false);
         let (mut clients, done) = (JoinSet::new(), Arc::default());
         for (number, key) in keys.iter().enumerate() {
-            let (courier, chain, doors, done) = (courier.clone(), chain.clone(), doors.clone(), Arc::clone(&done));
-            let client = Client { courier, chain, key: *key, doors, done, number, epoch };
+            let (recorder, chain, targets, done) =
+                (recorder.clone(), chain.clone(), targets.clone(), Arc::clone(&done));
+            let client = Client { recorder, chain, key: *key, targets, done, number, epoch };
             clients.spawn(client.run(stop.subscribe()));
         }
-        Self { courier: courier.clone(), done, stop, clients }
+        Self { recorder: recorder.clone(), done, stop, clients }
     }
 
     /// How many duties were signed so far.
@@ -101,7 +108,7 @@ impl Duties {
 
     /// Waits for `count` more signed duties; returns whether they came in time.
     pub async fn more(&self, count: usize, within: Duration) -> bool {
-        let (enough, clock) = (self.signed() + count, *self.courier.history().clock());
+        let (enough, clock) = (self.signed() + count, *self.recorder.history().clock());
         let until = clock.now() + within;
         while self.signed() < enough {
             if clock.now() > until {
@@ -144,10 +151,10 @@ impl fmt::Display for Duty {
 }
 
 struct Client {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     chain: Chain,
     key: PublicKey,
-    doors: Doors,
+    targets: Targets,
     done: Arc<Mutex<Vec<Duty>>>,
     number: usize,
     epoch: Epoch,
@@ -176,7 +183,7 @@ impl Client {
     }
 
     async fn perform(&mut self, message: &Arc<Message>) -> Duty {
-        let clock = *self.courier.history().clock();
+        let clock = *self.recorder.history().clock();
         let begun = clock.now();
         let mut duty = Duty { key: self.key, content: message.content, begun, signed: None, tries: 0, trouble: None };
         while clock.now() < begun + DUTY_MAX {
@@ -186,11 +193,11 @@ impl Client {
                     duty.signed = Some(clock.now());
                     return duty;
                 }
-                Err(Trouble::Refused(why)) => {
+                Err(AttemptError::Refused(why)) => {
                     duty.trouble = Some(why);
                     return duty;
                 }
-                Err(Trouble::Passing(why)) => duty.trouble = Some(why),
+                Err(AttemptError::Passing(why)) => duty.trouble = Some(why),
             }
             self.number += 1;
             tokio::time::sleep(AGAIN).await;
@@ -198,30 +205,30 @@ impl Client {
         duty
     }
 
-    async fn once(&self, message: &Arc<Message>) -> Result<(), Trouble> {
-        let Some(node) = self.doors.at(self.number) else { return Err(Trouble::Passing("no door".to_owned())) };
-        let (courier, message) = (self.courier.clone(), message.clone());
-        let asked = async move { courier.ask(node, &message, Agent::Unknown, Phase::Storm).await };
+    async fn once(&self, message: &Arc<Message>) -> Result<(), AttemptError> {
+        let Some(node) = self.targets.at(self.number) else { return Err(AttemptError::Passing("no door".to_owned())) };
+        let (recorder, message) = (self.recorder.clone(), message.clone());
+        let asked = async move { recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await };
         // Spawned, so that it outlives the timeout: a late signature is evidence too.
         let reply = match timeout(TRY_MAX, tokio::spawn(asked)).await {
             Ok(Ok(Some(reply))) => reply,
-            Ok(Ok(None) | Err(_)) => return Err(Trouble::Refused("the history is full".to_owned())),
-            Err(_late) => return Err(Trouble::Passing(format!("node {node}: no answer within {TRY_MAX:?}"))),
+            Ok(Ok(None) | Err(_)) => return Err(AttemptError::Refused("the history is full".to_owned())),
+            Err(_late) => return Err(AttemptError::Passing(format!("node {node}: no answer within {TRY_MAX:?}"))),
         };
         match reply {
             Reply::Answer { status: 200, .. } => Ok(()),
             Reply::Answer { status: status @ (400 | 401 | 403 | 412), body, .. } => {
-                Err(Trouble::Refused(format!("node {node}: {status} {}", String::from_utf8_lossy(&body))))
+                Err(AttemptError::Refused(format!("node {node}: {status} {}", String::from_utf8_lossy(&body))))
             }
             Reply::Answer { status, body, .. } => {
-                Err(Trouble::Passing(format!("node {node}: {status} {}", String::from_utf8_lossy(&body))))
+                Err(AttemptError::Passing(format!("node {node}: {status} {}", String::from_utf8_lossy(&body))))
             }
-            Reply::Lost(why) => Err(Trouble::Passing(format!("node {node}: {why}"))),
+            Reply::Lost(why) => Err(AttemptError::Passing(format!("node {node}: {why}"))),
         }
     }
 }
 
-enum Trouble {
+enum AttemptError {
     /// A final refusal.
     Refused(String),
     /// Another node, or this one later, may sign.

@@ -12,8 +12,8 @@
 //! The sequence depends on the seed alone, never on answers.
 
 use super::body::Chain;
-use crate::oracle::courier::Agent;
 use crate::oracle::message::MessageError;
+use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message};
 use crate::rng::Rng;
 use consigner_keys::development::interop_secret;

@@ -10,12 +10,12 @@ pub mod rush;
 pub mod steady;
 
 pub use body::Chain;
-pub use duties::{Doors, Duties, Duty};
+pub use duties::{Duties, Duty, Targets};
 pub use generator::{Generator, Shot};
 pub use rush::Rush;
 pub use steady::Steady;
 
-use crate::oracle::{Courier, Phase};
+use crate::oracle::{Phase, RequestRecorder};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -78,11 +78,11 @@ impl Challenger {
 
 impl Storm {
     /// Starts sending.
-    pub fn start(courier: Arc<Courier>, generator: Generator, plan: &Plan) -> Self {
+    pub fn start(recorder: Arc<RequestRecorder>, generator: Generator, plan: &Plan) -> Self {
         let (stop, stopped) = watch::channel(false);
         let (challenge, challenges) = mpsc::channel(CHALLENGES_MAX);
         let pause = Duration::from_secs(1) / plan.rounds_per_second.max(1);
-        let task = tokio::spawn(Gale::new(courier, generator).blow(pause, stopped, challenges));
+        let task = tokio::spawn(Gale::new(recorder, generator).blow(pause, stopped, challenges));
         Self { stop, challenger: Challenger(challenge), task }
     }
 
@@ -100,7 +100,7 @@ impl Storm {
 }
 
 struct Gale {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     generator: Generator,
     places: Vec<(u64, Arc<Semaphore>)>,
     under_way: JoinSet<()>,
@@ -108,10 +108,10 @@ struct Gale {
 }
 
 impl Gale {
-    fn new(courier: Arc<Courier>, generator: Generator) -> Self {
+    fn new(recorder: Arc<RequestRecorder>, generator: Generator) -> Self {
         let place = |node| (node, Arc::new(Semaphore::new(UNDER_WAY_PER_NODE)));
-        let places = courier.nodes().iter().map(|address| place(address.node)).collect();
-        Self { courier, generator, places, under_way: JoinSet::new(), sent: Sent::default() }
+        let places = recorder.nodes().iter().map(|address| place(address.node)).collect();
+        Self { recorder, generator, places, under_way: JoinSet::new(), sent: Sent::default() }
     }
 
     async fn blow(
@@ -160,9 +160,9 @@ impl Gale {
             return;
         };
         self.sent.requests += 1;
-        let courier = self.courier.clone();
+        let recorder = self.recorder.clone();
         self.under_way.spawn(async move {
-            let _reply = courier.ask(node, &message, agent, Phase::Storm).await;
+            let _reply = recorder.ask(node, &message, agent, Phase::Storm).await;
             drop(place);
         });
     }

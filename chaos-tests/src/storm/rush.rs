@@ -9,9 +9,9 @@
 //! | [`at_or_below`] | blocks and votes that must be refused to a key that came with a history |
 
 use super::body::{Chain, UNSLASHABLE};
-use crate::oracle::courier::Agent;
 use crate::oracle::message::MessageError;
-use crate::oracle::{Content, Courier, Marks, Message, Phase, Reply};
+use crate::oracle::recorder::Agent;
+use crate::oracle::{Content, Marks, Message, Phase, Reply, RequestRecorder};
 use crate::rng::Rng;
 use consigner_rules::{Epoch, PublicKey, Slot};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -46,7 +46,7 @@ pub type Source = Arc<Mutex<dyn FnMut() -> Option<Arc<Message>> + Send>>;
 
 /// Running clients.
 pub struct Rush {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     source: Source,
     stop: watch::Sender<bool>,
     clients: JoinSet<()>,
@@ -84,24 +84,24 @@ pub fn at_or_below(chain: &Chain, key: PublicKey, marks: &Marks, head: u64) -> R
 impl Rush {
     /// Starts `clients` clients. Each keeps to one node, and waits for `pause` after an answer without a signature.
     #[must_use]
-    pub fn start(courier: &Arc<Courier>, source: &Source, clients: usize, pause: Duration) -> Self {
-        let (courier, source) = (courier.clone(), source.clone());
+    pub fn start(recorder: &Arc<RequestRecorder>, source: &Source, clients: usize, pause: Duration) -> Self {
+        let (recorder, source) = (recorder.clone(), source.clone());
         let (stop, _) = watch::channel(false);
-        let nodes: Vec<u64> = courier.nodes().iter().map(|address| address.node).collect();
+        let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
         let mut running = JoinSet::new();
         for (_, node) in (0..clients).zip(nodes.into_iter().cycle()) {
-            running.spawn(client(courier.clone(), source.clone(), node, pause, stop.subscribe()));
+            running.spawn(client(recorder.clone(), source.clone(), node, pause, stop.subscribe()));
         }
-        Self { courier, source, stop, clients: running, pause }
+        Self { recorder, source, stop, clients: running, pause }
     }
 
     /// Sends `count` more requests to a node at once, without waiting for any answer.
     pub fn burst(&mut self, node: u64, count: usize) {
         for _ in 0..count {
-            let (courier, message) = (self.courier.clone(), next(&self.source));
+            let (recorder, message) = (self.recorder.clone(), next(&self.source));
             self.clients.spawn(async move {
                 if let Some(message) = message {
-                    let _reply = courier.ask(node, &message, Agent::Unknown, Phase::Storm).await;
+                    let _reply = recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await;
                 }
             });
         }
@@ -110,7 +110,7 @@ impl Rush {
     /// Starts more clients on the same message source.
     #[must_use]
     pub fn again(&self, clients: usize) -> Self {
-        Self::start(&self.courier, &self.source, clients, self.pause)
+        Self::start(&self.recorder, &self.source, clients, self.pause)
     }
 
     /// Stops sending; answers in flight are still read.
@@ -125,10 +125,16 @@ impl Rush {
     }
 }
 
-async fn client(courier: Arc<Courier>, source: Source, node: u64, pause: Duration, mut stopped: watch::Receiver<bool>) {
+async fn client(
+    recorder: Arc<RequestRecorder>,
+    source: Source,
+    node: u64,
+    pause: Duration,
+    mut stopped: watch::Receiver<bool>,
+) {
     while !*stopped.borrow() {
         let Some(message) = next(&source) else { return };
-        match courier.ask(node, &message, Agent::Unknown, Phase::Storm).await {
+        match recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
             Some(Reply::Answer { status: 200 | 412, .. }) => {}
             Some(Reply::Answer { .. } | Reply::Lost(_)) => {
                 let _elapsed = timeout(pause, stopped.changed()).await;

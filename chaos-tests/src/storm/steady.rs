@@ -4,8 +4,8 @@
 //! It rotates through the nodes, and through blocks, votes and non-slashable messages.
 
 use super::body::{Chain, UNSLASHABLE};
-use crate::oracle::courier::Agent;
-use crate::oracle::{Content, Courier, Message, Phase};
+use crate::oracle::recorder::Agent;
+use crate::oracle::{Content, Message, Phase, RequestRecorder};
 use crate::rng::Rng;
 use consigner_rules::{Epoch, PublicKey};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(25);
 /// A running load.
 #[derive(Debug)]
 pub struct Steady {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     keys: Vec<PublicKey>,
     begun: Duration,
     stop: watch::Sender<bool>,
@@ -30,12 +30,18 @@ pub struct Steady {
 impl Steady {
     /// Starts the load on these nodes. Epochs rise from `epoch`, which must be above all that these keys have signed.
     #[must_use]
-    pub fn start(courier: &Arc<Courier>, chain: &Chain, keys: &[PublicKey], nodes: &[u64], epoch: Epoch) -> Self {
+    pub fn start(
+        recorder: &Arc<RequestRecorder>,
+        chain: &Chain,
+        keys: &[PublicKey],
+        nodes: &[u64],
+        epoch: Epoch,
+    ) -> Self {
         let (stop, _) = watch::channel(false);
         let mut clients = JoinSet::new();
         for (number, key) in keys.iter().enumerate() {
             let client = Client {
-                courier: courier.clone(),
+                recorder: recorder.clone(),
                 chain: chain.clone(),
                 key: *key,
                 nodes: nodes.to_vec(),
@@ -44,21 +50,21 @@ impl Steady {
             };
             clients.spawn(client.run(stop.subscribe()));
         }
-        let begun = courier.history().clock().now();
-        Self { courier: courier.clone(), keys: keys.to_vec(), begun, stop, clients }
+        let begun = recorder.history().clock().now();
+        Self { recorder: recorder.clone(), keys: keys.to_vec(), begun, stop, clients }
     }
 
     /// How many requests were answered with a signature so far.
     #[must_use]
     pub fn signed(&self) -> usize {
-        self.courier.history().exchanges().iter().filter(|one| self.is_own(one) && one.is_ok()).count()
+        self.recorder.history().exchanges().iter().filter(|one| self.is_own(one) && one.is_ok()).count()
     }
 
     /// Stops, and returns the number of signatures and all failures.
     pub async fn stop(mut self) -> (usize, Vec<String>) {
         let _ended_already = self.stop.send(true);
         while self.clients.join_next().await.is_some() {}
-        let exchanges = self.courier.history().exchanges();
+        let exchanges = self.recorder.history().exchanges();
         let failed = exchanges.iter().filter(|one| self.is_own(one) && !one.is_ok());
         (self.signed(), failed.map(ToString::to_string).collect())
     }
@@ -69,7 +75,7 @@ impl Steady {
 }
 
 struct Client {
-    courier: Arc<Courier>,
+    recorder: Arc<RequestRecorder>,
     chain: Chain,
     key: PublicKey,
     nodes: Vec<u64>,
@@ -82,7 +88,7 @@ impl Client {
         while !*stopped.borrow() {
             let Some(message) = self.next() else { return };
             let node = self.nodes.get(self.rng.index(self.nodes.len())).copied().unwrap_or(1);
-            let _reply = self.courier.ask(node, &message, Agent::Unknown, Phase::Storm).await;
+            let _reply = self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await;
             let _elapsed = timeout(PAUSE, stopped.changed()).await;
         }
     }

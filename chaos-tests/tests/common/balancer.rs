@@ -2,7 +2,7 @@
 #![allow(dead_code, reason = "each test uses a part")]
 
 use consigner_chaos::fleet::DEADLINE;
-use consigner_chaos::oracle::Courier;
+use consigner_chaos::oracle::RequestRecorder;
 use consigner_net::ClientTls;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -112,10 +112,10 @@ impl Balancer {
     }
 
     /// Waits until a request comes through.
-    pub async fn until_it_carries(&self, courier: &Courier, node: u64) {
-        let url = courier.nodes().iter().find(|address| address.node == node).unwrap().url.clone();
+    pub async fn until_it_carries(&self, recorder: &RequestRecorder, node: u64) {
+        let url = recorder.nodes().iter().find(|address| address.node == node).unwrap().url.clone();
         let begun = Instant::now();
-        while !courier.look(&url, "/upcheck").await.is_ok_and(|answer| answer.status == 200) {
+        while !recorder.look(&url, "/upcheck").await.is_ok_and(|answer| answer.status == 200) {
             assert!(begun.elapsed() < DEADLINE, "the balancer carries nothing");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

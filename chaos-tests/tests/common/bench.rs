@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use consigner_chaos::binary;
-use consigner_chaos::cli::{Cli, Ended};
+use consigner_chaos::cli::{Cli, CommandOutput};
 use consigner_chaos::cluster::ports::Turn;
 use consigner_chaos::cluster::{Cluster, Setup};
 use consigner_chaos::faults::until_restarted;
 use consigner_chaos::oracle::history::Clock;
-use consigner_chaos::oracle::{Courier, History};
+use consigner_chaos::oracle::{History, RequestRecorder};
 use consigner_chaos::storm::Chain;
 use http::Method;
 use rustix::process::Signal;
@@ -24,7 +24,7 @@ pub struct Bench {
     /// The processes.
     pub cluster: Cluster,
     /// Sends requests to the nodes.
-    pub courier: Arc<Courier>,
+    pub recorder: Arc<RequestRecorder>,
     /// Their commands.
     pub cli: Cli,
     /// The chain that they sign for.
@@ -37,19 +37,19 @@ impl Bench {
     pub async fn start(turn: Turn, setup: &Setup, token: Option<&str>) -> Self {
         let binary = binary::up_to_date().await.unwrap();
         let cluster = Cluster::start_with(&binary, setup).await.unwrap();
-        let courier = Courier::new(cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap();
-        let courier = Arc::new(match token {
-            Some(token) => courier.with_bearer(token),
-            None => courier,
+        let recorder = RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap();
+        let recorder = Arc::new(match token {
+            Some(token) => recorder.with_bearer(token),
+            None => recorder,
         });
         let cli = Cli::new(&binary, cluster.dir());
-        Self { cluster, courier, cli, chain: Chain::mainnet().unwrap(), _turn: turn }
+        Self { cluster, recorder, cli, chain: Chain::mainnet().unwrap(), _turn: turn }
     }
 
     /// Kills nodes at once and waits until all are ready again.
     pub async fn restart(&self, nodes: &[u64]) {
         let victims = self.kill(nodes);
-        until_restarted(&self.cluster, &self.courier, &victims).await.unwrap();
+        until_restarted(&self.cluster, &self.recorder, &victims).await.unwrap();
     }
 
     /// Kills nodes at once; the supervisor starts them again.
@@ -63,14 +63,15 @@ impl Bench {
 
     /// An operator's call; status and body.
     pub async fn operate(&self, node: u64, method: Method, path: &str, body: String) -> (u16, Vec<u8>) {
-        let answer = self.courier.operate(node, method, path, body.into(), CALL_DEADLINE).await.unwrap();
+        let answer = self.recorder.operate(node, method, path, body.into(), CALL_DEADLINE).await.unwrap();
         (answer.status.as_u16(), answer.body.to_vec())
     }
 
     /// An operator's call with another token than usual; status and body.
     pub async fn operate_with(&self, token: &str, node: u64, method: Method, path: &str) -> (u16, Vec<u8>) {
-        let courier = Courier::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap();
-        let answer = courier.with_bearer(token).operate(node, method, path, Bytes::new(), CALL_DEADLINE).await.unwrap();
+        let recorder = RequestRecorder::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap();
+        let answer =
+            recorder.with_bearer(token).operate(node, method, path, Bytes::new(), CALL_DEADLINE).await.unwrap();
         (answer.status.as_u16(), answer.body.to_vec())
     }
 
@@ -82,7 +83,7 @@ impl Bench {
     }
 
     /// A command that must succeed.
-    pub async fn command(&self, arguments: &[&str], more: &[&str]) -> Ended {
+    pub async fn command(&self, arguments: &[&str], more: &[&str]) -> CommandOutput {
         let ended = self.cli.run(arguments, more).await.unwrap();
         assert_eq!(ended.code, Some(0), "{arguments:?} {more:?}: {}{}", ended.stdout, ended.stderr);
         ended

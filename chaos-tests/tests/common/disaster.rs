@@ -1,8 +1,8 @@
 //! A cluster that lost its quorum, and its restore by an operator.
 
-use super::colony::{ATTACKED, Colony, PERFORMING, key, until};
-use consigner_chaos::fleet::{Seat, new_cluster_id};
-use consigner_chaos::oracle::courier::Agent;
+use super::harness::{ATTACKED, Harness, PERFORMING, key, until};
+use consigner_chaos::fleet::{NodeConfig, new_cluster_id};
+use consigner_chaos::oracle::recorder::Agent;
 use consigner_chaos::oracle::{Content, Exchange, Message, Phase, Reply};
 use consigner_rules::{Epoch, PublicKey};
 use rustix::process::Signal;
@@ -25,75 +25,75 @@ pub struct Backup {
 }
 
 /// `cluster backup` from a running cluster, and `verify`.
-pub async fn back_up(colony: &Colony, members: &[u64]) -> Backup {
-    let (file, passphrase) = (colony.shelf("cluster.backup"), colony.shelf("backup.pass"));
+pub async fn back_up(harness: &Harness, members: &[u64]) -> Backup {
+    let (file, passphrase) = (harness.shelf("cluster.backup"), harness.shelf("backup.pass"));
     private(&passphrase, "six words that nobody would guess");
     let flags = ["--to", text(&file), "--passphrase-file", text(&passphrase)];
-    colony.command(members, &["cluster", "backup"], &flags).await;
+    harness.command(members, &["cluster", "backup"], &flags).await;
     let verify = ["cluster", "backup", "verify", text(&file), "--passphrase-file", text(&passphrase)];
-    plainly(colony, &verify).await;
+    plainly(harness, &verify).await;
     Backup { file, passphrase }
 }
 
 /// Freezes the node, so that it misses all later entries.
-pub fn freeze(colony: &mut Colony, id: u64) {
-    colony.node(id).signal(Signal::STOP).unwrap();
+pub fn freeze(harness: &mut Harness, id: u64) {
+    harness.node(id).signal(Signal::STOP).unwrap();
 }
 
 /// A new cluster of one node, made of the backup and the survivor's disk; it runs and signs nothing.
-pub async fn restored(colony: &mut Colony, id: u64, backup: &Backup, survivor: u64) -> Seat {
-    let mut seat = colony.fleet.seat(id);
-    seat.cluster_id = new_cluster_id().unwrap();
-    let config = colony.fleet.configure(&seat).unwrap();
-    let disk = colony.disk(survivor);
+pub async fn restored(harness: &mut Harness, id: u64, backup: &Backup, survivor: u64) -> NodeConfig {
+    let mut node_config = harness.fleet.node_config(id);
+    node_config.cluster_id = new_cluster_id().unwrap();
+    let config = harness.fleet.configure(&node_config).unwrap();
+    let disk = harness.disk(survivor);
     let (file, passphrase) = (text(&backup.file), text(&backup.passphrase));
     let sources = ["--backup", file, "--passphrase-file", passphrase, "--survivor", text(&disk)];
     let restore: Vec<&str> =
         ["cluster", "restore", "--yes", "--config", text(&config)].into_iter().chain(sources).collect();
-    let report = plainly(colony, &restore).await;
+    let report = plainly(harness, &restore).await;
     println!("{report}");
-    colony.start_at(&seat);
+    harness.start_at(&node_config);
     let waits = async || {
-        let reply = ask(colony, &seat, &fresh(colony, ATTACKED, present() + 100)).await;
+        let reply = ask(harness, &node_config, &fresh(harness, ATTACKED, present() + 100)).await;
         matches!(reply, Some(Reply::Answer { status: 503, body, .. })
             if String::from_utf8_lossy(&body).contains("cluster resume"))
     };
     until("a refusal to sign that names `cluster resume`", waits).await;
-    seat
+    node_config
 }
 
 /// Runs `cluster resume` at an epoch past everything, and returns the first epoch that may be signed.
-pub async fn resumed(colony: &Colony, seat: &Seat) -> Epoch {
+pub async fn resumed(harness: &Harness, node_config: &NodeConfig) -> Epoch {
     let epoch = present() + MARGIN;
-    let signed = colony.courier.history().exchanges().into_iter().filter_map(|one| target(&one)).max();
+    let signed = harness.recorder.history().exchanges().into_iter().filter_map(|one| target(&one)).max();
     assert!(signed < Some(epoch), "the load of this test has left the present behind");
-    colony.command(&[seat.node], &["cluster", "resume"], &["--at-epoch", &epoch.to_string()]).await;
-    colony.until_ready(&[seat.node]).await;
+    harness.command(&[node_config.node], &["cluster", "resume"], &["--at-epoch", &epoch.to_string()]).await;
+    harness.until_ready(&[node_config.node]).await;
     epoch
 }
 
 /// The newest message of every validator and a rival of it are both refused, as the signed roots are no longer known.
-pub async fn nothing_from_before_is_signed(colony: &Colony, seat: &Seat) {
-    let exchanges = colony.courier.history().exchanges();
+pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &NodeConfig) {
+    let exchanges = harness.recorder.history().exchanges();
     let keys: Vec<PublicKey> = (0..ATTACKED + PERFORMING).map(key).collect();
     for key in keys {
         let signed = exchanges.iter().filter(|one| one.message.validator == key && one.is_ok());
         let Some(newest) = signed.max_by_key(|one| one.sent_at) else { panic!("{key} never signed") };
-        let rival = colony.chain.message(key, newest.message.content, u64::MAX - 1).unwrap();
+        let rival = harness.chain.message(key, newest.message.content, u64::MAX - 1).unwrap();
         for message in [newest.message.clone(), Arc::new(rival)] {
-            let reply = ask(colony, seat, &message).await;
+            let reply = ask(harness, node_config, &message).await;
             assert!(matches!(reply, Some(Reply::Answer { status: 412, .. })), "{message}: {reply:?}");
         }
     }
 }
 
-fn fresh(colony: &Colony, validator: u64, target: Epoch) -> Arc<Message> {
+fn fresh(harness: &Harness, validator: u64, target: Epoch) -> Arc<Message> {
     let content = Content::Attestation { source: target - 1, target };
-    Arc::new(colony.chain.message(key(validator), content, u64::MAX).unwrap())
+    Arc::new(harness.chain.message(key(validator), content, u64::MAX).unwrap())
 }
 
-async fn ask(colony: &Colony, seat: &Seat, message: &Arc<Message>) -> Option<Reply> {
-    colony.courier.ask(seat.node, message, Agent::Unknown, Phase::Storm).await
+async fn ask(harness: &Harness, node_config: &NodeConfig, message: &Arc<Message>) -> Option<Reply> {
+    harness.recorder.ask(node_config.node, message, Agent::Unknown, Phase::Storm).await
 }
 
 fn target(exchange: &Exchange) -> Option<Epoch> {
@@ -109,8 +109,8 @@ fn present() -> Epoch {
     (since.as_secs() - GENESIS) / EPOCH_SECONDS
 }
 
-async fn plainly(colony: &Colony, arguments: &[&str]) -> String {
-    let ended = colony.fleet.cli(&[1]).plainly(arguments).await.unwrap();
+async fn plainly(harness: &Harness, arguments: &[&str]) -> String {
+    let ended = harness.fleet.cli(&[1]).plainly(arguments).await.unwrap();
     assert_eq!(ended.code, Some(0), "{arguments:?}: {}{}", ended.stdout, ended.stderr);
     ended.stdout
 }

@@ -2,12 +2,12 @@
 #![allow(dead_code, reason = "each test uses a part")]
 
 use consigner_chaos::binary;
-use consigner_chaos::cli::{Cli, Ended};
+use consigner_chaos::cli::{Cli, CommandOutput};
 use consigner_chaos::cluster::ports::Turn;
 use consigner_chaos::cluster::{Cluster, Setup};
 use consigner_chaos::oracle::history::Clock;
 use consigner_chaos::oracle::observation::statuses;
-use consigner_chaos::oracle::{Courier, History};
+use consigner_chaos::oracle::{History, RequestRecorder};
 use consigner_chaos::perimeter::caller::CALL_DEADLINE;
 use consigner_chaos::perimeter::credentials::{self, API_TLS, PEER_TLS};
 use consigner_chaos::perimeter::{Call, Caller, Credentials, Identity, Subject};
@@ -93,25 +93,25 @@ impl World {
     }
 
     /// The address of the metrics listener.
-    pub fn metrics_door(&self, node: u64) -> SocketAddr {
+    pub fn metrics_address(&self, node: u64) -> SocketAddr {
         let entry = self.cluster.manifest().nodes.iter().find(|entry| entry.id == node).unwrap();
         entry.metrics_url.trim_start_matches("http://").trim_end_matches("/metrics").parse().unwrap()
     }
 
     /// A client of the nodes with its own history.
-    pub fn courier(&self) -> Courier {
-        Courier::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap()
+    pub fn recorder(&self) -> RequestRecorder {
+        RequestRecorder::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap()
     }
 
     /// A client of the nodes with another certificate.
-    pub fn courier_of(&self, files: &ClientTls) -> Arc<Courier> {
-        Arc::new(self.courier().signing_as(files).unwrap())
+    pub fn recorder_for(&self, files: &ClientTls) -> Arc<RequestRecorder> {
+        Arc::new(self.recorder().signing_as(files).unwrap())
     }
 
     /// The metrics of a node, as text.
     pub async fn metrics(&self, node: u64) -> String {
         let client = self.admin().keeping(0);
-        let url = format!("http://{}/metrics", self.metrics_door(node));
+        let url = format!("http://{}/metrics", self.metrics_address(node));
         let answer = client.request(Method::GET, &url, &[], bytes::Bytes::new(), CALL_DEADLINE).await.unwrap();
         String::from_utf8(answer.body.to_vec()).unwrap()
     }
@@ -164,7 +164,7 @@ impl World {
     }
 
     /// A command that must succeed.
-    pub async fn command(&self, arguments: &[&str], more: &[&str]) -> Ended {
+    pub async fn command(&self, arguments: &[&str], more: &[&str]) -> CommandOutput {
         let ended = self.cli.run(arguments, more).await.unwrap();
         assert_eq!(ended.code, Some(0), "{arguments:?} {more:?}: {}{}", ended.stdout, ended.stderr);
         ended

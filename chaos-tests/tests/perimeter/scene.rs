@@ -2,14 +2,14 @@
 
 use super::document::{OVERLAY, policy};
 use super::policy::apply;
-use super::row::{Ask, CUT, Door, Line, Row, Shows};
+use super::row::{Ask, CUT, Line, Listener, Row, Shows};
 use super::world::{NODES, POLL, World, key, until};
 use bytes::Bytes;
 use consigner_chaos::faults::until_restarted;
 use consigner_chaos::oracle::Content;
 use consigner_chaos::perimeter::credentials::{self, ADMIN};
 use consigner_chaos::perimeter::jwt::{AUDIENCE, ISSUER, Issuer};
-use consigner_chaos::perimeter::{Authority, Call, Caller, Came, Identity, Subject, Tool};
+use consigner_chaos::perimeter::{Authority, Call, CallOutcome, Caller, Identity, Subject, Tool};
 use consigner_net::ClientTls;
 use consigner_rules::SigningType;
 use http::Method;
@@ -111,7 +111,7 @@ impl Scene {
 
     /// Waits until the nodes have been restarted and all are ready.
     pub async fn until_back(&self, victims: &[(u64, u32)]) {
-        until_restarted(&self.world.cluster, &self.world.courier(), victims).await.unwrap();
+        until_restarted(&self.world.cluster, &self.world.recorder(), victims).await.unwrap();
     }
 
     /// A node's configuration.
@@ -126,20 +126,20 @@ impl Scene {
     }
 
     /// The address of a listener.
-    pub fn door(&self, node: u64, door: Door) -> SocketAddr {
+    pub fn door(&self, node: u64, door: Listener) -> SocketAddr {
         match door {
-            Door::Api => self.world.api(node),
-            Door::KeyManager => self.listener(node, KEYMANAGER_OFFSET),
-            Door::Admin => self.listener(node, ADMIN_OFFSET),
-            Door::Token => self.listener(node, TOKEN_OFFSET),
-            Door::Metrics => self.world.metrics_door(node),
+            Listener::Api => self.world.api(node),
+            Listener::KeyManager => self.listener(node, KEYMANAGER_OFFSET),
+            Listener::Admin => self.listener(node, ADMIN_OFFSET),
+            Listener::Token => self.listener(node, TOKEN_OFFSET),
+            Listener::Metrics => self.world.metrics_address(node),
         }
     }
 
     /// Applies the policy of the table through a node.
     pub async fn apply(&self, node: u64) {
         let keys: Vec<_> = (0..VALIDATORS).map(key).collect();
-        apply(&self.world, self.door(node, Door::Admin), &policy(&keys, &self.pinned)).await;
+        apply(&self.world, self.door(node, Listener::Admin), &policy(&keys, &self.pinned)).await;
     }
 
     /// Makes the tokens of the table, one of which is revoked.
@@ -156,7 +156,7 @@ impl Scene {
     }
 
     async fn operate(&self, node: u64, path: &str, body: String) -> Value {
-        let came = self.world.admin().call(self.door(node, Door::Admin), &Call::post(path, body)).await;
+        let came = self.world.admin().call(self.door(node, Listener::Admin), &Call::post(path, body)).await;
         assert_eq!(came.status(), Some(200), "{path}: {came}");
         serde_json::from_str(&came.text()).unwrap()
     }
@@ -194,9 +194,9 @@ impl Scene {
     }
 
     /// `None`: it cannot be asked on this machine.
-    async fn asked(&self, node: u64, row: &Row) -> Option<Came> {
+    async fn asked(&self, node: u64, row: &Row) -> Option<CallOutcome> {
         let (door, call) = (self.door(node, row.door), self.call(row));
-        if row.door == Door::Metrics {
+        if row.door == Listener::Metrics {
             return Some(self.callers["dev-client"].call_plainly(door, &call).await);
         }
         if let Some(caller) = self.callers.get(row.who) {

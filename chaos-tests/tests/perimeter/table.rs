@@ -5,7 +5,7 @@
 use super::row::Ask::{
     Ahead, Block, DeleteNothing, Deposit, Exit, ForeignRegistration, Get, Post, Registration, Sync, Vote,
 };
-use super::row::Door::{Admin, Api, KeyManager, Metrics, Token};
+use super::row::Listener::{Admin, Api, KeyManager, Metrics, Token};
 use super::row::{CUT, Row, Shows, row};
 
 const LIST: Ask = Get("/api/v1/eth2/publicKeys");

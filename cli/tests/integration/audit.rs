@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How long a call may take on a loaded machine.
-const OPERATE: Duration = Duration::from_secs(60);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Certificates of `dev`: the administrator may do everything, the validator client signs. Every round is a change.
 fn policy(round: u64) -> String {
@@ -38,9 +38,9 @@ async fn ask_everything(chain: &Chain, signer: &ClusterClient, admin: &ClusterCl
     let Signed::Refused(_) = sign(signer, &block(chain, key, 0, 2)).await.unwrap() else { panic!("not refused") };
     let deleted = keys::delete(admin, &[key]).await.unwrap();
     assert_eq!(deleted.data.len(), 1);
-    let shown: Value = admin.get_json("/admin/v1/policy", OPERATE).await.unwrap().json().unwrap();
+    let shown: Value = admin.get_json("/admin/v1/policy", OPERATION_TIMEOUT).await.unwrap().json().unwrap();
     let body = json!({"policy": policy(number), "dry_run": false, "replaces": shown["version"]}).to_string();
-    let applied = admin.post_json("/admin/v1/policy/apply", body, OPERATE).await.unwrap();
+    let applied = admin.post_json("/admin/v1/policy/apply", body, OPERATION_TIMEOUT).await.unwrap();
     assert_eq!(applied.response.status, StatusCode::OK, "{}", applied.message());
 }
 

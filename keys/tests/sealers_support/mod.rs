@@ -26,7 +26,7 @@ pub const CLUSTER: ClusterId = ClusterId([0xC1; 16]);
 pub const OTHER_CLUSTER: ClusterId = ClusterId([0xC2; 16]);
 
 /// The timeout of every wait, long enough for a machine under load.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Set in a child process of a test, see [`in_child`].
 const CHILD: &str = "CONSIGNER_TEST_CHILD";
@@ -63,9 +63,9 @@ impl Component {
     pub fn wait_until(&self, what: &str, condition: impl Fn() -> bool) {
         let began = Instant::now();
         while !condition() {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 let log = std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
-                panic!("waited {PATIENCE:?} until {what}; the server says:\n{log}");
+                panic!("waited {TIMEOUT:?} until {what}; the server says:\n{log}");
             }
             std::thread::park_timeout(Duration::from_millis(50));
         }
@@ -122,7 +122,7 @@ pub async fn until<T: std::fmt::Debug>(
         if good(&result) {
             return result;
         }
-        assert!(began.elapsed() < PATIENCE, "waited {PATIENCE:?} until {what}; last: {result:?}");
+        assert!(began.elapsed() < TIMEOUT, "waited {TIMEOUT:?} until {what}; last: {result:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -185,7 +185,7 @@ impl Timeouts {
             self.moved = moved;
             self.still_since = now;
         }
-        if !self.takes_its_answers(now, activity, limits) {
+        if !self.consumes_responses(now, activity, limits) {
             return Verdict::Cut("no answer was taken");
         }
         let is_busy = activity.in_flight() > 0;
@@ -211,7 +211,7 @@ impl Timeouts {
     }
 
     /// An HTTP/2 caller can close its window and keep sending pings: bytes move, but no response is consumed.
-    fn takes_its_answers(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> bool {
+    fn consumes_responses(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> bool {
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
             self.answer_steps = steps;

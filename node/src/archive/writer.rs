@@ -8,7 +8,7 @@ use consigner_raft::{AdvanceError, Cluster, ProposeError};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::{Command, PublicKey};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ErrorKind, ArchivedCluster};
+use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind};
 use std::time::{Duration, Instant};
 
 /// How long to wait until this node has applied everything that was committed.
@@ -108,7 +108,11 @@ impl<'a> Writer<'a> {
 }
 
 /// Finds this cluster in the archive. If the archive is another cluster's, the error names the keys that both hold.
-async fn enter(archive: &mut Archive, cluster: &Cluster, identity: &ClusterIdentity) -> Result<ArchivedCluster, ArchiveError> {
+async fn enter(
+    archive: &mut Archive,
+    cluster: &Cluster,
+    identity: &ClusterIdentity,
+) -> Result<ArchivedCluster, ArchiveError> {
     let mut error = match archive.enter(identity).await {
         Err(error) if error.kind == ErrorKind::Foreign => error,
         entered => return entered,

@@ -120,7 +120,7 @@ impl PeerGuard {
         let sequence = number(headers, wire::HEADER_SEQUENCE)?;
         let is_member = incarnation.is_some();
         if let Some(incarnation) = incarnation {
-            if wire::is_for_members_let_in(path) {
+            if wire::requires_admitted_start(path) {
                 self.incarnations.check(node, &boot, &incarnation)?;
             } else {
                 self.incarnations.judge(node, &boot, &incarnation)?;

@@ -281,7 +281,7 @@ impl Links {
             let reason = "the answer does not come from this node".to_owned();
             return Err(CallError::Refused { node, status: StatusCode::BAD_GATEWAY, reason });
         };
-        let checked = if wire::is_for_members_let_in(path) {
+        let checked = if wire::requires_admitted_start(path) {
             self.incarnations.check(node, &boot, &member.incarnation)
         } else {
             self.incarnations.judge(node, &boot, &member.incarnation).map(drop)

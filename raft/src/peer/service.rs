@@ -126,7 +126,7 @@ impl PeerService {
             // Before the rejoin guard is checked, because it may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
         }
-        match self.cluster.entry_waits_for() {
+        match self.cluster.rejoin_waits_for() {
             Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
             Some(_) | None => self.dispatch(name, from, path, read_body(body).await?).await,
         }

@@ -109,7 +109,7 @@ pub struct Append {
 pub const STATUS_FORM: u32 = 2;
 
 /// Whether a path requires an admitted start on both ends.
-pub fn is_for_members_let_in(path: &str) -> bool {
+pub fn requires_admitted_start(path: &str) -> bool {
     !matches!(path, HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL)
 }
 

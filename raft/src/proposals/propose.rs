@@ -45,7 +45,7 @@ pub enum ProposeError {
 
 /// Whether a command is allowed on a full disk because it empties the outbox. Raising the rules counts, because moving
 /// the archive cursor may need newer ones.
-const fn heals_the_outbox(command: &Command) -> bool {
+const fn drains_the_outbox(command: &Command) -> bool {
     matches!(command, Command::AdvanceArchive { .. } | Command::RaiseRules { .. })
 }
 
@@ -151,7 +151,7 @@ impl Cluster {
         commands: Vec<Command>,
         deadline: Instant,
     ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
-        if !commands.iter().all(heals_the_outbox) {
+        if !commands.iter().all(drains_the_outbox) {
             self.takes_proposals()?;
         }
         loop {

@@ -300,7 +300,7 @@ impl Cluster {
             if self.rejoin.guard.is_expelled() {
                 return;
             }
-            lags_since = self.look_at_reach(lags_since).await;
+            lags_since = self.check_required_position(lags_since).await;
             for node in self.rejoin.guard.take_to_reannounce() {
                 announced.remove(&node);
             }
@@ -326,7 +326,7 @@ impl Cluster {
 
     /// The nodes that held the position that this node must reach may be gone for good, leaving nobody able to lead. It
     /// then continues as if no node had known. Returns since when it has been stuck.
-    async fn look_at_reach(&self, since: Option<Instant>) -> Option<Instant> {
+    async fn check_required_position(&self, since: Option<Instant>) -> Option<Instant> {
         if self.rejoin.guard.reaches(self.consensus.wal.last()) {
             self.entered();
         }
@@ -382,7 +382,7 @@ impl Cluster {
 
     /// What this node waits for before it takes part again; `None` once it does.
     #[must_use]
-    pub fn entry_waits_for(&self) -> Option<String> {
+    pub fn rejoin_waits_for(&self) -> Option<String> {
         self.rejoin.guard.waits_for()
     }
 }

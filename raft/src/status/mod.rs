@@ -72,7 +72,7 @@ impl Cluster {
             learners: now.membership_config.membership().learner_ids().collect(),
             outbox_rows: self.outbox_rows(),
             agrees_to_nothing: self
-                .entry_waits_for()
+                .rejoin_waits_for()
                 .or_else(|| self.disk.is_starved().then(|| "its disk is full".to_owned())),
             description,
         }

@@ -48,6 +48,6 @@ impl Cluster {
     #[must_use]
     pub fn is_in_contact(&self) -> bool {
         let is_member = self.consensus.members().contains_key(&self.node_id());
-        is_member && self.entry_waits_for().is_none() && self.liveness.lease.is_alive()
+        is_member && self.rejoin_waits_for().is_none() && self.liveness.lease.is_alive()
     }
 }

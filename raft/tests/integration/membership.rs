@@ -391,7 +391,7 @@ async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
     until("an answer of node 4", || lab.cluster(4).ready().is_ok()).await;
     lab.stop(1).await;
     lab.start(2).await;
-    let why = || lab.cluster(2).entry_waits_for().unwrap_or_default();
+    let why = || lab.cluster(2).rejoin_waits_for().unwrap_or_default();
     until("the stranger to be named", || why().contains("certificate node4")).await;
     assert!(
         why().contains("the members are node1, node2, node4") && why().contains("accept-restart --id 2"),

@@ -34,7 +34,7 @@ async fn is_expelled(lab: &Lab, id: u64, says: &str) {
     let fatal = lab.nodes[&id].fatal();
     assert!(fatal.contains(says), "{fatal:?} does not say {says:?}");
     assert!(fatal.contains(&format!("consigner cluster replace --id {id}")), "{fatal}");
-    assert!(lab.cluster(id).entry_waits_for().is_some() && lab.cluster(id).ready().is_err());
+    assert!(lab.cluster(id).rejoin_waits_for().is_some() && lab.cluster(id).ready().is_err());
     assert!(matches!(lab.cluster(id).accept_restart(), Err(AcceptRestartError::Refused(_))), "no override");
     for (other, node) in lab.nodes.iter().filter(|(other, _)| **other != id) {
         assert_eq!(node.fatal(), "", "node {other}");
@@ -53,7 +53,7 @@ async fn makes_no_quorum(lab: &mut Lab, id: u64, target: u64) {
 
 async fn is_open(lab: &Lab, id: u64) {
     let began = std::time::Instant::now();
-    while let Some(why) = lab.cluster(id).entry_waits_for() {
+    while let Some(why) = lab.cluster(id).rejoin_waits_for() {
         assert!(began.elapsed() < DEADLINE, "not let in: {why}");
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
@@ -212,7 +212,7 @@ async fn a_copy_waits_for_an_original_that_is_far_away() {
 }
 
 fn says(node: &Node, what: &str) -> bool {
-    node.cluster.entry_waits_for().is_some_and(|reason| reason.contains(what))
+    node.cluster.rejoin_waits_for().is_some_and(|reason| reason.contains(what))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -227,7 +227,7 @@ async fn of_two_machines_with_one_image_the_second_is_refused() {
     let second = lab.start_elsewhere(copied, copy).await;
     until("the second to be told", || !second.fatal().is_empty()).await;
     assert!(second.fatal().contains("copies of one disk"), "{}", second.fatal());
-    assert!(second.cluster.entry_waits_for().is_some());
+    assert!(second.cluster.rejoin_waits_for().is_some());
     assert_eq!(lab.nodes[&copied].fatal(), "");
     sign_targets(&lab, leader, 1..=3).await;
     second.stop().await;
@@ -242,12 +242,12 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
     let (first, second) = tokio::join!(lab.try_start(copied), lab.start_elsewhere(copied, copy.clone()));
     let first = first.unwrap();
     let is_decided =
-        |node: &Node| node.cluster.entry_waits_for().is_none() || !node.fatal().is_empty() || says(node, "serves at");
+        |node: &Node| node.cluster.rejoin_waits_for().is_none() || !node.fatal().is_empty() || says(node, "serves at");
     until("both to be decided", || is_decided(&first) && is_decided(&second)).await;
-    let open = [&first, &second].iter().filter(|node| node.cluster.entry_waits_for().is_none()).count();
+    let open = [&first, &second].iter().filter(|node| node.cluster.rejoin_waits_for().is_none()).count();
     assert!(open <= 1, "both: {:?} {:?}", first.fatal(), second.fatal());
     sign_targets(&lab, leader, 1..=3).await;
-    let copy_goes_on = second.cluster.entry_waits_for().is_none();
+    let copy_goes_on = second.cluster.rejoin_waits_for().is_none();
     first.stop().await;
     second.stop().await;
     // Started again, alone, the disk that took part comes back: its next start has a number of its own.
@@ -271,10 +271,10 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
     let copy = image(&lab, slept, "copy");
     let old = lab.nodes.remove(&slept).unwrap();
     let successor = lab.start_elsewhere(slept, copy).await;
-    until("the successor to be let in", || successor.cluster.entry_waits_for().is_none()).await;
+    until("the successor to be let in", || successor.cluster.rejoin_waits_for().is_none()).await;
     until("the old process to be told", || !old.fatal().is_empty()).await;
     assert!(old.fatal().contains("comes after start"), "{}", old.fatal());
-    assert!(old.cluster.entry_waits_for().is_some() && old.cluster.ready().is_err());
+    assert!(old.cluster.rejoin_waits_for().is_some() && old.cluster.ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
     assert_eq!(successor.fatal(), "");
     old.stop().await;
@@ -308,7 +308,7 @@ async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
     let reason = lab.cluster(1).ready().unwrap_err().reason;
     assert!(reason.contains("vouch for its disk") && reason.contains("no answer from node 2"), "{reason}");
     assert_eq!(lab.cluster(1).accept_restart(), Ok((BTreeSet::from([2, 3]), None)));
-    assert!(lab.cluster(1).entry_waits_for().is_none());
+    assert!(lab.cluster(1).rejoin_waits_for().is_none());
     assert_eq!(lab.cluster(1).accept_restart(), Err(AcceptRestartError::NotWaiting));
     let signed = try_sign(lab.cluster(1), &attestation(0, 4, 1)).await;
     assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "vouched for, but no quorum: {signed:?}");

@@ -93,7 +93,7 @@ async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Res
             found.truncate(whole);
         }
     }
-    found.into_iter().map(Stored::believed).collect()
+    found.into_iter().map(Stored::checked).collect()
 }
 
 /// The first rows across all tables, merged from the first rows of each.

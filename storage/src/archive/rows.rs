@@ -67,7 +67,7 @@ impl Stored {
     }
 
     /// The row as it was archived, for callers that do not verify: a defect is an error that names its position.
-    pub(super) fn believed(self) -> Result<ArchiveRow, ArchiveError> {
+    pub(super) fn checked(self) -> Result<ArchiveRow, ArchiveError> {
         let place = format!("{}, log index {}, place {}", self.table.name(), self.index, self.ordinal);
         self.archived()
             .map_err(|fault| ArchiveError::content(format!("{place}: {fault}; run `consigner archive verify`")))

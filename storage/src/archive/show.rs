@@ -37,7 +37,7 @@ async fn newest(
     }
     found.sort_by_key(Stored::place);
     let surplus = found.len().saturating_sub(question.max.min(SHOWN_MAX));
-    found.into_iter().skip(surplus).map(Stored::believed).collect()
+    found.into_iter().skip(surplus).map(Stored::checked).collect()
 }
 
 /// The conditions of one table, with their values.

@@ -20,7 +20,7 @@ impl StateStore {
     /// Records that every entry after `applied` gets its rows, unless the coverage is already known, as in a store that
     /// was carried over whole.
     pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
-        let _noting = self.lock_noting();
+        let _noting = self.lock_rows();
         if self.outbox_since()?.is_none() {
             let mut coverage = self.outbox_coverage()?;
             coverage.add(applied, u64::MAX);
@@ -31,7 +31,7 @@ impl StateStore {
 
     /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot replaces them.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
-        let noting = self.lock_noting();
+        let noting = self.lock_rows();
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
         coverage.remove(0, dropped_islands(&coverage));

@@ -152,7 +152,7 @@ impl StateStore {
         batch.insert(keys::DIGEST, &write.digest);
         let added = write.outbox.map(|(index, row)| self.add_row(&mut batch, index, &row)).transpose()?;
         // An added row already holds the lock.
-        let _alone = added.is_none().then(|| self.lock_noting());
+        let _alone = added.is_none().then(|| self.lock_rows());
         self.db.apply_batch(batch).map_err(sled_error("writing"))?;
         if let Some(added) = added {
             self.count_row(added);

@@ -11,7 +11,7 @@ impl StateStore {
     /// Up to `max` rows from log index `from` on, in log order.
     pub fn outbox_read(&self, from: u64, max: usize) -> Result<Vec<(u64, Vec<u8>)>, StateError> {
         let mut rows = Vec::new();
-        let _alone = self.lock_noting();
+        let _alone = self.lock_rows();
         for item in self.db.range(keys::row(from)..=keys::row(u64::MAX)).take(max) {
             let (key, value) = item.map_err(sled_error("reading the outbox"))?;
             let index = keys::row_index(&key).unwrap_or_default();
@@ -30,7 +30,7 @@ impl StateStore {
         let (mut bytes, mut from) = (0, after);
         while from < upto && rows.len() < max && bytes <= SCAN_BYTES_MAX {
             // Locked in parts, so that the state machine never waits for the whole scan.
-            let _alone = self.lock_noting();
+            let _alone = self.lock_rows();
             let part = SCAN_ROWS.min(max - rows.len());
             let mut found = 0;
             for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(part) {
@@ -52,7 +52,7 @@ impl StateStore {
 
     /// The newest row, unless it is damaged.
     pub fn outbox_last(&self) -> Result<Option<(u64, Vec<u8>)>, StateError> {
-        let _alone = self.lock_noting();
+        let _alone = self.lock_rows();
         let last = self.db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
         let Some((key, value)) = last.transpose().map_err(sled_error("reading the outbox"))? else { return Ok(None) };
         let index = keys::row_index(&key).unwrap_or_default();
@@ -74,7 +74,7 @@ impl StateStore {
         let mut from = after;
         while from < upto {
             // Locked per batch, so that the state machine never waits for the whole removal.
-            let _noting = self.lock_noting();
+            let _noting = self.lock_rows();
             let mut batch = sled::Batch::default();
             let (mut rows, mut bytes, mut last) = (0, 0, None);
             for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(PURGE_ROWS) {
@@ -122,7 +122,7 @@ impl StateStore {
         let bytes = value.len() as u64;
         batch.insert(&key, value);
         // The row must not be spilled between this check and the write, or it would be miscounted.
-        let noting = self.lock_noting();
+        let noting = self.lock_rows();
         let known = self.db.get(key).map_err(sled_error("reading the outbox"))?;
         Ok(AddedRow { bytes, replaced: known.map(|known| known.len() as u64), _noting: noting })
     }
@@ -145,7 +145,7 @@ impl StateStore {
 
     /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
     /// (its issues 1301 and 1412).
-    pub(super) fn lock_noting(&self) -> MutexGuard<'_, ()> {
+    pub(super) fn lock_rows(&self) -> MutexGuard<'_, ()> {
         self.noting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

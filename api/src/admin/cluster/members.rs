@@ -29,7 +29,7 @@ pub(crate) type Reader = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
 pub(crate) async fn change(admin: Admin, request: Request, read: Reader) -> Result<Json<MembershipChange>, ApiError> {
     let ChangeRequest { change, operation, intent } = read(&read_body(request, BodyLimits::SMALL, None).await?)?;
     // Members that have all moved have no quorum until they learn each other's addresses.
-    if matches!(change, Change::Move { .. }) && admin.app.cluster.entry_waits_for().is_some() {
+    if matches!(change, Change::Move { .. }) && admin.app.cluster.rejoin_waits_for().is_some() {
         admin.recheck_locally()?;
     } else {
         admin.recheck_authorization().await?;

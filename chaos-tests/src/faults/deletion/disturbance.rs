@@ -149,7 +149,7 @@ impl Stage<'_, '_> {
         let behind = self.newest_applied(frozen).unwrap_or(0);
         let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.seed);
         let writers =
-            Rush::start(&self.field.courier, &messages.map_err(|error| broken("a message", error))?, WRITERS, CALM);
+            Rush::start(&self.field.recorder, &messages.map_err(|error| broken("a message", error))?, WRITERS, CALM);
         let until = Instant::now() + HEAL_MAX;
         loop {
             let states = self.states().await;
@@ -172,14 +172,14 @@ impl Stage<'_, '_> {
     /// Waits until no node holds more keys in memory than the cluster has: a deleted key must be gone, not merely
     /// unused. Only the metric shows this, so here a node's own report is trusted.
     async fn until_forgotten(&self) -> Result<(), FaultError> {
-        let held = self.field.courier.operate(1, Method::GET, KEYS, Bytes::new(), CALL_DEADLINE).await;
+        let held = self.field.recorder.operate(1, Method::GET, KEYS, Bytes::new(), CALL_DEADLINE).await;
         let held = held.map_err(|error| broken("the list of keys", error))?;
         let held: Value = serde_json::from_slice(&held.body).unwrap_or_default();
         let wanted = held["data"].as_array().map_or(0, Vec::len).to_string();
         let until = Instant::now() + HEAL_MAX;
         for node in &self.field.cluster.manifest().nodes {
             loop {
-                let text = self.field.courier.look(&node.metrics_url, "").await.map(|answer| answer.body);
+                let text = self.field.recorder.look(&node.metrics_url, "").await.map(|answer| answer.body);
                 let text = String::from_utf8_lossy(text.as_deref().unwrap_or_default()).into_owned();
                 let loaded = text.lines().find_map(|line| line.strip_prefix(LOADED)).map(str::trim).map(str::to_owned);
                 if loaded.as_ref() == Some(&wanted) {
@@ -197,10 +197,10 @@ impl Stage<'_, '_> {
 
     /// The node states as reported by node 1, which is never frozen.
     async fn states(&self) -> Vec<StatusSample> {
-        let Some(address) = self.field.courier.nodes().iter().find(|address| address.node == 1) else {
+        let Some(address) = self.field.recorder.nodes().iter().find(|address| address.node == 1) else {
             return Vec::new();
         };
-        let told = self.field.courier.look(&address.url, "/admin/v1/cluster/status").await;
+        let told = self.field.recorder.look(&address.url, "/admin/v1/cluster/status").await;
         told.ok().and_then(|answer| statuses(&answer.body, self.field.now()).ok()).unwrap_or_default()
     }
 

@@ -13,10 +13,10 @@ mod interchange;
 
 pub use disturbance::{Disturbance, SNAPSHOT_EVERY};
 
-use super::{FaultError, Field, HEAL_MAX, POLL};
+use super::{FaultContext, FaultError, HEAL_MAX, POLL};
 use crate::keymanager::{Deleted, KeyManager, LockedKey};
-use crate::oracle::courier::Agent;
 use crate::oracle::observation;
+use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Marks, Phase, Reply};
 use crate::storm::rush::{CALM, EAGER, at_or_below, everything};
 use crate::storm::{Chain, Rush};
@@ -51,7 +51,7 @@ const HEADS: [u64; 2] = [1 << 40, 1 << 41];
 
 /// A key with everything that the run needs to know about it.
 struct Stage<'f, 'c> {
-    field: &'f mut Field<'c>,
+    field: &'f mut FaultContext<'c>,
     manager: KeyManager,
     chain: Chain,
     locked: LockedKey,
@@ -59,8 +59,8 @@ struct Stage<'f, 'c> {
     seed: u64,
 }
 
-pub(super) async fn run(field: &mut Field<'_>, disturbance: Disturbance) -> Result<(), FaultError> {
-    let manager = KeyManager::new(field.courier.clone());
+pub(super) async fn run(field: &mut FaultContext<'_>, disturbance: Disturbance) -> Result<(), FaultError> {
+    let manager = KeyManager::new(field.recorder.clone());
     let chain = Chain::mainnet().ok_or_else(|| broken("mainnet", "unknown to the rules"))?;
     let locked = LockedKey::new(&interop_secret(KEY), "a password").map_err(|error| broken("a keystore", error))?;
     let seed = u64::from(std::process::id());
@@ -78,7 +78,7 @@ impl Stage<'_, '_> {
     }
 
     fn nodes(&self) -> Vec<u64> {
-        self.field.courier.nodes().iter().map(|address| address.node).collect()
+        self.field.recorder.nodes().iter().map(|address| address.node).collect()
     }
 
     /// Import through node 2 while clients ask for what the history forbids; then node 3 signs at once.
@@ -98,7 +98,7 @@ impl Stage<'_, '_> {
     async fn import_under_fire(&self, node: u64, text: &str, marks: &Marks, head: u64) -> Result<(), FaultError> {
         let forbidden =
             at_or_below(&self.chain, self.key(), marks, head).map_err(|error| broken("a message", error))?;
-        let rivals = Rush::start(&self.field.courier, &forbidden, RIVALS, EAGER);
+        let rivals = Rush::start(&self.field.recorder, &forbidden, RIVALS, EAGER);
         self.until_answered(self.field.now(), ANSWERS_MIN, |_| true).await?;
         let statuses = self.manager.import(node, std::slice::from_ref(&self.locked), Some(text)).await;
         let statuses = statuses.map_err(|error| broken("an import", error))?;
@@ -116,7 +116,7 @@ impl Stage<'_, '_> {
         let message = self.chain.message(self.key(), content, 1).map_err(|error| broken("a message", error))?;
         let (message, until) = (Arc::new(message), Instant::now() + HEAL_MAX);
         loop {
-            match self.field.courier.ask(node, &message, Agent::Unknown, Phase::Storm).await {
+            match self.field.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
                 Some(Reply::Answer { status: 200, .. }) => return Ok(()),
                 Some(Reply::Answer { status: 503, .. } | Reply::Lost(_)) | None if Instant::now() < until => {
                     tokio::time::sleep(POLL).await;
@@ -132,13 +132,13 @@ impl Stage<'_, '_> {
         let above = marks.target.map_or(0, |(target, _)| target) + EPOCHS_OF_HISTORY;
         let everything = everything(&self.chain, self.key(), above, self.seed);
         let rush =
-            Rush::start(&self.field.courier, &everything.map_err(|error| broken("a message", error))?, CLIENTS, CALM);
+            Rush::start(&self.field.recorder, &everything.map_err(|error| broken("a message", error))?, CLIENTS, CALM);
         self.until_answered(begun, SIGNED_MIN / self.nodes().len(), |status| status == 200).await?;
         Ok(rush)
     }
 
     async fn delete(&self, node: u64) -> Result<Deleted, FaultError> {
-        let deleted = self.manager.delete_until_promised(node, &[self.key()]).await;
+        let deleted = self.manager.delete_until_acknowledged(node, &[self.key()]).await;
         deleted.map_err(|error| broken("a deletion", error))
     }
 
@@ -181,7 +181,7 @@ impl Stage<'_, '_> {
     ) -> Result<(), FaultError> {
         let until = Instant::now() + HEAL_MAX;
         loop {
-            let answers = self.field.courier.history().answers_of(node, &self.key(), since);
+            let answers = self.field.recorder.history().answers_of(node, &self.key(), since);
             if answers.iter().filter(|one| one.status().is_some_and(kind)).count() >= count {
                 return Ok(());
             }

@@ -116,7 +116,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         ahead: ahead.unwrap_or_default(),
         earliest_epoch: earliest,
         administrators,
-        owner_warning: owner::hand_over(&config.node.data_dir),
+        owner_warning: owner::chown_restored(&config.node.data_dir),
         digest: state.digest(),
     })
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// Gives the files that root restored to the owner of the data directory, or of its parent. Returns what is left
 /// for the operator to do.
-pub(super) fn hand_over(dir: &Path) -> Option<String> {
+pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }

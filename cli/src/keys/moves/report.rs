@@ -138,15 +138,15 @@ pub(super) async fn move_all<T>(
     name: impl Fn(&T) -> PublicKey,
     move_batch: impl AsyncFn(&[T]) -> Vec<MoveOutcome>,
 ) {
-    let mut is_broken_off = false;
+    let mut is_aborted = false;
     for batch in batches(all) {
-        let lines = if is_broken_off {
+        let lines = if is_aborted {
             let why = "it stays as it is, because others did not arrive; repeat the command when that is settled";
             batch.iter().map(|item| MoveOutcome::new(name(item), LEFT, Some(why.to_owned()))).collect()
         } else {
             move_batch(batch).await
         };
-        is_broken_off |= lines.iter().any(|line| line.status != MOVED);
+        is_aborted |= lines.iter().any(|line| line.status != MOVED);
         lines.into_iter().for_each(|line| report.add(line));
     }
 }

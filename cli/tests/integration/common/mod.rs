@@ -58,9 +58,9 @@ pub struct Dev {
 /// Settings for every node, so that the machine's state does not affect a test. The disk thresholds are raised from 80
 /// % and 95 %. Requests wait out a spurious election instead of getting 503 after 2 s, but for less than the 6 s
 /// timeout of the clients here.
-const PATIENT: &str = "disk: {warn-percent: 98, stop-percent: 99}\nraft: {leader-wait: 5s}\n";
+const TEST_OVERLAY: &str = "disk: {warn-percent: 98, stop-percent: 99}\nraft: {leader-wait: 5s}\n";
 
-/// The arguments, with [`PATIENT`] added to their configuration overlay.
+/// The arguments, with [`TEST_OVERLAY`] added to their configuration overlay.
 fn patient(arguments: &[&str]) -> (Vec<String>, tempfile::NamedTempFile) {
     let mut all: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
     let flag = all.iter().position(|text| text == "--config-overlay");
@@ -72,7 +72,7 @@ fn patient(arguments: &[&str]) -> (Vec<String>, tempfile::NamedTempFile) {
     // Nothing can be appended to the empty document `{}`.
     let own = if own.trim() == "{}" { "" } else { &own };
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), format!("{own}\n{PATIENT}")).unwrap();
+    std::fs::write(file.path(), format!("{own}\n{TEST_OVERLAY}")).unwrap();
     all.extend(["--config-overlay".to_owned(), file.path().to_str().unwrap().to_owned()]);
     (all, file)
 }

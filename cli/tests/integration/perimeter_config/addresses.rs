@@ -1,6 +1,6 @@
 //! Address lists, and a layer-4 balancer that passes on the client's address.
 
-use super::site::{PATIENCE, Site, apply, ran, tool, until, upcheck};
+use super::site::{Site, TIMEOUT, apply, ran, tool, until, upcheck};
 use crate::common::eventually;
 use http::StatusCode;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ async fn connect_from(source: &str, to: &str) -> std::io::Result<TcpStream> {
 async fn is_closed_at_once(source: &str, to: &str, said: &[u8]) -> bool {
     let Ok(mut stream) = connect_from(source, to).await else { return true };
     let _closed_already = stream.write_all(said).await;
-    let read = tokio::time::timeout(PATIENCE, stream.read(&mut [0; 1])).await.expect("neither closed nor answered");
+    let read = tokio::time::timeout(TIMEOUT, stream.read(&mut [0; 1])).await.expect("neither closed nor answered");
     !matches!(read, Ok(1))
 }
 
@@ -101,7 +101,7 @@ impl Balancer {
         let mut command = Command::new(haproxy);
         command.arg("-db").arg("-f").arg(file).stdin(Stdio::null()).stdout(Stdio::null());
         let balancer = Self { process: command.spawn().unwrap(), port };
-        eventually("the balancer", PATIENCE, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
+        eventually("the balancer", TIMEOUT, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
         balancer
     }
 }

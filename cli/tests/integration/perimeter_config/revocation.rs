@@ -1,6 +1,6 @@
 //! Revocation lists that change while a node runs.
 
-use super::site::{Authority, PATIENCE, Site, tool, until, upcheck};
+use super::site::{Authority, Site, TIMEOUT, tool, until, upcheck};
 use crate::common::eventually;
 use consigner_net::ClientTls;
 use http::StatusCode;
@@ -43,7 +43,7 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     until("its kept connection is closed, too", async || upcheck(&client).await.is_none()).await;
     if let Some(held) = &mut held {
         let ended = || held.try_wait().unwrap();
-        eventually("the end of the open connection", PATIENCE, ended);
+        eventually("the end of the open connection", TIMEOUT, ended);
         eprintln!("its open connection was closed after {:?}", begun.elapsed());
     }
     let audited = ["audit", "connection", "refused", "vc-1", "api"];

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A machine that builds beside the test takes many times what it should.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The deadline of one call.
 pub const CALL: Duration = Duration::from_secs(60);
@@ -154,7 +154,7 @@ pub async fn apply(admin: &ClusterClient, policy: &str) -> (StatusCode, Value) {
 
 /// Waits until the condition holds.
 pub async fn until(what: &str, look: impl AsyncFnMut() -> bool) {
-    common::until(what, PATIENCE, look).await;
+    common::until(what, TIMEOUT, look).await;
 }
 
 /// A CA of a test.

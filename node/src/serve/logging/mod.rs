@@ -22,7 +22,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
 /// How long a panicking thread waits for its line to be written: a second panic would abort the process.
-const PANIC_PATIENCE: Duration = Duration::from_millis(50);
+const PANIC_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// These libraries log their internals at INFO. [`Noise`] filters openraft further.
 const QUIET: [&str; 3] = ["openraft=warn", "sled=warn", "hyper_util=warn"];
@@ -100,7 +100,7 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
         plain(&text);
     }
     if let Some(queue) = QUEUE.get() {
-        queue.wait(PANIC_PATIENCE);
+        queue.wait(PANIC_TIMEOUT);
     }
 }
 

@@ -35,7 +35,7 @@ impl Site {
             self.step(format!("snapshot of {victim}"));
             self.victim(victim).save(with_memory).await?;
             // CRIU leaves the connections of a process mute.
-            self.courier.reconnect(&self.machine(victim).url());
+            self.recorder.reconnect(&self.machine(victim).url());
             self.step(format!("{victim} goes on"));
         }
         self.hold().await;

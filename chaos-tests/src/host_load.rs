@@ -16,13 +16,13 @@ const STALL: Duration = Duration::from_millis(250);
 
 /// A running monitor; stops when dropped.
 #[derive(Debug)]
-pub struct Weather {
+pub struct HostLoad {
     /// When the task was due, and how late it ran.
     delays: Arc<Mutex<Vec<(Instant, Duration)>>>,
     task: JoinHandle<()>,
 }
 
-impl Weather {
+impl HostLoad {
     /// Starts monitoring.
     #[must_use]
     pub fn observe() -> Self {
@@ -62,7 +62,7 @@ impl Weather {
     }
 }
 
-impl Drop for Weather {
+impl Drop for HostLoad {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -52,7 +52,7 @@ pub struct Address {
 }
 
 /// A client of all nodes that records its requests.
-pub struct Courier {
+pub struct RequestRecorder {
     signer: HttpsClient,
     admin: HttpsClient,
     nodes: Vec<Address>,
@@ -61,7 +61,7 @@ pub struct Courier {
     bearer: Option<HeaderValue>,
 }
 
-impl Courier {
+impl RequestRecorder {
     /// Creates a client with the cluster's certificates.
     pub fn new(manifest: &Manifest, history: Arc<History>) -> Result<Self, TlsError> {
         let address = |node: &crate::cluster::NodeEntry| Address {
@@ -175,7 +175,7 @@ impl Courier {
 }
 
 /// Omits the token.
-impl std::fmt::Debug for Courier {
+impl std::fmt::Debug for RequestRecorder {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Courier").field("nodes", &self.nodes).finish_non_exhaustive()
     }

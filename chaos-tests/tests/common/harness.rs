@@ -2,13 +2,13 @@
 #![allow(dead_code, reason = "each test uses a part")]
 
 use consigner_chaos::binary;
-use consigner_chaos::cli::Ended;
+use consigner_chaos::cli::CommandOutput;
 use consigner_chaos::cluster::ports::Turn;
-use consigner_chaos::fleet::{Fleet, Node, Seat};
-use consigner_chaos::oracle::courier::Agent;
+use consigner_chaos::fleet::{Fleet, Node, NodeConfig};
 use consigner_chaos::oracle::history::Clock;
-use consigner_chaos::oracle::{Content, Courier, Evidence, Fault, History, Phase, Reply, Watch};
-use consigner_chaos::storm::{Chain, Doors, Duties, Duty, Steady};
+use consigner_chaos::oracle::recorder::Agent;
+use consigner_chaos::oracle::{Content, Evidence, Fault, History, Phase, Reply, RequestRecorder, Watch};
+use consigner_chaos::storm::{Chain, Duties, Duty, Steady, Targets};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, PublicKey};
 use std::collections::BTreeMap;
@@ -40,19 +40,19 @@ pub fn first_epoch(chain: &Chain) -> Epoch {
 }
 
 /// A cluster with its clients and its recorded history.
-pub struct Colony {
+pub struct Harness {
     /// Running processes by node id; dropped before their files.
     nodes: BTreeMap<u64, Node>,
     /// Files, ports, certificates.
     pub fleet: Fleet,
     /// Sends requests to every node.
-    pub courier: Arc<Courier>,
+    pub recorder: Arc<RequestRecorder>,
     /// Samples every node continuously.
     pub watch: Watch,
     /// The chain.
     pub chain: Chain,
     /// The nodes that clients use.
-    pub doors: Doors,
+    pub targets: Targets,
     /// The injected faults.
     pub faults: Vec<Fault>,
     /// Extra sections for every node's configuration.
@@ -60,50 +60,50 @@ pub struct Colony {
     _turn: Turn,
 }
 
-impl Colony {
+impl Harness {
     /// Prepares a fleet of the given size, starts `members` and forms a cluster of them.
     pub async fn found(seats: u16, members: &[u64], overlay: &str) -> Self {
         let binary = binary::up_to_date().await.unwrap();
         let turn = Turn::wait().await.unwrap();
         let fleet = Fleet::new(&binary, seats).unwrap();
-        let courier = Arc::new(fleet.courier(Arc::new(History::new(Clock::start()))).unwrap());
-        let (chain, doors) = (Chain::mainnet().unwrap(), Doors::to(members));
-        let watch = Watch::start(courier.clone());
+        let recorder = Arc::new(fleet.recorder(Arc::new(History::new(Clock::start()))).unwrap());
+        let (chain, targets) = (Chain::mainnet().unwrap(), Targets::to(members));
+        let watch = Watch::start(recorder.clone());
         let overlay = overlay.to_owned();
-        let mut colony = Self {
+        let mut harness = Self {
             nodes: BTreeMap::new(),
             fleet,
-            courier,
+            recorder,
             watch,
             chain,
-            doors,
+            targets,
             faults: Vec::new(),
             overlay,
             _turn: turn,
         };
         for id in members {
-            colony.start(*id);
+            harness.start(*id);
         }
-        colony.fleet.init(members).await.unwrap();
-        colony.until_ready(members).await;
-        colony
+        harness.fleet.init(members).await.unwrap();
+        harness.until_ready(members).await;
+        harness
     }
 
     /// A node's default configuration.
-    pub fn seat(&self, id: u64) -> Seat {
-        self.fleet.seat(id).with_validators(BAIT + 1).with(&self.overlay)
+    pub fn node_config(&self, id: u64) -> NodeConfig {
+        self.fleet.node_config(id).with_validators(BAIT + 1).with(&self.overlay)
     }
 
     /// Starts a node with its default configuration.
     pub fn start(&mut self, id: u64) {
-        let seat = self.seat(id);
-        self.start_at(&seat);
+        let node_config = self.node_config(id);
+        self.start_at(&node_config);
     }
 
     /// Starts a node with this configuration; it counts as running until it is stopped here.
-    pub fn start_at(&mut self, seat: &Seat) {
-        let node = self.fleet.start(seat).unwrap();
-        self.nodes.insert(seat.node, node);
+    pub fn start_at(&mut self, node_config: &NodeConfig) {
+        let node = self.fleet.start(node_config).unwrap();
+        self.nodes.insert(node_config.node, node);
     }
 
     /// A node's process.
@@ -140,12 +140,12 @@ impl Colony {
 
     /// Waits until these nodes are ready.
     pub async fn until_ready(&self, ids: &[u64]) {
-        self.fleet.until_ready(&self.courier, ids).await.unwrap();
+        self.fleet.until_ready(&self.recorder, ids).await.unwrap();
     }
 
     /// The leader among these nodes.
     pub async fn leader(&self, ids: &[u64]) -> u64 {
-        self.fleet.leader(&self.courier, ids).await.unwrap()
+        self.fleet.leader(&self.recorder, ids).await.unwrap()
     }
 
     /// A follower among these nodes.
@@ -156,7 +156,7 @@ impl Colony {
 
     /// Where a node's disk is.
     pub fn disk(&self, id: u64) -> PathBuf {
-        self.fleet.data(&self.seat(id))
+        self.fleet.data(&self.node_config(id))
     }
 
     /// A path for storing a disk outside any node.
@@ -166,22 +166,22 @@ impl Colony {
 
     /// Time on the clock of the history.
     pub fn now(&self) -> Duration {
-        self.courier.history().clock().now()
+        self.recorder.history().clock().now()
     }
 
     /// Starts validator clients that perform duties.
     pub fn duties(&self, epoch: Epoch) -> Duties {
         let keys: Vec<PublicKey> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
-        Duties::start(&self.courier, &self.chain, &keys, &self.doors, epoch)
+        Duties::start(&self.recorder, &self.chain, &keys, &self.targets, epoch)
     }
 
     /// Starts a client that requests signatures from one node's port, whichever process listens there.
     pub fn asking(&self, place: u64, epoch: Epoch) -> Steady {
-        Steady::start(&self.courier, &self.chain, &[key(BAIT)], &[place], epoch)
+        Steady::start(&self.recorder, &self.chain, &[key(BAIT)], &[place], epoch)
     }
 
     /// An operator's command through these nodes that must succeed.
-    pub async fn command(&self, through: &[u64], arguments: &[&str], more: &[&str]) -> Ended {
+    pub async fn command(&self, through: &[u64], arguments: &[&str], more: &[&str]) -> CommandOutput {
         let ended = self.fleet.cli(through).run(arguments, more).await.unwrap();
         assert_eq!(ended.code, Some(0), "{arguments:?} {more:?}: {}{}", ended.stdout, ended.stderr);
         ended
@@ -189,25 +189,25 @@ impl Colony {
 
     /// Starts a node with this configuration while a client asks it for signatures. It must refuse to run, name the fix
     /// and sign nothing, while the cluster keeps signing. Returns its output.
-    pub async fn refused(&mut self, seat: &Seat, place: u64, load: &Duties, way_out: &str) -> String {
+    pub async fn refused(&mut self, node_config: &NodeConfig, place: u64, load: &Duties, way_out: &str) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
-        let mut node = self.fleet.start(seat).unwrap();
+        let mut node = self.fleet.start(node_config).unwrap();
         let ended = node.ended(DEADLINE).await;
         let said = node.said();
-        let status = ended.unwrap_or_else(|error| panic!("{}: {error}\n{}", seat.name, self.statuses(place)));
-        assert!(!status.success(), "{} ended with {status}:\n{said}", seat.name);
-        assert!(said.contains(way_out), "{} does not name {way_out:?}:\n{said}", seat.name);
+        let status = ended.unwrap_or_else(|error| panic!("{}: {error}\n{}", node_config.name, self.statuses(place)));
+        assert!(!status.success(), "{} ended with {status}:\n{said}", node_config.name);
+        assert!(said.contains(way_out), "{} does not name {way_out:?}:\n{said}", node_config.name);
         self.signs_nothing(place, since, asking, load, &said).await;
         said
     }
 
-    /// Like [`Colony::refused`], for a node with an empty disk, which knows no peer that it could trust to tell it to
+    /// Like [`Harness::refused`], for a node with an empty disk, which knows no peer that it could trust to tell it to
     /// exit. It stays isolated, names the fix and signs nothing.
-    pub async fn left_alone(&mut self, seat: &Seat, place: u64, load: &Duties, way_out: &str) -> String {
+    pub async fn left_alone(&mut self, node_config: &NodeConfig, place: u64, load: &Duties, way_out: &str) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
-        let mut node = self.fleet.start(seat).unwrap();
+        let mut node = self.fleet.start(node_config).unwrap();
         until("the way out to be named", async || node.said().contains(way_out)).await;
-        assert!(!node.is_over(), "{} ended:\n{}", seat.name, node.said());
+        assert!(!node.is_over(), "{} ended:\n{}", node_config.name, node.said());
         let said = node.said();
         self.signs_nothing(place, since, asking, load, &said).await;
         node.kill().await.unwrap();
@@ -218,20 +218,20 @@ impl Colony {
     async fn signs_nothing(&self, place: u64, since: Duration, asking: Steady, load: &Duties, said: &str) {
         goes_on(load).await;
         asking.stop().await;
-        let exchanges = self.courier.history().exchanges();
+        let exchanges = self.recorder.history().exchanges();
         let mut signed = exchanges.iter().filter(|one| one.node == place && one.sent_at >= since && one.is_ok());
         assert!(signed.next().is_none(), "place {place} signed:\n{said}");
     }
 
     /// An epoch for requests that must not be signed: above all requested for that key so far.
     fn bait(&self) -> Epoch {
-        first_epoch(&self.chain) + self.courier.history().exchanges().len() as u64
+        first_epoch(&self.chain) + self.recorder.history().exchanges().len() as u64
     }
 
     /// Asks one node to sign for the last attacked validator, and returns the status.
     pub async fn asked(&self, node: u64, content: Content, root: u64) -> Option<u16> {
         let message = Arc::new(self.chain.message(key(ATTACKED - 1), content, root).unwrap());
-        match self.courier.ask(node, &message, Agent::Unknown, Phase::Storm).await {
+        match self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
             Some(Reply::Answer { status, .. }) => Some(status),
             _ => None,
         }
@@ -256,7 +256,7 @@ impl Colony {
 
     /// Everything that was seen. `nodes` must have been asked at the end.
     pub async fn evidence(self, nodes: Vec<u64>) -> Evidence {
-        let history = self.courier.clone();
+        let history = self.recorder.clone();
         let seen = self.watch.stop().await;
         assert_eq!(seen.problems, Vec::<String>::new());
         Evidence::new(nodes, history.history(), seen.exports, seen.statuses, self.faults)

@@ -34,12 +34,12 @@ pub struct Deletion {
     /// When sending began.
     pub sent_at: Duration,
     /// The acknowledgement, if any.
-    pub promise: Option<Promise>,
+    pub promise: Option<DeletionAck>,
 }
 
 /// An acknowledged deletion (`deleted` or `not_active`): no node signs with the key any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Promise {
+pub struct DeletionAck {
     /// When the answer was complete; see the module.
     pub at: Duration,
     /// The key's watermarks in the returned interchange.

@@ -11,7 +11,7 @@ const LEADER_WAIT: &str = "leader-wait: 8s";
 
 /// Adds these defaults to `sections` (one per line) where the test sets none.
 #[must_use]
-pub fn patient(sections: &str) -> String {
+pub fn with_test_defaults(sections: &str) -> String {
     let mut lines: Vec<String> = sections.lines().map(str::to_owned).collect();
     match lines.iter_mut().find(|line| line.starts_with("raft:")) {
         Some(line) if line.contains("leader-wait") => {}
@@ -28,11 +28,11 @@ mod tests {
 
     #[test]
     fn what_a_test_leaves_open_is_filled_in_and_the_rest_stays() {
-        assert_eq!(patient(""), format!("raft: {{{LEADER_WAIT}}}\n{DISK}"));
+        assert_eq!(with_test_defaults(""), format!("raft: {{{LEADER_WAIT}}}\n{DISK}"));
         let own = "keymanager: {enabled: true}\nraft: {snapshot-every: 40}\ndisk: {stop-percent: 90}\n";
         let expected = own.replace("raft: {", &format!("raft: {{{LEADER_WAIT}, "));
-        assert_eq!(patient(own), expected);
-        assert_eq!(patient(&expected), expected);
-        assert_eq!(patient("a:\n  b: c"), format!("a:\n  b: c\nraft: {{{LEADER_WAIT}}}\n{DISK}"));
+        assert_eq!(with_test_defaults(own), expected);
+        assert_eq!(with_test_defaults(&expected), expected);
+        assert_eq!(with_test_defaults("a:\n  b: c"), format!("a:\n  b: c\nraft: {{{LEADER_WAIT}}}\n{DISK}"));
     }
 }

@@ -1,11 +1,11 @@
 //! The configuration of one node of a fleet.
 
-use crate::cluster::patience::patient;
+use crate::cluster::timeouts::with_test_defaults;
 use std::path::{Path, PathBuf};
 
 /// A node's identity, ports and directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seat {
+pub struct NodeConfig {
     /// Name of its directory.
     pub name: String,
     /// Node id.
@@ -29,7 +29,7 @@ pub struct Seat {
     pub more: String,
 }
 
-impl Seat {
+impl NodeConfig {
     /// A node with default settings.
     #[must_use]
     pub fn new(node: u64, port: u16, cluster_id: &str) -> Self {
@@ -133,7 +133,7 @@ keymanager: {{enabled: true, rate: {{per-second: 0}}}}
 limits: {{admin: {{per-second: 0}}, keymanager: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
 keys: {{sealer: {sealer}, import: {{interop-count: {validators}}}}}
 {more}"#,
-            more = patient(more)
+            more = with_test_defaults(more)
         )
     }
 }
@@ -144,15 +144,15 @@ mod tests {
 
     #[test]
     fn a_seat_says_who_it_is_and_how_it_joins() {
-        let seat = Seat::new(4, 20_030, "00")
+        let node_config = NodeConfig::new(4, 20_030, "00")
             .with_validators(2)
             .joining_by(Path::new("/t/join"))
             .with("raft: {snapshot-every: 7}\n");
-        assert_eq!(seat.member(), "4,node4,127.0.0.1:20031,https://127.0.0.1:20030");
-        let config = seat.config();
+        assert_eq!(node_config.member(), "4,node4,127.0.0.1:20031,https://127.0.0.1:20030");
+        let config = node_config.config();
         for part in ["id: 4, name: node4", "join-token-file: \"/t/join\"", "interop-count: 2", "snapshot-every: 7}"] {
             assert!(config.contains(part), "{part} in {config}");
         }
-        assert!(!Seat::new(1, 20_000, "00").config().contains("join-token-file"));
+        assert!(!NodeConfig::new(1, 20_000, "00").config().contains("join-token-file"));
     }
 }
