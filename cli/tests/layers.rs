@@ -1,6 +1,9 @@
 //! Checks the crate layers with `cargo metadata`: imports point down, and each heavy dependency has one owner.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
+#[path = "layers/structure.rs"]
+mod structure;
+
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -82,7 +85,7 @@ fn folder(package: &str) -> &str {
 }
 
 fn layer(name: &str) -> &'static (&'static str, u8, &'static [&'static str]) {
-    LAYERS.iter().find(|(known, ..)| *known == name).unwrap_or_else(|| panic!("{name} has no layer: add it to DESIGN"))
+    LAYERS.iter().find(|(known, ..)| *known == name).unwrap_or_else(|| panic!("{name} has no layer: add it to LAYERS"))
 }
 
 #[test]

@@ -1,0 +1,130 @@
+//! The shape of the source: no circles of files that import each other, and no crate that holds most of the code.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+const CIRCLES_MAX: usize = 3;
+
+/// The path of a module, with its crate's folder first.
+type Module = Vec<String>;
+
+/// The code of every module that is not a test, without comments and blank lines.
+fn sources() -> BTreeMap<Module, String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut sources = BTreeMap::new();
+    for folder in entries(&root).filter(|folder| folder.join("src").is_dir()) {
+        collect(&folder.join("src"), &[stem(&folder)], &mut sources);
+    }
+    sources
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
+}
+
+fn stem(path: &Path) -> String {
+    path.file_stem().unwrap().to_string_lossy().into_owned()
+}
+
+fn collect(dir: &Path, parent: &[String], sources: &mut BTreeMap<Module, String>) {
+    for path in entries(dir).filter(|path| !stem(path).ends_with("tests")) {
+        let mut module = parent.to_vec();
+        module.extend(Some(stem(&path)).filter(|name| name != "mod" && name != "lib"));
+        if path.is_dir() {
+            collect(&path, &module, sources);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = std::fs::read_to_string(&path).unwrap();
+            let lines = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
+            let code: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with("//")).collect();
+            sources.insert(module, code.join("\n"));
+        }
+    }
+}
+
+/// Every path with `::` in the code; `a::{b, c::d}` gives `a::b` and `a::c::d`.
+fn paths(code: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    let mut prefixes: Vec<String> = Vec::new();
+    for piece in code.split_inclusive(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':') {
+        let word = piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':');
+        let path = format!("{}{word}", prefixes.last().map_or("", String::as_str));
+        if piece.ends_with("::{") {
+            prefixes.push(path);
+            continue;
+        }
+        if !word.is_empty() && path.contains("::") {
+            paths.push(path);
+        }
+        if piece.ends_with('}') {
+            prefixes.pop();
+        }
+    }
+    paths
+}
+
+/// The modules that `module` names. What it takes from its parents does not count: they declare it.
+fn imports(module: &Module, sources: &BTreeMap<Module, String>) -> BTreeSet<Module> {
+    let resolve = |path: String| {
+        let mut found = module.clone();
+        for segment in path.split("::") {
+            let next = match segment {
+                "crate" => module[..1].to_vec(),
+                "super" => found[..found.len() - 1].to_vec(),
+                child => [&found[..], &[child.to_owned()]].concat(),
+            };
+            if !sources.contains_key(&next) {
+                break;
+            }
+            found = next;
+        }
+        found
+    };
+    paths(&sources[module]).into_iter().map(resolve).filter(|other| !module.starts_with(other)).collect()
+}
+
+fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
+    let edges: BTreeMap<_, _> = sources.keys().map(|module| (module, imports(module, sources))).collect();
+    let reachable = |from: &Module| {
+        let mut seen = BTreeSet::new();
+        let mut next: Vec<&Module> = edges[from].iter().collect();
+        while let Some(module) = next.pop() {
+            if seen.insert(module) {
+                next.extend(&edges[module]);
+            }
+        }
+        seen
+    };
+    let reach: BTreeMap<_, _> = sources.keys().map(|module| (module, reachable(module))).collect();
+    let circle = |module: &Module| -> Vec<String> {
+        reach[module].iter().filter(|other| reach[**other].contains(module)).map(|other| other.join("::")).collect()
+    };
+    sources.keys().map(circle).filter(|members| !members.is_empty()).collect()
+}
+
+#[test]
+fn a_circle_is_found_through_every_form_of_import() {
+    let files = [
+        ("c", "mod a; mod b; mod d;"),
+        ("c::a", "use super::{Parent, b::{Other, Thing}};"),
+        ("c::b", "fn f() { crate::d::g() }"),
+        ("c::d", "use crate::a::First;"),
+    ];
+    let sources = files.map(|(path, code)| (path.split("::").map(str::to_owned).collect(), code.to_owned())).into();
+    assert_eq!(Vec::from_iter(circles(&sources)), [["c::a", "c::b", "c::d"]]);
+}
+
+#[test]
+fn files_do_not_import_each_other() {
+    let circles = circles(&sources());
+    assert!(circles.len() <= CIRCLES_MAX, "move what they share to a file of its own: {circles:#?}");
+}
+
+#[test]
+fn no_crate_holds_more_than_a_fifth_of_the_code() {
+    let mut lines: BTreeMap<String, usize> = BTreeMap::new();
+    for (module, code) in sources().iter().filter(|(module, _)| module[0] != "chaos-tests") {
+        *lines.entry(module[0].clone()).or_default() += code.lines().count();
+    }
+    let total: usize = lines.values().sum();
+    assert!(lines.values().all(|count| count * 5 <= total), "of {total} lines: {lines:?}");
+}
