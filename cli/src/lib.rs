@@ -9,6 +9,8 @@ pub mod config;
 mod confirm;
 pub mod connect;
 pub mod dev;
+#[cfg(test)]
+mod docs_tests;
 pub mod doctor;
 mod durations;
 pub mod exit;

@@ -24,6 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive does not hold what {{ $labels.instance }} expects ({{ $labels.class }})"
+          description: Run `consigner archive status`, then `consigner archive verify`.
       - alert: ConsignerArchiveGap
         # The database lost rows that no member has any more. The export goes on, and slashing protection is not affected.
         expr: increase(consigner_archive_gaps_total[1h]) > 0
@@ -37,21 +38,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Records wait for the archive since {{ $value }} seconds"
+          description: "`consigner archive status` says why."
       - alert: ConsignerArchiveFallsBehind
         expr: consigner_archive_lag_entries > 100000 and deriv(consigner_archive_lag_entries[15m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The archive takes records more slowly than {{ $labels.instance }} makes them"
+          description: Look for locks or a slow disk in the database.
       - alert: ConsignerOutboxFillsUp
         expr: consigner_outbox_bytes > 0.5 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The outbox of {{ $labels.instance }} takes half of its share of the disk"
+          description: Bring the database back; without one, set a retention.
       - alert: ConsignerOutboxAlmostFull
         # Signing goes on beyond the share, until the disk itself is full: the last call before the disk's own alerts.
         expr: consigner_outbox_bytes > 0.8 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         labels: {severity: critical}
         annotations:
           summary: "The outbox of {{ $labels.instance }} takes four fifths of its share of the disk"
+          description: Bring the database back; without one, set a retention. Signing goes on until the disk is full.

@@ -22,6 +22,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day if it goes on like this"
+          description: consigner_data_bytes says what grows. Make room, or bring the archive back.
       - alert: ConsignerLogDoesNotShrink
         # Each segment has 8 MiB; the default of raft.snapshot-bytes allows about 20 of them.
         expr: consigner_log_segments > 40
@@ -29,9 +30,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The log of {{ $labels.instance }} has {{ $value }} segments: snapshots are not made or not durable"
+          description: Look for disk errors in its log.
       - alert: ConsignerArchiveLags
         expr: consigner_outbox_rows > 1e6 and deriv(consigner_outbox_rows[1h]) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} records that wait for the archive, and more every hour"
+          description: "`consigner archive status` says why."

@@ -1,6 +1,6 @@
 //! The id, group and title of every check.
 //!
-//! docs/SECURITY.md describes each; a test keeps the two in step.
+//! docs/reference/doctor.md is generated from this list.
 
 use serde::Serialize;
 
@@ -114,7 +114,7 @@ pub const AT_REST: Check = check("keys.at-rest", Group::Keys, "Encryption at res
 pub const CREDENTIALS: Check = check("keys.credentials", Group::Keys, "Roles or environment instead of literals");
 pub const DEVELOPMENT_KEYS: Check = check("keys.development", Group::Keys, "No development keys");
 pub const ENCLAVE: Check = check("keys.enclave", Group::Keys, "Keys inside an enclave");
-pub const MUTUAL_TLS: Check = check("tls.mutual", Group::Transit, "Mutual TLS on every door");
+pub const MUTUAL_TLS: Check = check("tls.mutual", Group::Transit, "Mutual TLS on every listener");
 pub const TLS_VERSIONS: Check = check("tls.versions", Group::Transit, "TLS versions and cipher suites");
 pub const PLAIN_HTTP: Check = check("tls.plain-http", Group::Transit, "No plain HTTP");
 pub const KEY_SERVICES: Check = check("tls.key-services", Group::Transit, "TLS to vaults and key services");
@@ -169,21 +169,5 @@ mod tests {
         ids.sort_unstable();
         ids.dedup();
         assert_eq!(ids.len(), CHECKS.len());
-    }
-
-    #[test]
-    fn the_document_describes_every_point_and_no_other() {
-        let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/SECURITY.md")).unwrap();
-        let described: Vec<&str> = text
-            .lines()
-            .filter_map(|line| line.strip_prefix("| `")?.split_once('`').map(|(id, _)| id))
-            .filter(|id| id.contains('.'))
-            .collect();
-        for check in CHECKS {
-            assert!(described.contains(&check.id), "docs/SECURITY.md does not describe {}", check.id);
-        }
-        for id in described {
-            assert!(CHECKS.iter().any(|check| check.id == id), "docs/SECURITY.md describes {id}, which is no check");
-        }
     }
 }

@@ -3,7 +3,7 @@
 //! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A check that cannot be made is
 //! reported as SKIP with the reason, never as a pass. Nothing is changed.
 
-mod catalog;
+pub(crate) mod catalog;
 mod checks;
 pub mod command;
 mod host;

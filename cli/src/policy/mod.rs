@@ -25,7 +25,7 @@ const EXAMPLES: &str = "Examples:
   consigner policy check --dir ./consigner-dev --as cn:vc-1 --key 0x93247f.. --operation ATTESTATION
   consigner policy token create --dir ./consigner-dev --name ci --role operator --expires 30d
 
-docs/POLICY.md has the document. Exit codes: 0 done or allowed, 1 failed or denied, 2 usage.";
+docs/ACCESS.md describes the document. Exit codes: 0 done or allowed, 1 failed or denied, 2 usage.";
 
 #[derive(Debug, Subcommand)]
 enum PolicyCommand {

@@ -173,3 +173,24 @@ fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
             .unwrap();
     }
 }
+
+#[test]
+fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
+    let readme = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).unwrap();
+    let script = readme.split_once("<!-- readme: sign -->\n```sh\n").unwrap().1.split_once("```").unwrap().0;
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_base_port(3);
+    let mut dev = Dev::start(&dir.path().join("consigner-dev"), &["--base-port", &port.to_string()]);
+    dev.until_ready();
+    let script = script.replace("127.0.0.1:9010", &format!("127.0.0.1:{}", port + 10));
+    let answers = |script: &str, expected: &str| {
+        // A busy machine may answer 503 first.
+        eventually(expected, START, || {
+            let mut shell = std::process::Command::new("sh");
+            let output = shell.args(["-c", script]).env("no_proxy", "*").current_dir(&dir).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains(expected).then_some(())
+        });
+    };
+    answers(&script, r#"{"signature":"0xb91dcfc0"#);
+    answers(&script.replace("0x1111", "0x4111"), r#""code":412"#);
+}
