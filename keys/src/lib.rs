@@ -1,8 +1,8 @@
 //! Turns sealed keys into signatures, only for a permit.
 //!
 //! No public function signs a root without a [`SignPermit`](consigner_rules::SignPermit). The two exceptions sign nothing
-//! of the caller's choice with a real key: [`development::ReferenceSigner`] uses a key that everybody knows, and [`generate`]
-//! signs the deposit of a key that it has just derived.
+//! of the caller's choice with a real key: [`development::ReferenceSigner`] uses a key that everybody knows, and
+//! [`generate`] signs the deposit of a key that it has just derived.
 //!
 //! A permit cannot be built from its parts,
 //! ```compile_fail,E0451

@@ -2,8 +2,8 @@
 //!
 //! `cargo run --release -p consigner-storage --example segment_sizes [VALIDATORS] [EPOCHS]`
 //!
-//! In: so many validators that attest once an epoch, in entries of [`PER_ENTRY`], their roots random as hashes are. Out:
-//! one line. Deliberately absent: blocks and refusals, which are rare.
+//! The validators attest once an epoch, in entries of [`PER_ENTRY`], with random roots. Blocks and refusals are rare and
+//! left out.
 #![allow(
     clippy::expect_used,
     clippy::print_stdout,

@@ -47,7 +47,7 @@ pub(super) async fn read(
         }
         records.push(archived);
     }
-    Ok(combine(sources, records)?)
+    combine(sources, records)
 }
 
 fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
