@@ -221,7 +221,6 @@ fn text(response: &Response) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use consigner_keys::development::interop_secret;
 

@@ -193,7 +193,6 @@ fn message_pack(bytes: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     const SECRET: [u8; 32] = [

@@ -1,5 +1,4 @@
 //! Tests that the command line accepts the documented commands.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::{Cli, Command, output};
 use clap::{CommandFactory as _, Parser as _};

@@ -1,5 +1,4 @@
 //! Tests of the plan: sequences of events and the expected steps.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Tests against the official vectors, and that signing a hashed root equals blst's plain signing.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
 use crate::development::interop_secret;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::{HostAllowlist, Invalid};
 
 fn list(entries: &[&str]) -> HostAllowlist {

@@ -115,7 +115,6 @@ const ARCHIVE_DIR: &str = "archive";
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

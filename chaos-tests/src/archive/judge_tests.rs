@@ -1,5 +1,4 @@
 //! Each archive violation, fabricated.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
 use crate::invariants::fixture::{KEY, block, exchange, vote};

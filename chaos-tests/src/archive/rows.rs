@@ -87,7 +87,6 @@ fn record_claim(key: PublicKey, record: &serde_json::Value, is_block: bool) -> O
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

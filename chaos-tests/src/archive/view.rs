@@ -86,7 +86,6 @@ impl Views {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     fn view(leader: bool, rows: u64, lag: u64) -> View {

@@ -63,7 +63,6 @@ fn offence(one: &Release, other: &Release) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use crate::invariants::fixture::{block, nothing, release, vote};
 

@@ -138,7 +138,6 @@ pub fn statuses(text: &[u8], at: Duration) -> Result<Vec<StatusSample>, String> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 use crate::oracle::{Message, Phase, Reply};
 use bytes::Bytes;

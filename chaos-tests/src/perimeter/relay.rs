@@ -107,7 +107,6 @@ fn header(from: SocketAddrV4, to: SocketAddr) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use tokio::io::AsyncReadExt as _;
 

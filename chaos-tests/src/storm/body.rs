@@ -183,7 +183,6 @@ fn root(kind: u8, number: u64) -> Root {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

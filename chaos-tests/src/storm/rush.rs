@@ -180,7 +180,6 @@ impl Script {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
     use super::*;
     use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
 //! Tests of the checks and planning that `dev` does before it starts any node.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::layout::{Layout, Plan};
 use super::{DevError, DevOptions, prepare};

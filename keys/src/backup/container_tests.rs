@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::container::{BackupPassphrase, decrypt, encrypt_at_cost};
 use crate::secret_file::{SecretFile, SecretVariant};
 use consigner_base::error::Error;

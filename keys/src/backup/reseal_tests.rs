@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::reseal::{ClusterSealers, reseal_for};
 use crate::bls::SecretKey;
 use crate::development::interop_secret;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::{DepositMessage, Version};
 use consigner_rules::{PublicKey, Root, Signature};
 

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::{Mnemonic, SecretKey};
 use crate::vectors;
 use serde_json::Value;

@@ -1,5 +1,4 @@
 //! Tests the keyring: signatures, refusals, removal during signing, overload and cancellation.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
 use crate::bls::{hash_to_curve, sign_hashed, verify};

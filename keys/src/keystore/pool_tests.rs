@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::DecryptPool;
 use crate::development::interop_secret;
 use crate::keystore::{InsufficientMemory, Kdf, Keystore, KeystoreError, MemoryLimit, Password, SPARE_BYTES};

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::{Kdf, Keystore, Lines, Password};
 use crate::development::interop_secret;
 use crate::secret_file::{SecretFile, SecretVariant};

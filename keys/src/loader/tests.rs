@@ -1,5 +1,4 @@
 //! Tests the key loader against a sealer that fails on demand.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
 use crate::development::interop_secret;

@@ -1,5 +1,4 @@
 //! Tests the guard under a paused clock: which failures are retried, for how long, and when no call is made.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::breaker::{FAILURES_MAX, PAUSE_MAX, PAUSE_MIN};
 use super::failure::{CallError, Failure};

@@ -1,5 +1,4 @@
 //! The local sealer as one of several, its older keys and its passphrase.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
 use crate::development::interop_secret;

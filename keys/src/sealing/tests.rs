@@ -1,5 +1,4 @@
 //! Sealed keys and wrapped data keys: what opens, and that nothing else does.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
 use crate::development::interop_secret;

@@ -1,5 +1,4 @@
 //! Which files are refused because of their permissions.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
 use crate::development::interop_secret;

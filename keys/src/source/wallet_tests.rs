@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
-
 use crate::development::interop_secret;
 use crate::keystore::{DecryptPool, Kdf, Keystore, Password};
 use crate::source::{Candidate, Loaded, Loading, Material, Outcome};

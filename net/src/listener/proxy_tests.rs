@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use super::*;
 
 fn head(command: u8, family: u8, length: u16) -> [u8; HEAD_BYTES] {

@@ -3,8 +3,6 @@
 //! A refused message changes neither side, so only sequences that change something are extended. Every message is tried
 //! at every position, and equal positions (same watermarks and records) are visited once.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
-
 use crate::slashing_common::oracle::{Demand, Message, Oracle};
 use crate::slashing_common::{key, root};
 use consigner_rules::command::{ImportedAttestation, ImportedBlock};

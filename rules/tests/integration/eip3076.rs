@@ -3,9 +3,6 @@
 //! Every expected success and refusal for minimal stores (`should_succeed`) must match. A file with slashable data is
 //! still imported by its maxima; only a file for another chain is rejected.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
-#![allow(clippy::disallowed_methods, reason = "vectors lie in files; only the rules themselves touch none")]
-
 use crate::slashing_common::{Checked, intent, vectors};
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::{AgreedDuty, Command, Outcome, PublicKey, Root, Ruling};

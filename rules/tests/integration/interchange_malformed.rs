@@ -1,8 +1,5 @@
 //! Web3Signer's malformed interchange files: each is refused with the path of its error, or tolerated for a reason.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
-#![allow(clippy::disallowed_methods, reason = "vectors lie in files; only the rules themselves touch none")]
-
 use crate::slashing_common::vectors;
 use consigner_rules::interchange::{Interchange, Warning};
 

@@ -1,12 +1,4 @@
 //! Randomly damages real bodies. Parsing must never panic and must be deterministic.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    clippy::disallowed_methods,
-    reason = "tests read vectors"
-)]
 
 use crate::message_support;
 use crate::message_support::{PUBLIC_KEY, kats};

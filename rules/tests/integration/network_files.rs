@@ -1,12 +1,4 @@
 //! Checks the built-in networks against the networks' own configuration files.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    clippy::disallowed_methods,
-    reason = "tests read vectors"
-)]
 
 use crate::message_support::{network_file, vectors};
 use consigner_rules::Network;

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use super::*;
 use crate::disk::Disk as _;
 use crate::{DataDir, DataDirError, NodeIdentity, SimDisk, WalOptions};

@@ -172,7 +172,6 @@ const fn footprint(payload: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     const SMALL: u64 = 512;

@@ -21,7 +21,6 @@ pub(super) fn text(genesis_validators_root: Root, key: &PublicKey, slot: Slot, e
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use crate::oracle::{Marks, observation};
 

@@ -1,5 +1,4 @@
 //! A development cluster that archives to the test's Postgres, with helpers to query both.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use crate::archive_db::archive_db;
 use crate::common::{Dev, START, STOP, attestation, deployment, free_base_port, mainnet, output};

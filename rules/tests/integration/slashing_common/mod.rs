@@ -1,8 +1,6 @@
 //! Shared support for the slashing tests: small values, a naive oracle, and a self-checking state.
 
 #![allow(dead_code, reason = "every test binary uses its own part of this module")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
-#![allow(clippy::disallowed_methods, reason = "vectors lie in files; only the rules themselves touch none")]
 
 pub mod oracle;
 

@@ -1,7 +1,5 @@
 //! Tests of the log on the simulated disk.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 mod behaviour;
 mod crash;
 mod damage;
