@@ -71,7 +71,8 @@ impl<'de> Deserialize<'de> for SecretText {
 /// Parses a body. The error says where and what was expected, and repeats nothing of the body: it may hold passwords.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         let text = error.to_string();
         // These two messages quote only the program's own field names.
         let named = ["missing field", "duplicate field"].into_iter().any(|known| text.starts_with(known));

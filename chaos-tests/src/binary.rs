@@ -52,7 +52,8 @@ pub async fn up_to_date() -> Result<PathBuf, BinaryError> {
 }
 
 async fn build() -> Result<PathBuf, BinaryError> {
-    let (dir, target) = (profile_dir()?, target_dir()?);
+    let dir = profile_dir()?;
+    let target = target_dir()?;
     let place = || BinaryError::Place(dir.clone());
     let profile = match dir.file_name().and_then(|name| name.to_str()).ok_or_else(place)? {
         "debug" => "dev",

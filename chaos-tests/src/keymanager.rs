@@ -133,7 +133,8 @@ impl KeyManager {
         if let Some(text) = interchange {
             body["slashing_protection"] = text.into();
         }
-        let (until, body) = (Instant::now() + PROMISE_DEADLINE, body.to_string());
+        let until = Instant::now() + PROMISE_DEADLINE;
+        let body = body.to_string();
         let mut is_again = false;
         // After a 503 the keys may or may not be imported. The retries count as one import in the history.
         let response = loop {

@@ -202,7 +202,9 @@ async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::e
         Some(Measure::Archive(args)) => archived(args, json).await.map(|(text, is_good)| print(&text, is_good)),
         Some(Measure::Partition(own)) => {
             // These mean the same before the subcommand as after it.
-            let (seed, html, binary) = (own.seed.or(args.seed), own.html.or(args.html), own.binary.or(args.binary));
+            let seed = own.seed.or(args.seed);
+            let html = own.html.or(args.html);
+            let binary = own.binary.or(args.binary);
             partitioned(Partition { seed, html, binary, ..own }, json).await
         }
         None => with_page(args.html.take(), json, run(args)).await,
@@ -240,7 +242,8 @@ async fn with_page(
 
 async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let Partition { seed, minutes, nodes, faults, html, binary, inside } = args;
-    let (seed, binary) = (seed_or_random(seed)?, binary.map_or_else(binary::beside, Ok)?);
+    let seed = seed_or_random(seed)?;
+    let binary = binary.map_or_else(binary::beside, Ok)?;
     let binary = binary.canonicalize().map_err(|_| binary::BinaryError::Missing(binary))?;
     let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 { 3 } else { 5 });
     let options = partition::Options { seed, nodes, minutes, faults, binary };
@@ -275,7 +278,8 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
     }
     let seed = seed_or_random(args.seed)?;
     let ways = args.way.map_or_else(|| vec![ConnectionMode::Direct, ConnectionMode::Pgbouncer], |way| vec![way]);
-    let (mut reports, mut is_good) = (Vec::new(), true);
+    let mut reports = Vec::new();
+    let mut is_good = true;
     for way in &ways {
         let options = ArchiveOptions {
             seed,

@@ -118,7 +118,8 @@ impl Nodes {
 
     /// The order in which to ask: the preferred node, then those after it, with nodes that are down last.
     pub(crate) fn order(&self) -> Vec<usize> {
-        let (count, first) = (self.all.len(), self.preferred());
+        let count = self.all.len();
+        let first = self.preferred();
         let mut order: Vec<usize> = (0..count).map(|step| (first + step) % count).collect();
         order.sort_by_key(|node| self.is_down(*node));
         order

@@ -204,7 +204,8 @@ impl Shared {
         if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
             tracing::debug!(reason = %denied, "not passed");
         } else if self.log_throttle.may_write() {
-            let (status, unsaid) = (denied.status().as_u16(), self.log_throttle.take_suppressed());
+            let status = denied.status().as_u16();
+            let unsaid = self.log_throttle.take_suppressed();
             tracing::warn!(reason = %denied, status, unsaid, "not answered by a node");
         }
     }

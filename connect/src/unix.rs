@@ -66,7 +66,8 @@ impl Socket {
             };
             match accepted {
                 Ok((stream, slot)) => {
-                    let (service, stop) = (service.clone(), stop.clone());
+                    let service = service.clone();
+                    let stop = stop.clone();
                     tasks.spawn(async move {
                         connection(stream, service, stop).await;
                         drop(slot);

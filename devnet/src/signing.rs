@@ -159,7 +159,9 @@ impl Chain {
         let position = Fork::ALL.iter().position(|known| *known == fork).unwrap_or(0);
         let before = Fork::ALL.get(position.saturating_sub(1)).copied().unwrap_or(fork);
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
-        let (previous, current, epoch) = (version(before), version(fork), self.network.fork_epoch(fork));
+        let previous = version(before);
+        let current = version(fork);
+        let epoch = self.network.fork_epoch(fork);
         let genesis = self.genesis_validators_root;
         format!(
             r#"{{"type":"{kind}","fork_info":{{"fork":{{"previous_version":"{previous}","current_version":"{current}","epoch":"{epoch}"}},"genesis_validators_root":"{genesis}"}},{payload}}}"#

@@ -163,7 +163,8 @@ mod tests {
     fn a_dropped_slot_is_zero_and_is_used_again() {
         let arena = Arena::new();
         let slot = arena.store(&[0xA5; 32]);
-        let (chunk, index) = (Arc::clone(&slot.chunk), slot.index);
+        let chunk = Arc::clone(&slot.chunk);
+        let index = slot.index;
         let words = || chunk.memory.0[usize::from(index)].each_ref().map(|word| word.load(Ordering::Relaxed));
         assert_eq!(words(), [0xA5A5_A5A5_A5A5_A5A5; WORDS_PER_SLOT]);
         drop(slot);

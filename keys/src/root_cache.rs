@@ -95,7 +95,8 @@ mod tests {
     fn a_root_that_many_ask_for_at_once_is_hashed_once() {
         const ASKERS: usize = 32;
         let cache = RootCache::new(4);
-        let (hashes, start) = (AtomicUsize::new(0), Barrier::new(ASKERS));
+        let hashes = AtomicUsize::new(0);
+        let start = Barrier::new(ASKERS);
         thread::scope(|scope| {
             for _ in 0..ASKERS {
                 scope.spawn(|| {

@@ -116,7 +116,8 @@ fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
 }
 
 fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<String>), Invalid> {
-    let (mut dns_names, mut uris) = (Vec::new(), Vec::new());
+    let mut dns_names = Vec::new();
+    let mut uris = Vec::new();
     let Some(extension) = parsed.subject_alternative_name().map_err(|why| malformed(&why))? else {
         return Ok((dns_names, uris));
     };

@@ -122,7 +122,8 @@ impl CertificateDir {
         let mut params = parameters(name, &[]).map_err(made)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let (cert_file, key_file) = (self.cert("ca"), self.key("ca"));
+        let cert_file = self.cert("ca");
+        let key_file = self.key("ca");
         if cert_file.exists() && key_file.exists() {
             let key = Zeroizing::new(pem::private_key(&key_file)?);
             return Ok(Issuer::new(params, KeyPair::try_from(&*key).map_err(made)?));
@@ -143,7 +144,8 @@ impl CertificateDir {
         usages: &[ExtendedKeyUsagePurpose],
     ) -> Result<(), CertificateError> {
         let made = |source| CertificateError::Make { name: name.to_owned(), source };
-        let (cert_file, key_file) = (self.cert(stem), self.key(stem));
+        let cert_file = self.cert(stem);
+        let key_file = self.key(stem);
         if cert_file.exists() && key_file.exists() {
             return Ok(());
         }

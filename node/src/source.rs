@@ -84,7 +84,8 @@ pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gath
 async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     #[cfg(feature = "aws")]
     if let Some(secrets) = &config.aws_secrets {
-        let (prefixes, tags) = (secrets.prefixes.clone(), secrets.tags.clone());
+        let prefixes = secrets.prefixes.clone();
+        let tags = secrets.tags.clone();
         let source = consigner_keys::source::AwsSecretsSource { aws: secrets.access.to_config(), prefixes, tags };
         let read = source.read_as(secrets.access_key.as_ref()).await;
         gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), read);
@@ -101,7 +102,8 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     }
     #[cfg(feature = "vault")]
     if let Some(kv) = &config.vault_kv {
-        let (mount, path) = (kv.mount.clone(), kv.path.clone());
+        let mount = kv.mount.clone();
+        let path = kv.path.clone();
         let name = format!("{}/{mount}/{path}", kv.access.address);
         let source = consigner_keys::source::VaultKvSource { vault: kv.access.to_config(), mount, path };
         gathered.take(name, None, source.read().await);

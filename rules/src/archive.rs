@@ -72,7 +72,8 @@ impl ArchiveCursor {
         if upto <= self.index {
             return;
         }
-        let (from, to) = (self.index.to_be_bytes(), upto.to_be_bytes());
+        let from = self.index.to_be_bytes();
+        let to = upto.to_be_bytes();
         let parts: [&[u8]; 4] = [&[GAP], self.chain.as_bytes(), &from, &to];
         self.chain = Root(Sha256::digest(parts.concat()).into());
         self.index = upto;

@@ -156,7 +156,9 @@ mod tests {
         };
         let commands = vec![Command::ImportHistory(import), Command::RenewPolicy];
         let batch = CommandBatch { proposed_at_ms: 1, checkpoint: None, commands };
-        let (name, key, root) = (hex::encode("ImportHistory"), "01".repeat(48), "bb".repeat(32));
+        let name = hex::encode("ImportHistory");
+        let key = "01".repeat(48);
+        let root = "bb".repeat(32);
         let renew = hex::encode("RenewPolicy");
         let expected = format!("019301c09281ad{name}93c430{key}9209c420{root}930102c0ab{renew}");
         assert_eq!(hex::encode(encode(&batch)), expected);

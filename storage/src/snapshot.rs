@@ -109,7 +109,9 @@ impl SnapshotStore {
     /// [`SnapshotStore::damaged`].
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<SnapshotStore, SnapshotError> {
         let names = disk.list(dir).map_err(io_error("listing", dir))?;
-        let (mut good, mut damaged, mut next) = (Vec::new(), Vec::new(), 1);
+        let mut good = Vec::new();
+        let mut damaged = Vec::new();
+        let mut next = 1;
         for name in names {
             let path = dir.join(&name);
             if name.ends_with(&format!(".{TEMPORARY_EXTENSION}")) {

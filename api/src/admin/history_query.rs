@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn keys_are_listed_with_commas_escaped_or_not() {
-        let (one, two) = (PublicKey([1; 48]), PublicKey([2; 48]));
+        let one = PublicKey([1; 48]);
+        let two = PublicKey([2; 48]);
         assert_eq!(only_keys("").unwrap(), None);
         for query in
             [format!("pubkeys={one},{two}"), format!("pubkeys={one}%2C{two}"), format!("pubkeys={one}&pubkeys={two}")]

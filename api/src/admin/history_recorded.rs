@@ -53,7 +53,8 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     admin.recheck_locally()?;
     let until = page.next.unwrap_or(upto);
     let reason = &format!("{} records of the log indexes after {after} up to {until}", page.records);
-    let (actor, operation) = (&admin.actor, audit::Operation::HistoryExport);
+    let actor = &admin.actor;
+    let operation = audit::Operation::HistoryExport;
     admin.app.audit.record_outcome(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
     Ok(([(CONTENT_TYPE, JSON)], page.to_json(cluster.node_id(), upto)).into_response())
 }

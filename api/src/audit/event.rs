@@ -288,7 +288,8 @@ mod tests {
         };
         let addr = "127.0.0.1:5555".parse().unwrap();
         let by = |name: &str| Actor::peer(&Peer { addr, certificate: Some(Arc::new(certificate(name))) });
-        let (node, token) = (Actor::node(), Actor::peer(&Peer { addr, certificate: None }));
+        let node = Actor::node();
+        let token = Actor::peer(&Peer { addr, certificate: None });
         for (actor, namesake, proof) in [(&node, by("node"), "node"), (&token, by("token"), "token")] {
             assert_eq!(actor.identity, namesake.identity);
             assert_eq!((actor.proof.name(), namesake.proof.name()), (proof, "certificate"));

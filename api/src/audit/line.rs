@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_line_says_all_that_the_event_does() {
-        let (actor, key) = (Actor::node().at("api"), PublicKey([3; 48]));
+        let actor = Actor::node().at("api");
+        let key = PublicKey([3; 48]);
         let signed = Operation::Sign(Some(SigningType::VoluntaryExit));
         let event = Event { log_index: Some(9), ..Event::new(&actor, signed, Outcome::Done, "why").about(Some(&key)) };
         let line = AuditLine::of(&event);
@@ -136,7 +137,8 @@ mod tests {
 
     #[test]
     fn what_callers_choose_is_cut() {
-        let (long, actor) = ("é".repeat(100_000), Actor { identity: "x".repeat(100_000), ..Actor::node() });
+        let long = "é".repeat(100_000);
+        let actor = Actor { identity: "x".repeat(100_000), ..Actor::node() };
         let line = AuditLine::of(&Event::new(&actor, Operation::Access, Outcome::Refused, &long));
         assert_eq!((line.reason.len(), line.identity.len()), (REASON_BYTES_MAX, IDENTITY_BYTES_MAX));
         let odd = format!("x{long}");

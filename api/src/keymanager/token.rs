@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn a_token_that_was_replaced_counts_no_more_for_nobody() {
-        let (token, other) = (TokenHash::of(TOKEN).unwrap(), TokenHash::of(&TOKEN.replace('0', "1")).unwrap());
+        let token = TokenHash::of(TOKEN).unwrap();
+        let other = TokenHash::of(&TOKEN.replace('0', "1")).unwrap();
         let shared = token.clone();
         token.replace(&other);
         assert!(!shared.matches(TOKEN.as_bytes()) && shared.matches(TOKEN.replace('0', "1").as_bytes()));

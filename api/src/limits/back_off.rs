@@ -98,7 +98,8 @@ impl FailedCredentialTracker {
         let mut ends: Vec<Instant> = addresses.values().map(|failed| failed.until).collect();
         let middle = ends.len() / 2;
         let (_, median, _) = ends.select_nth_unstable(middle);
-        let (median, mut surplus) = (*median, ADDRESSES_MAX / 2);
+        let median = *median;
+        let mut surplus = ADDRESSES_MAX / 2;
         addresses.retain(|_, failed| {
             let goes = failed.until <= median && surplus > 0;
             surplus -= usize::from(goes);
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn the_wait_doubles_up_to_a_cap_and_is_forgiven_by_time_alone() {
-        let (failures, ours) = (FailedCredentialTracker::new(RULES), address("192.0.2.1"));
+        let failures = FailedCredentialTracker::new(RULES);
+        let ours = address("192.0.2.1");
         let mut now = Instant::now();
         for expected in [0, 0, 1, 2, 4, 8, 10, 10] {
             assert_eq!(failures.check(ours, now), Ok(()));
@@ -152,7 +154,9 @@ mod tests {
 
     #[test]
     fn attempts_on_their_way_together_all_count() {
-        let (failures, ours, now) = (FailedCredentialTracker::new(RULES), address("192.0.2.1"), Instant::now());
+        let failures = FailedCredentialTracker::new(RULES);
+        let ours = address("192.0.2.1");
+        let now = Instant::now();
         for _ in 0..100 {
             failures.failed(ours, now);
         }
@@ -161,7 +165,8 @@ mod tests {
 
     #[test]
     fn a_site_of_ipv6_is_one_address_and_a_mapped_one_is_what_it_maps() {
-        let (failures, now) = (FailedCredentialTracker::new(RULES), Instant::now());
+        let failures = FailedCredentialTracker::new(RULES);
+        let now = Instant::now();
         for number in 1..=3_u16 {
             failures.failed(address(&format!("2001:db8:0:1:{number}::1")), now);
             failures.failed(address(&format!("::ffff:192.0.2.{number}")), now);
@@ -177,7 +182,8 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_newcomers_are_remembered() {
-        let (failures, start) = (FailedCredentialTracker::new(RULES), Instant::now());
+        let failures = FailedCredentialTracker::new(RULES);
+        let start = Instant::now();
         let numbered = |number: u32| IpAddr::V4(Ipv4Addr::from(number));
         for number in 0..3 * u32::try_from(ADDRESSES_MAX).unwrap() {
             // Each later than the one before, so that the first ones are forgotten first.

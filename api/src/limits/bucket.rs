@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_burst_then_a_rate_and_each_caller_for_itself() {
-        let (buckets, start) = (Buckets::new(RateLimit { burst: 3, per_second: 2 }), Instant::now());
+        let buckets = Buckets::new(RateLimit { burst: 3, per_second: 2 });
+        let start = Instant::now();
         let taken = |caller: &str, after: u64| buckets.take(caller, start + Duration::from_millis(after));
         for _ in 0..3 {
             assert_eq!(taken("alice", 0), Ok(()));
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn strangers_cannot_fill_the_memory_or_lock_out_who_is_known() {
-        let (buckets, start) = (Buckets::new(RateLimit { burst: 2, per_second: 1 }), Instant::now());
+        let buckets = Buckets::new(RateLimit { burst: 2, per_second: 1 });
+        let start = Instant::now();
         for number in 0..CALLERS_MAX {
             assert_eq!(buckets.take(&number.to_string(), start), Ok(()));
         }
@@ -136,14 +138,16 @@ mod tests {
 
     #[test]
     fn a_limit_of_nothing_is_a_limit_of_one() {
-        let (buckets, start) = (Buckets::new(RateLimit { burst: 0, per_second: 0 }), Instant::now());
+        let buckets = Buckets::new(RateLimit { burst: 0, per_second: 0 });
+        let start = Instant::now();
         assert_eq!(buckets.take("alice", start), Ok(()));
         assert_eq!(buckets.take("alice", start + Duration::from_secs(2)), Ok(()));
     }
 
     #[test]
     fn a_caller_with_a_limit_of_its_own_keeps_what_it_has_left_when_that_changes() {
-        let (buckets, start) = (Buckets::new(RateLimit { burst: 1, per_second: 1 }), Instant::now());
+        let buckets = Buckets::new(RateLimit { burst: 1, per_second: 1 });
+        let start = Instant::now();
         let taken = |burst, per_second, after| {
             buckets.take_within("alice", RateLimit { burst, per_second }, start + Duration::from_secs(after))
         };

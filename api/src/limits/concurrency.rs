@@ -108,7 +108,8 @@ impl ConcurrencyLimit {
 
 /// Rounded up, so that no priority is shut out of a small node altogether.
 fn bound(slots: usize, priority: Priority) -> usize {
-    let (hundreds, rest) = (slots / 100, slots % 100);
+    let hundreds = slots / 100;
+    let rest = slots % 100;
     hundreds * priority.percent() + (rest * priority.percent()).div_ceil(100)
 }
 

@@ -57,8 +57,10 @@ impl Database {
             ConnectionMode::Direct => "require",
             ConnectionMode::Pgbouncer => "prefer",
         };
-        let (ca, password) = (self.file("ca.pem"), self.file("password"));
-        let (cert, key) = (self.file(&format!("{WRITER}.pem")), self.file(&format!("{WRITER}-key.pem")));
+        let ca = self.file("ca.pem");
+        let password = self.file("password");
+        let cert = self.file(&format!("{WRITER}.pem"));
+        let key = self.file(&format!("{WRITER}-key.pem"));
         format!(
             "archive:\n  postgres:\n    url: {url}\n    ca: {ca}\n    cert: {cert}\n    key: {key}\n    \
              password-file: {password}\n    channel-binding: {binding}\n    flush-interval: 250ms\n    \
@@ -86,7 +88,8 @@ impl Database {
 
     fn flags(&self, role: &str) -> Vec<String> {
         let file = |name: &str| self.file(name).display().to_string();
-        let (cert, key) = (file(&format!("{role}.pem")), file(&format!("{role}-key.pem")));
+        let cert = file(&format!("{role}.pem"));
+        let key = file(&format!("{role}-key.pem"));
         let pairs = [
             ("--url", self.postgres.url(role, NAME)),
             ("--db-ca", file("ca.pem")),

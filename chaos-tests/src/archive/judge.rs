@@ -201,7 +201,8 @@ fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
         // A key that has signed nothing is exported without records.
         let live: BTreeMap<_, _> = live.iter().filter(|(_, marks)| **marks != Marks::default()).collect();
         for key in maxima.keys().chain(live.keys().copied()).collect::<BTreeSet<_>>() {
-            let (archived, known) = (maxima.get(key), live.get(key).copied());
+            let archived = maxima.get(key);
+            let known = live.get(key).copied();
             if archived != known {
                 differing.push(format!("{key}: node {node} has {known:?}, the archive {archived:?}"));
             }

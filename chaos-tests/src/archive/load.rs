@@ -71,7 +71,8 @@ impl Load {
         pace: &Pace,
     ) -> Self {
         let (stop, _) = watch::channel(false);
-        let (mut committees, counts) = (JoinSet::new(), Arc::<Counts>::default());
+        let mut committees = JoinSet::new();
+        let counts = Arc::<Counts>::default();
         for (number, keys) in keys.chunks(COMMITTEE).enumerate() {
             let committee = Committee {
                 recorder: recorder.clone(),

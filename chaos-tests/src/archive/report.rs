@@ -55,7 +55,9 @@ impl fmt::Display for ArchiveReport {
             "clients: {} signatures, {} refusals, {} requests",
             self.signed, self.refused, self.requests
         )?;
-        let (rows, refused, untold) = (self.signed_rows, self.refused_rows, self.untold_rows);
+        let rows = self.signed_rows;
+        let refused = self.refused_rows;
+        let untold = self.untold_rows;
         writeln!(
             formatter,
             "archive: {rows} signatures ({untold} with a lost reply), {refused} refusals, {} batches",

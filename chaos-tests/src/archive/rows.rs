@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn rows_of_both_duties_are_read_and_nothing_else_is() {
-        let (key, root) = ("01".repeat(48), "02".repeat(32));
+        let key = "01".repeat(48);
+        let root = "02".repeat(32);
         let text = format!("{key},block,7,0,0,{root},3,10,0\n{key},attestation,0,3,4,{root},0,10,1\n\n");
         let found = rows(&text).unwrap();
         let claim = |content| (PublicKey([1; 48]), content, Root([2; 32]));
@@ -104,7 +105,8 @@ mod tests {
 
     #[test]
     fn records_of_an_interchange_are_read_with_their_roots() {
-        let (key, root) = (PublicKey([1; 48]), Root([2; 32]));
+        let key = PublicKey([1; 48]);
+        let root = Root([2; 32]);
         let text = format!(
             r#"{{"data":[{{"pubkey":"{key}","signed_blocks":[{{"slot":"7","signing_root":"{root}"}}],
             "signed_attestations":[{{"source_epoch":"3","target_epoch":"4","signing_root":"{root}"}}]}}]}}"#

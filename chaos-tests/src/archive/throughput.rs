@@ -114,7 +114,8 @@ async fn side<'d>(options: &ThroughputOptions, database: Option<&'d Database>) -
 async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseReport, ArchiveError> {
     let before = (nodes_us(side)?, postgres_us(side));
     let cli = Cli::new(&options.binary, side.cluster.dir());
-    let (slots, validators) = (options.slots.to_string(), options.validators.to_string());
+    let slots = options.slots.to_string();
+    let validators = options.validators.to_string();
     let more = ["--slots", &slots, "--validators", &validators, "--json"];
     let ended = must("consigner bench", cli.run(&["bench"], &more).await?)?;
     let bench: serde_json::Value = serde_json::from_str(&ended.stdout)
@@ -173,7 +174,8 @@ impl ThroughputReport {
             median(phases.iter().filter(|phase| phase.archived == archived).map(figure).collect())
         };
         let percent = |figure: fn(&PhaseReport) -> f64| (of(true, figure) / of(false, figure) - 1.0) * 100.0;
-        let (per_second_percent, cpu_percent) = (percent(|phase| phase.per_second), percent(|phase| phase.cpu_us));
+        let per_second_percent = percent(|phase| phase.per_second);
+        let cpu_percent = percent(|phase| phase.cpu_us);
         Self { phases, per_second_percent, cpu_percent }
     }
 }

@@ -100,13 +100,15 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     if !duties.more(WARM_UP, WARM_UP_MAX).await {
         return Err(FailoverError::Cold);
     }
-    let (load_before, host_load) = (load(), HostLoad::observe());
+    let load_before = load();
+    let host_load = HostLoad::observe();
     let bench = round::Bench { cluster: &cluster, recorder: &recorder, watch: &watch, duties: &duties };
     let mut rounds = Vec::new();
     for fault in plan(options) {
         rounds.push(bench.run(fault, options.freeze).await?);
     }
-    let (load_after, starved) = (load(), host_load.worst());
+    let load_after = load();
+    let starved = host_load.worst();
     let (duties, _) = duties.stop().await;
     drop(balancer);
     let seen = watch.stop().await;

@@ -92,7 +92,8 @@ impl FaultContext<'_> {
     }
 
     fn begin(&mut self, name: &'static str, victims: &[(u64, u32)]) -> usize {
-        let (at, nodes) = (self.now(), victims.iter().map(|(node, _)| *node).collect());
+        let at = self.now();
+        let nodes = victims.iter().map(|(node, _)| *node).collect();
         let pids = victims.iter().map(|(_, pid)| *pid).collect();
         self.faults.push(Fault { name: name.to_owned(), nodes, pids, at, quorum_at: at, healed_at: None });
         self.faults.len() - 1

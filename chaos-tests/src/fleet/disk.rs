@@ -45,7 +45,8 @@ mod tests {
     #[test]
     fn a_copy_keeps_what_the_original_held_when_it_was_made() {
         let home = tempfile::tempdir().unwrap();
-        let (disk, old) = (home.path().join("disk"), home.path().join("old"));
+        let disk = home.path().join("disk");
+        let old = home.path().join("old");
         fs::create_dir_all(disk.join("log")).unwrap();
         fs::write(disk.join("log/1"), "before").unwrap();
         copy(&disk, &old).unwrap();

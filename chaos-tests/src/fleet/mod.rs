@@ -90,7 +90,8 @@ impl Fleet {
         let mut files = Credentials::new("fleet")?.files_of(&ids)?;
         files.push((SEALING_KEY.to_owned(), random_hex::<32>()?));
         lay(&dir, &files)?;
-        let (binary, cluster_id) = (binary.to_owned(), new_cluster_id()?);
+        let binary = binary.to_owned();
+        let cluster_id = new_cluster_id()?;
         Ok(Self { binary, dir, base, node_count, cluster_id, _home: home })
     }
 
@@ -132,7 +133,8 @@ impl Fleet {
 
     /// Writes a node's configuration file, leaving its disk alone.
     pub fn configure(&self, node_config: &NodeConfig) -> Result<PathBuf, FleetError> {
-        let (dir, file) = (node_config.dir(&self.dir), node_config.config_file(&self.dir));
+        let dir = node_config.dir(&self.dir);
+        let file = node_config.config_file(&self.dir);
         std::fs::create_dir_all(&dir).map_err(system(&node_config.name))?;
         std::fs::write(&file, node_config.config()).map_err(system(&node_config.name))?;
         Ok(file)

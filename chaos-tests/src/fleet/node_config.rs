@@ -33,7 +33,8 @@ impl NodeConfig {
     /// A node with default settings.
     #[must_use]
     pub fn new(node: u64, port: u16, cluster_id: &str) -> Self {
-        let (name, cluster_id) = (format!("node{node}"), cluster_id.to_owned());
+        let name = format!("node{node}");
+        let cluster_id = cluster_id.to_owned();
         Self {
             name,
             node,
@@ -112,7 +113,9 @@ impl NodeConfig {
         let token = self.join_token_file.as_ref();
         let token =
             token.map_or_else(String::new, |file| format!(", join-token-file: {:?}", file.display().to_string()));
-        let (peer, metrics, url) = (self.peer_addr(), port + 2, self.api_url());
+        let peer = self.peer_addr();
+        let metrics = port + 2;
+        let url = self.api_url();
         format!(
             r#"node: {{id: {node}, name: node{node}, data-dir: data, pid-file: pid}}
 cluster: {{id: "{cluster_id}"{token}}}

@@ -84,7 +84,8 @@ pub(crate) fn status(node: u64, index: u64, digest: &str) -> StatusSample {
 }
 
 pub(crate) fn fault(seconds: u64, quorum: u64) -> Fault {
-    let (nodes, pids) = (vec![1], vec![4711]);
+    let nodes = vec![1];
+    let pids = vec![4711];
     Fault {
         name: "test".to_owned(),
         nodes,

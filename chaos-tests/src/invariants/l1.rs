@@ -85,7 +85,8 @@ pub fn longest_silence(evidence: &Evidence, period: Range<Duration>, node: Optio
     breaks.extend(evidence.stalls.iter().filter(|stall| stall.start < period.end).cloned());
     breaks.push(period.end..period.end);
     breaks.sort_by_key(|one| one.start);
-    let (mut since, mut longest) = (period.start, period.start..period.start);
+    let mut since = period.start;
+    let mut longest = period.start..period.start;
     for Range { start, end } in breaks {
         if start.saturating_sub(since) > longest.end - longest.start {
             longest = since..start;

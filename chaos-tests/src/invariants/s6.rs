@@ -110,7 +110,8 @@ fn nothing_shown(evidence: &Evidence) -> Option<Violation> {
 
 fn line(deletion: &Deletion, promise: &DeletionAck) -> String {
     let Deletion { node, sent_at, .. } = deletion;
-    let (sent, at) = (sent_at.as_secs_f64(), promise.at.as_secs_f64());
+    let sent = sent_at.as_secs_f64();
+    let at = promise.at.as_secs_f64();
     format!("DELETE through node {node} sent {sent:.3} s, acknowledged {at:.3} s with {:?}", promise.marks)
 }
 

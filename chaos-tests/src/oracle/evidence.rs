@@ -107,7 +107,8 @@ impl Evidence {
         exports.sort_by_key(|export| export.asked_at);
         let exchanges = history.exchanges();
         let releases = releases(&exchanges);
-        let (imports, deletions) = (history.imports(), history.deletions());
+        let imports = history.imports();
+        let deletions = history.deletions();
         Self { nodes, exchanges, releases, exports, statuses, imports, deletions, faults, ..Self::default() }
     }
 

@@ -117,7 +117,8 @@ impl History {
         if exchanges.len() >= EXCHANGES_MAX {
             return None;
         }
-        let (message, sent_at) = (message.clone(), self.clock.now());
+        let message = message.clone();
+        let sent_at = self.clock.now();
         exchanges.push(Exchange { node, phase, message, is_redirected, sent_at, reply: None });
         Some(exchanges.len() - 1)
     }

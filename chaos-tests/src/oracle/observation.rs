@@ -130,7 +130,8 @@ pub fn statuses(text: &[u8], at: Duration) -> Result<Vec<StatusSample>, String> 
     let status: ClusterStatus = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let sample = |member: Member| {
         let Status { role, term, applied_index, snapshot_index, digest, ready } = member.status?;
-        let (is_leader, is_ready) = (role == "leader", ready);
+        let is_leader = role == "leader";
+        let is_ready = ready;
         Some(StatusSample { node: member.id, at, applied_index, snapshot_index, digest, term, is_leader, is_ready })
     };
     Ok(status.nodes.into_iter().filter_map(sample).collect())
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn an_export_is_reduced_to_its_greatest_marks() {
-        let (key, root) = (PublicKey([7; 48]), Root([9; 32]));
+        let key = PublicKey([7; 48]);
+        let root = Root([9; 32]);
         let text = format!(
             r#"{{"metadata":{{"interchange_format_version":"5","genesis_validators_root":"{root}"}},"data":[
             {{"pubkey":"{key}","signed_blocks":[{{"slot":"3"}},{{"slot":"5","signing_root":"{root}"}}],

@@ -79,7 +79,8 @@ impl RequestRecorder {
         history: Arc<History>,
     ) -> Result<Self, TlsError> {
         let client = |tls, idle| client_config(tls, ALPN_API).map(|config| HttpsClient::new(config, idle));
-        let (signer, admin) = (client(signer, IDLE_PER_NODE)?, client(operator, IDLE_OPERATOR)?);
+        let signer = client(signer, IDLE_PER_NODE)?;
+        let admin = client(operator, IDLE_OPERATOR)?;
         Ok(Self { signer, admin, nodes, history, bearer: None })
     }
 

@@ -42,7 +42,8 @@ pub struct Release {
 impl std::fmt::Display for Release {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { node, content, validator, root, signature, .. } = self;
-        let (sent_at, at) = (self.sent_at.as_secs_f64(), self.at.as_secs_f64());
+        let sent_at = self.sent_at.as_secs_f64();
+        let at = self.at.as_secs_f64();
         write!(formatter, "{content} of {validator} root {root}: node {node} sent {signature} ")?;
         write!(formatter, "(asked {sent_at:.3} s, answered {at:.3} s, exchange {})", self.exchange)
     }

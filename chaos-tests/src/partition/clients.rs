@@ -55,9 +55,12 @@ fn epoch() -> Epoch {
 
 /// Signs a voluntary exit repeatedly, and returns the count. Each adds a log entry but moves no watermark.
 pub(super) async fn exits(recorder: &RequestRecorder, node: u64, count: usize, within: Duration) -> usize {
-    let (key, content) = (interop_secret(0).public_key(), Content::Unslashable { kind: SigningType::VoluntaryExit });
+    let key = interop_secret(0).public_key();
+    let content = Content::Unslashable { kind: SigningType::VoluntaryExit };
     let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else { return 0 };
-    let (path, begun, mut signed) = (format!("/api/v1/eth2/sign/{key}"), Instant::now(), 0);
+    let path = format!("/api/v1/eth2/sign/{key}");
+    let begun = Instant::now();
+    let mut signed = 0;
     while signed < count && begun.elapsed() < within {
         match recorder.operate(node, http::Method::POST, &path, exit.body.clone(), within).await {
             Ok(answer) if answer.status == 200 => signed += 1,
@@ -104,7 +107,8 @@ impl Clients {
         let key = interop_secret(number).public_key();
         let mut rounds = interval(EPOCH / 10 * (7 + number - HONEST) as u32);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut signed, mut may_go_on) = (epoch(), true);
+        let mut signed = epoch();
+        let mut may_go_on = true;
         for round in 0.. {
             rounds.tick().await;
             let due = if may_go_on { epoch() } else { signed };

@@ -29,7 +29,9 @@ impl Site {
         let is_whole = self.links.is_empty() && order.len() == self.members().len();
         let (staying, _) = self.send_away(order).await?;
         let away = self.members_that(|machine| !machine.runs() && !machine.is_ruined && !machine.is_impaired);
-        let (victim, knowing, with_memory) = (staying[0], &staying[1..], kind == Kind::Revert);
+        let victim = staying[0];
+        let knowing = &staying[1..];
+        let with_memory = kind == Kind::Revert;
         if kind != Kind::Wipe {
             self.victim(victim).is_frozen = true;
             self.step(format!("snapshot of {victim}"));

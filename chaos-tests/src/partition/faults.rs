@@ -42,7 +42,8 @@ impl Site {
                 self.step(format!("lose {percent} % of all packets"));
             }
             Kind::Delay => {
-                let (delay, is_all) = (Duration::from_millis(20 + self.rng.below(121)), !self.rng.one_in(3));
+                let delay = Duration::from_millis(20 + self.rng.below(121));
+                let is_all = !self.rng.one_in(3);
                 self.disturb(
                     |from, to| is_all || some.contains(&from) != some.contains(&to),
                     |link| link.delay = delay,
@@ -92,7 +93,8 @@ impl Site {
         let mut order: Vec<u64> = (1..self.stray()).collect();
         self.rng.shuffle(&mut order);
         order.retain(|number| self.members().contains(number) && self.machine(*number).is_healthy());
-        let (leader, is_leader_first) = (self.leader().await, !self.rng.one_in(3) || kind == Kind::LoneLeader);
+        let leader = self.leader().await;
+        let is_leader_first = !self.rng.one_in(3) || kind == Kind::LoneLeader;
         order.sort_by_key(|number| (Some(*number) == leader) != is_leader_first);
         order
     }
@@ -108,8 +110,10 @@ impl Site {
     /// Cuts all links between members but those of a topology.
     fn cut(&mut self, kind: Kind, mut order: Vec<u64>) {
         order.extend(self.members_that(|machine| !machine.is_healthy()));
-        let (last, middle) = (order.len() - 1, order.len() / 2);
-        let (border, is_shattered) = (1 + self.rng.index(middle), self.rng.one_in(5));
+        let last = order.len() - 1;
+        let middle = order.len() / 2;
+        let border = 1 + self.rng.index(middle);
+        let is_shattered = self.rng.one_in(5);
         #[expect(clippy::wildcard_enum_match_arm, reason = "only topologies come here")]
         let is_kept = |low: usize, high: usize| match kind {
             Kind::Ring => high - low == 1 || high - low == last,
@@ -138,7 +142,8 @@ impl Site {
     async fn idle_flood(&mut self, number: u64) -> Result<(), Error> {
         let url = format!("{}/upcheck", self.victim(number).url());
         let tls = |name| client_config(&fleet::tls(&self.dir, name), ALPN_API).map_err(FleetError::from);
-        let (flooder, newcomer) = (tls("admin")?, tls("client")?);
+        let flooder = tls("admin")?;
+        let newcomer = tls("client")?;
         let connect = async |tls| {
             let client = HttpsClient::new(tls, 1);
             let answer =

@@ -122,7 +122,9 @@ impl Machine {
     /// Writes the configuration. All timing is the default; snapshots are frequent, so that a run meets many.
     pub fn configure(&self) -> io::Result<PathBuf> {
         let Self { number, node, cluster_id, .. } = self;
-        let (ip, url, peer) = (network::address(*number), self.url(), self.peer_addr());
+        let ip = network::address(*number);
+        let url = self.url();
+        let peer = self.peer_addr();
         let token = if self.join_token().exists() { ", join-token-file: disk/join-token" } else { "" };
         let config = format!(
             r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
@@ -164,7 +166,8 @@ raft: {{snapshot-every: 200}}
     pub fn end(&mut self, signal: Signal) -> impl Future<Output = io::Result<()>> + use<> {
         self.signal(signal);
         self.freeze(false);
-        let (child, number) = (self.child.take(), self.number);
+        let child = self.child.take();
+        let number = self.number;
         async move {
             let Some(mut child) = child else { return Ok(()) };
             let late = |_| io::Error::other(format!("node {number} does not end on {signal:?}"));
@@ -256,7 +259,8 @@ raft: {{snapshot-every: 200}}
         // CRIU refuses a file that has grown.
         fs::rename(self.dir.join("log"), self.dir.join(format!("log-before-revert-of-{}", self.node)))?;
         fs::rename(self.dir.join("saved/log"), self.dir.join("log"))?;
-        let (log, restored) = (self.dir.join("saved/criu.log"), self.dir.join("saved/pid"));
+        let log = self.dir.join("saved/criu.log");
+        let restored = self.dir.join("saved/pid");
         self.child = Some(spawn(self.criu("restore").args(["--tcp-close", "--pidfile"]).arg(&restored), &log)?);
         while !restored.exists() {
             if self.has_died() && !restored.exists() {

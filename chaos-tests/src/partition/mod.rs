@@ -125,7 +125,8 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     site.repair().await?;
     let host_load = HostLoad::observe();
     let watch = Watch::over(recorder.clone(), WATCH_PAUSE, |node| (1..site.stray()).contains(&node)).with_elections();
-    let (mut faults, mut skipped) = (Vec::new(), Vec::new());
+    let mut faults = Vec::new();
+    let mut skipped = Vec::new();
     let mut outcome = play(options, &mut site, &mut faults, &mut skipped).await;
     drop(clients);
     site.steps.push(Step { at: site.now(), what: "the clients stop".to_owned(), quorum: None });
@@ -159,13 +160,15 @@ async fn play(
     faults: &mut Vec<Fault>,
     skipped: &mut Vec<String>,
 ) -> Result<(), Error> {
-    let (end, has_criu) = (site.now() + Duration::from_secs(60 * options.minutes), sandbox::has_criu().await);
+    let end = site.now() + Duration::from_secs(60 * options.minutes);
+    let has_criu = sandbox::has_criu().await;
     let (clock, is_drawn) = (*site.recorder.history().clock(), options.faults.is_empty());
     let drawn = plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
     site.hold().await;
     for episode in options.faults.iter().cloned().chain(drawn) {
-        let (at, mut played) = (site.now(), Episode(Vec::new()));
+        let at = site.now();
+        let mut played = Episode(Vec::new());
         site.victims.clear();
         let outcome = async {
             for kind in episode.0 {
@@ -185,7 +188,9 @@ async fn play(
             site.repair().await
         }
         .await;
-        let (name, nodes, now) = (played.to_string(), Vec::from_iter(site.victims.clone()), site.now());
+        let name = played.to_string();
+        let nodes = Vec::from_iter(site.victims.clone());
+        let now = site.now();
         faults.push(Fault {
             name,
             nodes,

@@ -66,7 +66,8 @@ impl Network {
         }
         let (sender, packets) = sync_channel(QUEUE_MAX);
         for device in devices.values() {
-            let (device, sender) = (device.clone(), sender.clone());
+            let device = device.clone();
+            let sender = sender.clone();
             std::thread::spawn(move || read(&device, &sender));
         }
         let links = Arc::<Mutex<Links>>::default();
@@ -138,7 +139,8 @@ fn route(packets: &Receiver<Packet>, devices: &BTreeMap<u64, Arc<Tun>>, links: &
             Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        let (ends, now) = ((packet.from, packet.to), begun.elapsed());
+        let ends = (packet.from, packet.to);
+        let now = begun.elapsed();
         let link = links.lock().unwrap_or_else(PoisonError::into_inner).get(&ends).copied().unwrap_or_default();
         if let Some(delay) = link.carry(packet.port, now, &mut rng).filter(|_| queue.len() < QUEUE_MAX) {
             // Jitter does not reorder: TCP would take that for loss.

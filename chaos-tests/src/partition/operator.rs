@@ -80,7 +80,8 @@ impl Site {
         let through = self.endpoints();
         if let Some(new) = new {
             self.install(new, &self.cluster_id.clone()).await?;
-            let (id, file) = (self.machine(new).node, self.machine(new).join_token());
+            let id = self.machine(new).node;
+            let file = self.machine(new).join_token();
             self.command(&through, &format!("cluster join-token --id {id}"), &["--to", &file.to_string_lossy()])
                 .await?;
             self.start(&[new]).await?;
@@ -94,7 +95,8 @@ impl Site {
             (Some(old), None) => format!("cluster remove --id {old}"),
             (None, None) => return Ok(()),
         };
-        let (now, away) = (self.now(), &self.members() - &self.serving());
+        let now = self.now();
+        let away = &self.members() - &self.serving();
         self.uninformed.extend(away.into_iter().filter(|_| new.is_some()).map(|number| (number, now)));
         let after: Nodes = self.members().into_iter().filter(|number| Some(*number) != old).chain(new).collect();
         self.voters.push(after.clone());

@@ -115,7 +115,8 @@ pub(super) fn join(items: &[impl ToString], separator: &str) -> String {
 
 /// Endless episodes, dealt like cards: no kind repeats before every kind has come.
 pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
-    let (mut rng, mut deck) = (Rng::new(seed), Vec::new());
+    let mut rng = Rng::new(seed);
+    let mut deck = Vec::new();
     std::iter::repeat_with(move || {
         if deck.is_empty() {
             deck.extend(Kind::value_variants().iter().filter(|kind| kind.obstacle(nodes).is_none()));

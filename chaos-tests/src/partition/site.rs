@@ -191,7 +191,8 @@ impl Site {
             witnesses: self.serving(),
             has_sick_node: !self.members_that(|one| one.runs() && one.is_impaired).is_empty(),
         };
-        let (mut quorum, mut targets) = (conditions.quorum(), self.members_that(Machine::runs));
+        let mut quorum = conditions.quorum();
+        let mut targets = self.members_that(Machine::runs);
         if let Some((_, known)) = &self.sidecar {
             targets.push(SIDECAR);
             if let Some(quorum) = quorum.as_mut().filter(|quorum| quorum.nodes.iter().any(|one| known.contains(one))) {

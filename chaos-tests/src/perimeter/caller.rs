@@ -90,7 +90,8 @@ impl Caller {
         };
         let address = relay.as_ref().map_or(door, Relay::address);
         let url = format!("{scheme}://{address}{}", call.path);
-        let (client, headers) = (self.keeping(0), call.headers(door));
+        let client = self.keeping(0);
+        let headers = call.headers(door);
         let response = client.request(call.method.clone(), &url, &headers, call.body.clone(), CALL_DEADLINE).await;
         match response {
             Ok(response) => CallOutcome::Answer { status: response.status.as_u16(), body: response.body },
@@ -121,7 +122,11 @@ impl Call {
     /// Any method.
     #[must_use]
     pub fn new(method: Method, path: &str, body: Bytes) -> Self {
-        let (host, from, on_behalf_of, authorization, agent) = (None, None, None, None, None);
+        let host = None;
+        let from = None;
+        let on_behalf_of = None;
+        let authorization = None;
+        let agent = None;
         Self { method, path: path.to_owned(), body, host, from, on_behalf_of, authorization, agent }
     }
 

@@ -45,7 +45,8 @@ impl Relay {
     /// Starts relaying.
     pub async fn start(route: Route) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, open) = (listener.local_addr()?, Arc::new(AtomicUsize::new(0)));
+        let address = listener.local_addr()?;
+        let open = Arc::new(AtomicUsize::new(0));
         let task = tokio::spawn(accept(listener, route, open.clone()));
         Ok(Self { address, open, task })
     }

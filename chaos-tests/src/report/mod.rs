@@ -323,7 +323,9 @@ impl fmt::Display for Report {
         let faults = self.faults.iter().filter(|_| self.timeline.steps.is_empty());
         for FaultLine { name, nodes, at, gap_ms, gap_from_quorum_ms, healed_ms } in faults {
             let ms = |time: &Option<u128>| time.map_or_else(|| "never".to_owned(), |time| format!("{time} ms"));
-            let (gap, quorum, healed) = (ms(gap_ms), ms(gap_from_quorum_ms), ms(healed_ms));
+            let gap = ms(gap_ms);
+            let quorum = ms(gap_from_quorum_ms);
+            let healed = ms(healed_ms);
             writeln!(f, "{at:7.2} s {name} {nodes:?}: next signature {gap} (quorum {quorum}), all ready {healed}")?;
         }
         if let Some(summary) = self.timeline.summary() {

@@ -126,7 +126,8 @@ impl Display for Strip<'_> {
         self.series(f)?;
         let mut free_from = 0.0;
         for election in self.report.timeline.elections.iter().filter(|one| self.seconds.contains(&(one.at as usize))) {
-            let (x, top) = (self.x(election.at), SIGNATURES.start - 7.0);
+            let x = self.x(election.at);
+            let top = SIGNATURES.start - 7.0;
             let line = rectangle(x - 0.5..x + 0.5, top..SHADED.end);
             shape(f, "election", &line, &format!("{:.1} s: node {} leads", election.at, election.node))?;
             if x > free_from {
@@ -150,7 +151,8 @@ impl Strip<'_> {
     fn faults(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for fault in &self.report.faults {
             let healed = fault.healed_ms.map_or(f64::MAX, |ms| fault.at + ms as f64 / 1000.0);
-            let (from, to) = (self.x(fault.at), self.x(healed));
+            let from = self.x(fault.at);
+            let to = self.x(healed);
             if from < to {
                 shape(f, "fault", &rectangle(from..to, SHADED), &format!("{:.1} s: {}", fault.at, fault.name))?;
                 // A nested SVG clips the names to their band.
@@ -231,7 +233,8 @@ mod tests {
             elections: vec![Election { at: 150.0, node: 2 }],
             ..nothing()
         };
-        let (problems, skipped) = (vec![text()], vec![text()]);
+        let problems = vec![text()];
+        let skipped = vec![text()];
         let facts = RunFacts { command: text(), shed: 0, skipped, seconds: 200.0, problems, kept: None };
         let page = Report::new(facts, &evidence, vec![Violation::new(s1::NAME, text(), vec![text()])]).page();
         assert!(!page.contains("<script"));

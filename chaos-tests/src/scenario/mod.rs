@@ -196,7 +196,8 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
         Ok(status) => problems.push(format!("consigner dev ended with {status} on SIGTERM")),
         Err(error) => problems.push(format!("{error} within the promised time")),
     }
-    let (command, seconds) = (options.command(), begun.elapsed().as_secs_f64());
+    let command = options.command();
+    let seconds = begun.elapsed().as_secs_f64();
     let facts = RunFacts { command, shed: broken.sent.shed, seconds, problems, skipped: Vec::new(), kept };
     Ok(Report::new(facts, &evidence, violations))
 }
@@ -230,7 +231,9 @@ async fn break_and_heal(
     watch: &Watch,
     generator: Generator,
 ) -> Broken {
-    let (seed, validators, rounds_per_second) = (options.seed, options.validators, options.rounds_per_second);
+    let seed = options.seed;
+    let validators = options.validators;
+    let rounds_per_second = options.rounds_per_second;
     let storm = Storm::start(recorder.clone(), generator, &Plan { seed, validators, rounds_per_second });
     let mut field =
         FaultContext { cluster, recorder: recorder.clone(), watch, storm: storm.challenger(), faults: Vec::new() };

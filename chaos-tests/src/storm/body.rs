@@ -102,7 +102,8 @@ impl Chain {
     fn unslashable(&self, kind: SigningType, validator: PublicKey, number: u64) -> Bytes {
         let epoch = self.modern_epoch();
         let slot = epoch * self.slots_per_epoch() + number;
-        let (head, signature) = (root(b'b', number), Signature([0xc0; Signature::LENGTH]));
+        let head = root(b'b', number);
+        let signature = Signature([0xc0; Signature::LENGTH]);
         let aggregate = self.aggregate(slot, number);
         let payload = match kind {
             SigningType::VoluntaryExit => {
@@ -145,7 +146,8 @@ impl Chain {
     }
 
     fn aggregate(&self, slot: u64, number: u64) -> String {
-        let (source, target) = (self.network.epoch_at_slot(slot), self.network.epoch_at_slot(slot) + 1);
+        let source = self.network.epoch_at_slot(slot);
+        let target = self.network.epoch_at_slot(slot) + 1;
         let data = attestation_data(slot, source, target, number);
         let signature = Signature([0xc0; Signature::LENGTH]);
         format!(
@@ -157,7 +159,9 @@ impl Chain {
         let fork = self.network.fork_at_epoch(epoch);
         let before = Fork::ALL.iter().rev().find(|other| **other < fork).copied().unwrap_or(fork);
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
-        let (previous, current, since) = (version(before), version(fork), self.network.fork_epoch(fork));
+        let previous = version(before);
+        let current = version(fork);
+        let since = self.network.fork_epoch(fork);
         let genesis = self.genesis_validators_root;
         format!(
             r#"{{"type":"{kind}","fork_info":{{"fork":{{"previous_version":"{previous}","current_version":"{current}","epoch":"{since}"}},"genesis_validators_root":"{genesis}"}},{payload}}}"#
@@ -187,7 +191,8 @@ mod tests {
 
     #[test]
     fn every_type_that_is_not_slashable_has_a_body() {
-        let (chain, key) = (Chain::mainnet().unwrap(), PublicKey([1; 48]));
+        let chain = Chain::mainnet().unwrap();
+        let key = PublicKey([1; 48]);
         for kind in UNSLASHABLE {
             let message = chain.message(key, Content::Unslashable { kind }, 1).unwrap();
             assert_eq!(message.content, Content::Unslashable { kind });

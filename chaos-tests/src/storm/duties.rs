@@ -90,7 +90,8 @@ impl Duties {
         epoch: Epoch,
     ) -> Self {
         let (stop, _) = watch::channel(false);
-        let (mut clients, done) = (JoinSet::new(), Arc::default());
+        let mut clients = JoinSet::new();
+        let done = Arc::default();
         for (number, key) in keys.iter().enumerate() {
             let (recorder, chain, targets, done) =
                 (recorder.clone(), chain.clone(), targets.clone(), Arc::clone(&done));
@@ -207,7 +208,8 @@ impl Client {
 
     async fn once(&self, message: &Arc<Message>) -> Result<(), AttemptError> {
         let Some(node) = self.targets.at(self.number) else { return Err(AttemptError::Passing("no door".to_owned())) };
-        let (recorder, message) = (self.recorder.clone(), message.clone());
+        let recorder = self.recorder.clone();
+        let message = message.clone();
         let asked = async move { recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await };
         // Spawned, so that it outlives the timeout: a late signature is evidence too.
         let reply = match timeout(TRY_MAX, tokio::spawn(asked)).await {

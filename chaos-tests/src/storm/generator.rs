@@ -144,7 +144,8 @@ impl Generator {
     }
 
     fn rival_blocks(&mut self, validator: usize) -> Vec<Arc<Message>> {
-        let (step, rivals) = (1 + self.rng.below(3), 2 + self.rng.below(2));
+        let step = 1 + self.rng.below(3);
+        let rivals = 2 + self.rng.below(2);
         let Some(cursor) = self.attacked.get_mut(validator) else { return Vec::new() };
         cursor.slot += step;
         let content = Content::Block { slot: cursor.slot };
@@ -211,7 +212,9 @@ mod tests {
     #[test]
     fn a_seed_reproduces_its_requests() {
         let line = |shot: &Shot| format!("{} {} {:?}", shot.node, shot.message, shot.agent);
-        let (one, same, other) = (shots(1), shots(1), shots(2));
+        let one = shots(1);
+        let same = shots(1);
+        let other = shots(2);
         assert_eq!(one.iter().map(line).collect::<Vec<_>>(), same.iter().map(line).collect::<Vec<_>>());
         assert_ne!(one.iter().map(line).collect::<Vec<_>>(), other.iter().map(line).collect::<Vec<_>>());
     }

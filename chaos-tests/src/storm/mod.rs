@@ -120,7 +120,8 @@ impl Gale {
         mut stopped: watch::Receiver<bool>,
         mut challenges: mpsc::Receiver<()>,
     ) -> Sent {
-        let (mut rounds, mut pulses) = (interval(pause), interval(PULSE));
+        let mut rounds = interval(pause);
+        let mut pulses = interval(PULSE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         pulses.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while self.sent.rounds < ROUNDS_MAX {

@@ -67,7 +67,8 @@ pub fn everything(chain: &Chain, key: PublicKey, epoch: Epoch, seed: u64) -> Res
 /// Endless blocks and votes at and below these watermarks; `head` makes their roots unique.
 pub fn at_or_below(chain: &Chain, key: PublicKey, marks: &Marks, head: u64) -> Result<Source, MessageError> {
     let slot = marks.block.map_or(1, |(slot, _)| slot);
-    let (source, target) = (marks.source.unwrap_or(1), marks.target.map_or(2, |(target, _)| target));
+    let source = marks.source.unwrap_or(1);
+    let target = marks.target.map_or(2, |(target, _)| target);
     let below = [
         Content::Block { slot },
         Content::Block { slot: slot - 1 },
@@ -85,7 +86,8 @@ impl Rush {
     /// Starts `clients` clients. Each keeps to one node, and waits for `pause` after an answer without a signature.
     #[must_use]
     pub fn start(recorder: &Arc<RequestRecorder>, source: &Source, clients: usize, pause: Duration) -> Self {
-        let (recorder, source) = (recorder.clone(), source.clone());
+        let recorder = recorder.clone();
+        let source = source.clone();
         let (stop, _) = watch::channel(false);
         let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
         let mut running = JoinSet::new();
@@ -98,7 +100,8 @@ impl Rush {
     /// Sends `count` more requests to a node at once, without waiting for any answer.
     pub fn burst(&mut self, node: u64, count: usize) {
         for _ in 0..count {
-            let (recorder, message) = (self.recorder.clone(), next(&self.source));
+            let recorder = self.recorder.clone();
+            let message = next(&self.source);
             self.clients.spawn(async move {
                 if let Some(message) = message {
                     let _reply = recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await;

@@ -121,7 +121,9 @@ mod tests {
     }
 
     fn row(duty: AgreedDuty) -> (ArchiveRow, Projection) {
-        let (public_key, signing_root, peer) = (PublicKey([7; 48]), Root([1; 32]), "vc-1".to_owned());
+        let public_key = PublicKey([7; 48]);
+        let signing_root = Root([1; 32]);
+        let peer = "vc-1".to_owned();
         let change = Change::SignedVia { public_key, duty, signing_root, peer, node: 2 };
         let columns = Projection::of(&change);
         (ArchiveRow { index: 5, ordinal: 0, proposed_at_ms: 1_000, change }, columns)

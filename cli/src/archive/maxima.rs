@@ -130,13 +130,15 @@ mod tests {
     use consigner_rules::Root;
 
     fn signed(key: u8, duty: AgreedDuty) -> Change {
-        let (public_key, signing_root) = (PublicKey([key; 48]), Root([1; 32]));
+        let public_key = PublicKey([key; 48]);
+        let signing_root = Root([1; 32]);
         Change::SignedVia { public_key, duty, signing_root, peer: "vc".to_owned(), node: 1 }
     }
 
     #[test]
     fn two_lists_are_compared_number_by_number() {
-        let (mut archive, mut live) = (Maxima::default(), Maxima::default());
+        let mut archive = Maxima::default();
+        let mut live = Maxima::default();
         archive.add_change(&signed(1, AgreedDuty::Block { slot: 7 }));
         archive.add_change(&signed(1, AgreedDuty::Attestation { source_epoch: 3, target_epoch: 4 }));
         live.clone_from(&archive);
@@ -151,7 +153,8 @@ mod tests {
 
     #[test]
     fn a_floor_speaks_for_all() {
-        let (mut archive, mut live) = (Maxima::default(), Maxima::default());
+        let mut archive = Maxima::default();
+        let mut live = Maxima::default();
         archive.add_change(&Change::KeyAdded(PublicKey([1; 48])));
         archive.add_change(&Change::Resumed(Floor { slot: 64, source: 1, target: 2 }));
         let lines = [ValidatorWatermarks {

@@ -123,7 +123,9 @@ mod tests {
     #[test]
     fn a_row_says_who_signed_what_for_whom() {
         let duty = AgreedDuty::Attestation { source_epoch: 3, target_epoch: 4 };
-        let (public_key, signing_root, peer) = (PublicKey([7; 48]), Root([1; 32]), "vc\u{1b}\0".to_owned());
+        let public_key = PublicKey([7; 48]);
+        let signing_root = Root([1; 32]);
+        let peer = "vc\u{1b}\0".to_owned();
         let change = Change::SignedVia { public_key, duty, signing_root, peer, node: 2 };
         let row = ArchiveRow { index: 5, ordinal: 0, proposed_at_ms: 0, change };
         let line = ShownRow::of("c", &row);

@@ -50,7 +50,8 @@ async fn ask(client: &ClusterClient) -> Result<Vec<Anchor>, CallError> {
     let answer = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
     let list: Data<AnchorEntry> = answer.json()?;
     let understood = |line: AnchorEntry| {
-        let (public_key, hash) = (bytes(&line.public_key)?, bytes(&line.hash)?);
+        let public_key = bytes(&line.public_key)?;
+        let hash = bytes(&line.hash)?;
         Some(Anchor { node: line.node, public_key, sequence: line.sequence, hash })
     };
     let wrong = || CallError::Answer { url: answer.url.clone(), reason: "an anchor is not one".to_owned() };

@@ -110,7 +110,8 @@ impl Host {
 
     /// `dm/uuid` of a device and of everything below it.
     fn uuids(&self, device: &str) -> Vec<String> {
-        let (mut uuids, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut uuids = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut left = vec![self.at(&format!("sys/dev/block/{device}"))];
         while let Some(path) = left.pop() {
             if seen.len() >= DEVICES_MAX || !seen.insert(std::fs::canonicalize(&path).unwrap_or(path.clone())) {
@@ -169,9 +170,12 @@ impl Mount {
     fn parse(line: &str) -> Option<Self> {
         let (fields, tail) = line.split_once(" - ")?;
         let mut fields = fields.split(' ').skip(2);
-        let (device, _root, point) = (fields.next()?, fields.next()?, fields.next()?);
+        let device = fields.next()?;
+        let _root = fields.next()?;
+        let point = fields.next()?;
         let mut tail = tail.split(' ');
-        let (file_system, source) = (tail.next()?, tail.next()?);
+        let file_system = tail.next()?;
+        let source = tail.next()?;
         // Spaces are written in octal.
         let point = PathBuf::from(point.replace("\\040", " "));
         Some(Self { device: device.into(), point, file_system: file_system.into(), source: source.into() })

@@ -135,7 +135,8 @@ async fn data_keys(client: &ClusterClient) -> Verdict {
 
 /// Checks that all nodes have the same archive, and that it keeps up.
 async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2] {
-    let (mut views, mut places) = (Vec::new(), BTreeMap::new());
+    let mut views = Vec::new();
+    let mut places = BTreeMap::new();
     for (node, url) in api_urls(client, status) {
         let view = consigner_api::client::archive::look(&client.only(&url)).await.ok();
         if let Some(view) = &view {

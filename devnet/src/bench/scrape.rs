@@ -63,7 +63,8 @@ pub fn samples(text: &str) -> BTreeMap<String, f64> {
 #[must_use]
 pub fn difference(before: &Scraped, after: &Scraped, leader: u64) -> Option<Counters> {
     let grown = |node: u64, matches: &dyn Fn(&str) -> bool| -> Option<f64> {
-        let (before, after) = (before.get(&node)?, after.get(&node)?);
+        let before = before.get(&node)?;
+        let after = after.get(&node)?;
         let mut total = 0.0;
         let mut found = false;
         for (name, value) in after.iter().filter(|(name, _)| matches(name)) {

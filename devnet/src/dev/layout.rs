@@ -160,9 +160,12 @@ impl Plan {
     pub fn new(nodes: u64, base_port: u16, network: String) -> Result<Self, getrandom::Error> {
         let mut id = [0; ClusterId::LENGTH];
         getrandom::fill(&mut id)?;
-        let (cluster_id, genesis_validators_root) = (ClusterId(id), None);
-        let (format, initialised) = (PLAN_FORMAT, false);
-        let (joined, removed) = (None, BTreeSet::new());
+        let cluster_id = ClusterId(id);
+        let genesis_validators_root = None;
+        let format = PLAN_FORMAT;
+        let initialised = false;
+        let joined = None;
+        let removed = BTreeSet::new();
         Ok(Self {
             format,
             cluster_id,

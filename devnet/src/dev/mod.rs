@@ -214,7 +214,8 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
 
 /// Reports errors common to all nodes once, before any of them starts.
 fn check(options: &DevOptions, plan: &Plan) -> Result<(), DevError> {
-    let (name_or_file, genesis_validators_root) = (plan.network.clone(), plan.genesis_validators_root);
+    let name_or_file = plan.network.clone();
+    let genesis_validators_root = plan.genesis_validators_root;
     network::load(&NetworkConfig::new(name_or_file, genesis_validators_root))?;
     if let Some(file) = &options.raw_keys {
         raw_secrets(file, LoosePermissions::Warn)?;

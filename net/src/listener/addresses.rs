@@ -213,7 +213,8 @@ mod tests {
     #[test]
     fn own_list_and_policy_must_agree() {
         let rules = AddressRules::new(IpAllowlist::parse(&["10.0.0.0/8"]).unwrap());
-        let (inside, outside) = ("10.1.0.1".parse().unwrap(), "127.0.0.1".parse().unwrap());
+        let inside = "10.1.0.1".parse().unwrap();
+        let outside = "127.0.0.1".parse().unwrap();
         assert_eq!((rules.allows(inside), rules.allows(outside)), (true, false));
         rules.set_policy(IpAllowlist::parse(&["127.0.0.1", "10.2.0.0/16"]).unwrap());
         assert_eq!((rules.allows(inside), rules.allows(outside)), (false, false));

@@ -78,7 +78,8 @@ fn urgency(what: ExpiryKind, left: i64) -> Option<Urgency> {
 }
 
 fn log_expiry(door: &str, end: &Expiry, urgency: Urgency, days: i64) {
-    let (what, subject) = (end.what.label(), &end.subject);
+    let what = end.what.label();
+    let subject = &end.subject;
     match urgency {
         Urgency::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
         Urgency::Hour => tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list"),
@@ -100,7 +101,8 @@ mod tests {
 
     #[test]
     fn every_expiry_is_logged_once_per_day_and_when_it_comes_nearer() {
-        let (far, near) = (end(31), end(8));
+        let far = end(31);
+        let near = end(8);
         let ends = [far.clone(), near.clone()];
         let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| {

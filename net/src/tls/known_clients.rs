@@ -86,7 +86,8 @@ impl KnownClients {
             return Err(unusable("listed under another common name"));
         }
         let validity = parsed.validity();
-        let (not_before, not_after) = (unix(validity.not_before), unix(validity.not_after));
+        let not_before = unix(validity.not_before);
+        let not_after = unix(validity.not_after);
         if now > not_after {
             return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
         }

@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn suites_and_versions_must_fit() {
-        let (both, new_only) = (TlsVersions::default(), TlsVersions { min: TlsVersion::Tls13 });
+        let both = TlsVersions::default();
+        let new_only = TlsVersions { min: TlsVersion::Tls13 };
         let suites = |names: &[&str]| CipherSuites::named(names).unwrap();
         assert_eq!(provider(both, &suites(&[NEW, OLD])).unwrap().cipher_suites.len(), 2);
         assert_eq!(provider(new_only, &suites(&[NEW])).unwrap().cipher_suites.len(), 1);

@@ -186,7 +186,8 @@ impl PostgresConfig {
             PostgresPassword::Variable(name) => PasswordSource::Env(name),
         };
         let channel_binding = if self.binds_channel { ChannelBinding::Require } else { ChannelBinding::Prefer };
-        let (url, deadline) = (self.url.clone(), self.deadline);
+        let url = self.url.clone();
+        let deadline = self.deadline;
         ArchiveDb { url, password, server, channel_binding, deadline, application }
     }
 }

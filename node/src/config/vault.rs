@@ -71,7 +71,9 @@ impl VaultAccess {
             VaultAuth::Kubernetes { mount, role, jwt_file } => Auth::Kubernetes { mount, role, jwt_file },
             VaultAuth::Certificate { mount, role, cert, key } => Auth::Certificate { mount, role, cert, key },
         };
-        let (address, namespace, ca) = (self.address.clone(), self.namespace.clone(), self.ca.clone());
+        let address = self.address.clone();
+        let namespace = self.namespace.clone();
+        let ca = self.ca.clone();
         consigner_keys::remote::VaultConfig { address, namespace, ca, auth }
     }
 }

@@ -54,7 +54,9 @@ impl Parts {
 /// Opens the audit before anything can record to it; reads a file of up to `audit.rotate-size`.
 async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>), ServeError> {
     let Some(settings) = config.audit.clone() else { return Ok((Auditor::to_log_only(), None)) };
-    let (node, cluster_id, sample) = (config.node.id, config.cluster_id, settings.attestation_sample);
+    let node = config.node.id;
+    let cluster_id = config.cluster_id;
+    let sample = settings.attestation_sample;
     let opened = tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
     let audit = opened.map_err(|_| ServeError::Audit(AuditError::Closed))??;
     Ok((Auditor::with_duties(audit.clone(), sample), Some(audit)))

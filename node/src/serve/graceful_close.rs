@@ -98,7 +98,8 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_is_not_ready_sends_away_whom_it_cannot_serve() {
         let readiness = Readiness::default();
-        let (busy, version) = (StatusCode::SERVICE_UNAVAILABLE, Version::HTTP_11);
+        let busy = StatusCode::SERVICE_UNAVAILABLE;
+        let version = Version::HTTP_11;
         assert_eq!(connection_header(&readiness, version, busy, false).await, Some(HeaderValue::from_static("close")));
         assert_eq!(connection_header(&readiness, version, busy, true).await, None, "only busy");
         assert_eq!(

@@ -223,7 +223,9 @@ fn spawn_essential(
 }
 
 fn start_import(config: &Config, parts: &Parts, app: &App, readiness: &Readiness, background: &CancellationToken) {
-    let (cluster, key_loader, floor) = (app.cluster.clone(), parts.key_loader.clone(), app.key_floor.clone());
+    let cluster = app.cluster.clone();
+    let key_loader = parts.key_loader.clone();
+    let floor = app.key_floor.clone();
     let importer = Importer::new(config.keys.import.clone(), cluster, key_loader, floor, &config.node.data_dir);
     readiness.set_importing(true);
     let readiness = readiness.clone();

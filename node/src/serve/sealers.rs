@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn what_an_earlier_key_file_or_passphrase_wrapped_opens_and_nothing_new_is_wrapped_under_it() {
-        let (dir, cluster) = (tempfile::tempdir().unwrap(), ClusterId([7; 16]));
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = ClusterId([7; 16]);
         let write = |name: &str, text: &str| -> PathBuf {
             let path = dir.path().join(name);
             files::create(&path, text.as_bytes(), files::SECRET).unwrap();

@@ -73,7 +73,8 @@ mod tests {
         for mode in [0o640, 0o604, 0o620] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
             let error = token.read_again().unwrap_err().to_string();
-            let (name, mode) = (file.display(), format!("{mode:o}"));
+            let name = file.display();
+            let mode = format!("{mode:o}");
             assert!(error.contains("keymanager.token-file") && error.contains(&mode), "{error}");
             assert!(error.contains(&format!("chmod 600 {name}")), "{error}");
         }

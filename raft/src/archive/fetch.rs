@@ -236,7 +236,9 @@ mod tests {
 
     #[test]
     fn contradicting_members_are_excluded() {
-        let (good, altered, less) = (&[(20, 1), (30, 1)][..], &[(20, 1), (30, 2)][..], &[(20, 1)][..]);
+        let good = &[(20, 1), (30, 1)][..];
+        let altered = &[(20, 1), (30, 2)][..];
+        let less = &[(20, 1)][..];
         let more = &[(20, 1), (25, 9), (30, 1)][..];
         for wrong in [altered, less, more] {
             let against_own = [(1, has(50, good)), (2, has(50, good)), (3, has(50, wrong))];

@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_asked_for_once_until_it_is_there_or_late() {
-        let (mut bound, now) = (LogBound::default(), Instant::now());
+        let mut bound = LogBound::default();
+        let now = Instant::now();
         assert!(bound.asks(None, now));
         assert!(!bound.asks(None, now + SNAPSHOT_RETRY / 2));
         assert!(bound.asks(Some(7), now + SNAPSHOT_RETRY / 2), "the next one");

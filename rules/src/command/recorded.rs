@@ -103,7 +103,10 @@ impl Change {
             | Self::NodeRetired { .. }
             | Self::Resumed(_) => return None,
         };
-        let (public_key, duty, signing_root, violation) = (*public_key, *duty, *signing_root, *violation);
+        let public_key = *public_key;
+        let duty = *duty;
+        let signing_root = *signing_root;
+        let violation = *violation;
         Some(RefusedRecord { public_key, duty, signing_root, peer, violation, node })
     }
 }

@@ -21,7 +21,8 @@ pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
 }
 
 fn add_signed(file: &mut Interchange, record: &SignedRecord<'_>) -> usize {
-    let (public_key, signing_root) = (record.public_key, Some(record.signing_root));
+    let public_key = record.public_key;
+    let signing_root = Some(record.signing_root);
     match record.duty {
         AgreedDuty::Block { slot } => file.records_mut(public_key).blocks.push(SignedBlock { slot, signing_root }),
         AgreedDuty::Attestation { source_epoch, target_epoch } => {

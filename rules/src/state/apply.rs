@@ -187,7 +187,8 @@ impl Step<'_> {
 /// The outbox change for a ruling, if any, in the form of the given rules version.
 fn recorded(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> {
     let SignIntent { request_id, public_key, duty, signing_root, .. } = *intent;
-    let (node, peer) = (request_id.node(), intent.peer.clone());
+    let node = request_id.node();
+    let peer = intent.peer.clone();
     match *ruling {
         Ruling::Safe if rules < RULES_VERSION_WITH_NODE_IDS => {
             Some(Change::Signed { public_key, duty, signing_root, peer })

@@ -71,7 +71,8 @@ impl Step<'_> {
         deletions_seen: u64,
     ) -> Outcome {
         if let Some(history) = history.filter(|history| history.public_key != sealed.public_key) {
-            let (key, history) = (sealed.public_key, history.public_key);
+            let key = sealed.public_key;
+            let history = history.public_key;
             return Outcome::Rejected(Rejection::ForeignHistory { key, history });
         }
         if !self.state.data_keys.contains_key(&sealed.data_key) {

@@ -182,7 +182,8 @@ impl State {
         let mut state = Self::default();
         let mut first = None;
         for (key, value) in records {
-            let (key, value) = (key.as_ref(), value.as_ref());
+            let key = key.as_ref();
+            let value = value.as_ref();
             // Newer rules add unknown record kinds, so prefer the error about the rules version.
             if first.is_none() || key == [CLUSTER] {
                 first = state.load(key, value).err().or(first);

@@ -50,7 +50,10 @@ impl<'a> FromSql<'a> for Uint {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn Error + Sync + Send>> {
         let mut words = raw.chunks_exact(2).map(|word| u16::from_be_bytes([word[0], word[1]]));
         let mut next = || words.next().ok_or("numeric: too short");
-        let (count, weight, sign, scale) = (next()?, next()?.cast_signed(), next()?, next()?);
+        let count = next()?;
+        let weight = next()?.cast_signed();
+        let sign = next()?;
+        let scale = next()?;
         if sign != POSITIVE || scale != 0 || raw.len() != 8 + 2 * usize::from(count) {
             return Err("numeric: not an unsigned whole number".into());
         }

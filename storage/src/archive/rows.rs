@@ -50,7 +50,9 @@ pub(super) struct Stored {
 impl Stored {
     /// Parses a result row of a query that begins with [`select`].
     pub(super) fn of(table: Table, row: &Row) -> Result<Self, ArchiveError> {
-        let (index, ordinal, proposed_at_ms) = (column(row, 0)?, column(row, 1)?, column(row, 2)?);
+        let index = column(row, 0)?;
+        let ordinal = column(row, 1)?;
+        let proposed_at_ms = column(row, 2)?;
         Ok(Self { table, index, ordinal, proposed_at_ms, change: change(table, row) })
     }
 
@@ -112,11 +114,13 @@ fn change(table: Table, row: &Row) -> Result<Change, RowFault> {
     let projection = match table {
         Table::Blocks => Projection::Signed(signed(AgreedDuty::Block { slot: number(3)? })?),
         Table::Attestations => {
-            let (source_epoch, target_epoch) = (number(3)?, number(4)?);
+            let source_epoch = number(3)?;
+            let target_epoch = number(4)?;
             Projection::Signed(signed(AgreedDuty::Attestation { source_epoch, target_epoch })?)
         }
         Table::Exits => {
-            let (epoch, validator_index) = (number(3)?, number(4)?);
+            let epoch = number(3)?;
+            let validator_index = number(4)?;
             Projection::Signed(signed(AgreedDuty::VoluntaryExit { epoch, validator_index })?)
         }
         Table::Refusals => refused(row, public_key)?,
@@ -138,7 +142,8 @@ fn public_key(row: &Row) -> Result<Option<PublicKey>, RowFault> {
 
 fn asked(row: &Row, public_key: Option<PublicKey>, duty: AgreedDuty) -> Result<SignedColumns, RowFault> {
     let public_key = public_key.ok_or_else(|| RowFault::Unreadable("it names no validator".to_owned()))?;
-    let (signing_root, peer) = (Root(fixed(row, FIRST)?), own(row, 1)?);
+    let signing_root = Root(fixed(row, FIRST)?);
+    let peer = own(row, 1)?;
     Ok(SignedColumns { public_key, duty, signing_root, peer, node: node(row)? })
 }
 
@@ -158,12 +163,15 @@ fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFa
     let change = decoded.map_err(|error| ProjectionError::Content(error.to_string()))?;
     let duty = change.refused().map(|refused| refused.duty).ok_or(ProjectionError::Columns)?;
     let asked = asked(row, public_key, duty)?;
-    let (kind, reason) = (own(row, 7)?, own(row, 8)?);
+    let kind = own(row, 7)?;
+    let reason = own(row, 8)?;
     Ok(Projection::Refused(RefusedColumns { asked, kind, marks: marks(row)?, reason, content }))
 }
 
 fn event(events: Events, row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
-    let (kind, subject, content) = (own(row, 0)?, own(row, 1)?, own(row, 6)?);
+    let kind = own(row, 0)?;
+    let subject = own(row, 1)?;
+    let content = own(row, 6)?;
     let columns = EventColumns { kind, public_key, node: node(row)?, subject, marks: marks(row)?, content };
     Ok(Projection::Event(events, columns))
 }

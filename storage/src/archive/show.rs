@@ -88,7 +88,8 @@ impl Conditions {
         };
         for (name, range) in [(slot, &question.slots), (epoch, &question.epochs)] {
             let (Some(name), Some(range)) = (name, range) else { continue };
-            let (first, last) = (self.value(Uint(*range.start())), self.value(Uint(*range.end())));
+            let first = self.value(Uint(*range.start()));
+            let last = self.value(Uint(*range.end()));
             either.push(format!("{name} BETWEEN {first} AND {last}"));
         }
         if either.is_empty() {

@@ -204,7 +204,8 @@ async fn baselines(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(),
 
 /// Returns the last index, the validator, and the fault if there is one.
 fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
-    let (upto, validator) = (column(row, 0)?, column(row, 1)?);
+    let upto = column(row, 0)?;
+    let validator = column(row, 1)?;
     let compared = || -> Result<bool, ArchiveError> {
         let key: Option<&[u8]> = column(row, 2)?;
         let mark = |place| column::<Option<Uint>>(row, place).map(|number| number.map(|number| number.0));

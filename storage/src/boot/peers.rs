@@ -79,6 +79,8 @@ fn parse(line: &str) -> Option<(u64, Boot)> {
     if words.next() != Some("node") {
         return None;
     }
-    let (node, incarnation, tag) = (words.next()?.parse().ok()?, words.next()?, words.next()?);
+    let node = words.next()?.parse().ok()?;
+    let incarnation = words.next()?;
+    let tag = words.next()?;
     words.next().is_none().then_some((node, Boot::parse(incarnation, tag)?))
 }

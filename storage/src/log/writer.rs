@@ -117,7 +117,8 @@ impl Writer {
         if self.at.saturating_add(extent) <= active.size {
             return Ok(self.at);
         }
-        let (old, old_number) = (Arc::clone(&active.file), active.number);
+        let old = Arc::clone(&active.file);
+        let old_number = active.number;
         let number = old_number + 1;
         let (checkpoint, chain) = frame::encode(self.next, &self.durable.records());
         let frames = FRAMES_START + checkpoint.len() as u64;
@@ -156,7 +157,8 @@ impl Writer {
             && let Some(front) = self.segments.front()
             && front.max_index <= purged
         {
-            let (number, path) = (front.number, segment::path(&self.shared.dir, front.number));
+            let number = front.number;
+            let path = segment::path(&self.shared.dir, front.number);
             let fail = || WalError::io(format!("removing segment {number}"));
             self.shared.disk.remove(&path).map_err(fail())?;
             self.shared.disk.sync_dir(&self.shared.dir).map_err(fail())?;

@@ -97,7 +97,8 @@ mod tests {
     proptest! {
         #[test]
         fn ranges_are_sets_of_indexes(steps in prop::collection::vec((any::<bool>(), 0_u64..40, 0_u64..40), 0..30)) {
-            let (mut ranges, mut model) = (Ranges::default(), BTreeSet::new());
+            let mut ranges = Ranges::default();
+            let mut model = BTreeSet::new();
             for (adds, after, upto) in steps {
                 let indexes = after + 1..=upto;
                 if adds {

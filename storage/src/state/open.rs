@@ -86,7 +86,8 @@ fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
 
 fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let (rows, bytes) = outbox::measure(&db)?;
-    let (outbox_rows, outbox_bytes) = (AtomicU64::new(rows), AtomicU64::new(bytes));
+    let outbox_rows = AtomicU64::new(rows);
+    let outbox_bytes = AtomicU64::new(bytes);
     Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, noting: Mutex::default() })
 }
 
@@ -108,7 +109,9 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
     tracing::warn!(reason, dir = %dir.display(), "the state store is set aside and rebuilt from snapshot and log");
     set_aside(dir, if salvage { RESCUE } else { ASIDE }).map_err(io_error("setting the database aside"))?;
     let store = fresh(dir)?;
-    let (mut outbox_rows, mut whole, mut known) = (0, true, Vec::new());
+    let mut outbox_rows = 0;
+    let mut whole = true;
+    let mut known = Vec::new();
     let to_rescue = numbers(dir, RESCUE).map_err(io_error("listing the directory"))?;
     for number in &to_rescue {
         match supervised(|| outbox::copy(&open_sled(&numbered(dir, RESCUE, *number))?, &store)) {

@@ -27,7 +27,8 @@ impl StateStore {
         if after >= upto {
             return Ok(rows);
         }
-        let (mut bytes, mut from) = (0, after);
+        let mut bytes = 0;
+        let mut from = after;
         while from < upto && rows.len() < max && bytes <= SCAN_BYTES_MAX {
             // Locked in parts, so that the state machine never waits for the whole scan.
             let _alone = self.lock_rows();
@@ -76,7 +77,9 @@ impl StateStore {
             // Locked per batch, so that the state machine never waits for the whole removal.
             let _noting = self.lock_rows();
             let mut batch = sled::Batch::default();
-            let (mut rows, mut bytes, mut last) = (0, 0, None);
+            let mut rows = 0;
+            let mut bytes = 0;
+            let mut last = None;
             for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(PURGE_ROWS) {
                 let (key, value) = item.map_err(sled_error("reading the outbox"))?;
                 last = keys::row_index(&key);
@@ -163,7 +166,8 @@ pub type FoundRow = (u64, Option<Vec<u8>>);
 
 /// Number and bytes of the rows in a database.
 pub(super) fn measure(db: &sled::Db) -> Result<(u64, u64), StateError> {
-    let (mut rows, mut bytes) = (0, 0);
+    let mut rows = 0;
+    let mut bytes = 0;
     for item in db.scan_prefix([keys::OUTBOX]) {
         let (_, value) = item.map_err(sled_error("reading the outbox"))?;
         rows += 1;
@@ -184,7 +188,9 @@ pub(super) struct Copied {
 
 /// Copies the intact rows of an old store into a new one. Damaged rows are removed from the coverage.
 pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateError> {
-    let (mut rows, mut whole, mut coverage) = (0, true, coverage::coverage(old)?);
+    let mut rows = 0;
+    let mut whole = true;
+    let mut coverage = coverage::coverage(old)?;
     for item in old.scan_prefix([keys::OUTBOX]) {
         let (key, value) = item.map_err(sled_error("reading the outbox"))?;
         let Some(index) = keys::row_index(&key) else {

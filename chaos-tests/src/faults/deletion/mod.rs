@@ -114,7 +114,8 @@ impl Stage<'_, '_> {
     /// retried.
     async fn must_sign(&self, node: u64, content: Content) -> Result<(), FaultError> {
         let message = self.chain.message(self.key(), content, 1).map_err(|error| broken("a message", error))?;
-        let (message, until) = (Arc::new(message), Instant::now() + HEAL_MAX);
+        let message = Arc::new(message);
+        let until = Instant::now() + HEAL_MAX;
         loop {
             match self.field.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
                 Some(Reply::Answer { status: 200, .. }) => return Ok(()),
@@ -157,7 +158,8 @@ impl Stage<'_, '_> {
         let all = observation::marks(deleted.interchange.as_bytes()).map_err(|error| broken("the history", error))?;
         let marks = all.get(&self.key()).copied().unwrap_or_default();
         self.import_under_fire(3, &deleted.interchange, &marks, HEADS[1]).await?;
-        let (source, target) = (marks.source.unwrap_or(0), marks.target.map_or(1, |(target, _)| target));
+        let source = marks.source.unwrap_or(0);
+        let target = marks.target.map_or(1, |(target, _)| target);
         for (node, step) in self.nodes().into_iter().zip(1..) {
             self.must_sign(node, Content::Attestation { source, target: target + step }).await?;
         }

@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn a_file_of_known_servers_is_read_by_host_and_port() {
-        let (one, two) = ("AB".repeat(32), ["0c"; 32].join(":"));
+        let one = "AB".repeat(32);
+        let two = ["0c"; 32].join(":");
         let text = format!("# known\nvault:8200 {one}\n\n  VAULT:8200 {two} # both\nother:8200 {one}\n");
         assert_eq!(Pins::parse(&text, "vault:8200"), Ok(Pins(vec![[0xAB; 32], [0x0C; 32]])));
         assert_eq!(Pins::parse(&text, "other:8200"), Ok(Pins(vec![[0xAB; 32]])));

@@ -51,7 +51,8 @@ impl Policy {
         }
         let root = Node::parse(yaml)?;
         let policy = read(&root)?;
-        let (bytes, written) = (codec::encode(&policy).len(), policy.to_yaml().len());
+        let bytes = codec::encode(&policy).len();
+        let written = policy.to_yaml().len();
         if bytes > POLICY_BYTES_MAX {
             let problem = format!("the policy takes {bytes} bytes in the log, more than {POLICY_BYTES_MAX}");
             return Err(At::TOP.error(problem));
