@@ -9,8 +9,13 @@ const KEYSTORES: &str = "/eth/v1/keystores";
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 const DONE: Manner = Manner::Answer(200, "application/json", r#"{"data":[]}"#);
 
+/// Stands in for the program's reader, which also refuses an empty file.
 fn read_token(path: &std::path::Path) -> consigner_base::error::Result<consigner_base::text::Text> {
-    Ok(consigner_base::text::read(path, 1024)?)
+    let token = consigner_base::text::read(path, 1024)?;
+    if token.is_empty() {
+        consigner_base::bail!("no token");
+    }
+    Ok(token)
 }
 
 /// Both sides on one address; keys are managed by `managing`.
