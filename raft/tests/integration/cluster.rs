@@ -197,13 +197,13 @@ async fn unknown_keys_and_other_chains_are_told_apart() {
 async fn one_data_directory_is_refused_twice_and_under_another_id() {
     let mut lab = Lab::up(3, 1_000).await;
     let Err(error) = lab.try_start(1).await else { panic!("a second process on one directory") };
-    assert!(format!("{error:?}").contains("InUse"), "{error:?}");
+    assert!(error.to_string().contains("is in use by another process"), "{error}");
     lab.stop(1).await;
     lab.stop(2).await;
     std::fs::rename(lab.data_dir(1), lab.data_dir(2).with_extension("kept")).unwrap();
     std::fs::rename(lab.data_dir(2), lab.data_dir(1)).unwrap();
     let Err(error) = lab.try_start(1).await else { panic!("node 2's directory under id 1") };
-    assert!(format!("{error:?}").contains("OtherNode"), "{error:?}");
+    assert!(error.to_string().contains("holds another node's data: node 2, configured 1"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -291,10 +291,8 @@ async fn a_node_whose_log_was_emptied_beside_its_state_does_not_start() {
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::rename(&fresh, &log).unwrap();
     let Err(error) = lab.try_start(3).await else { panic!("started without its log") };
-    assert!(
-        format!("{error:?}").contains("VoteMissing") || format!("{error:?}").contains("StateAheadOfLog"),
-        "{error:?}"
-    );
+    let error = error.to_string();
+    assert!(error.contains("has a past but no vote in its log") || error.contains("the log lost its end"), "{error}");
 }
 
 /// Commands that are not idempotent show whether anything is applied twice: each raises the policy version by one. An
