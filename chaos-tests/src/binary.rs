@@ -11,11 +11,11 @@ use tokio::sync::OnceCell;
 /// Names a binary to test instead of the one that belongs to this build.
 pub const VARIABLE: &str = "CONSIGNER_BIN";
 
-/// A build from nothing takes up to nine minutes on two cores, more when they are shared.
+/// A build from nothing takes about ten minutes on two cores, more when they are shared.
 const BUILD_DEADLINE: Duration = Duration::from_secs(1800);
 
 /// A test target that exists only in the binary's package.
-const TEST_BESIDE_THE_BINARY: &str = "dev";
+const TEST_BESIDE_THE_BINARY: &str = "layers";
 
 /// Why there is no binary.
 #[derive(Debug, thiserror::Error)]
@@ -105,4 +105,15 @@ fn profile_dir() -> Result<PathBuf, BinaryError> {
     let is_deps = dir.file_name().is_some_and(|name| name == "deps");
     let dir = if is_deps { dir.parent().unwrap_or(dir) } else { dir };
     Ok(Path::to_path_buf(dir))
+}
+
+#[cfg(test)]
+mod tests {
+    /// CI names its binary, so no other test there takes the path of a plain `cargo test`.
+    #[tokio::test]
+    async fn cargo_builds_the_binary_under_test() {
+        let binary = super::build().await.unwrap();
+        let output = super::Command::new(binary).arg("--version").output().await.unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).starts_with("consigner"), "{output:?}");
+    }
 }
