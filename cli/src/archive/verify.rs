@@ -91,6 +91,10 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     })
 }
 
+fn listed(faults: &[impl ToString], more: u64) -> Vec<String> {
+    faults.iter().map(ToString::to_string).chain((more > 0).then(|| format!("and {more} more"))).collect()
+}
+
 fn print(one: &Verified) {
     let Verified { lineage, rows, upto, .. } = one;
     let list = |label: &str, items: &[String]| items.iter().for_each(|item| print_line(&format!("{label}: {item}")));
@@ -147,13 +151,12 @@ async fn verify_database(
                 gap.baseline
             )
         });
-        let more = (report.more_faults > 0).then(|| format!("and {} more", report.more_faults));
         let mut one = Verified {
             lineage: report.lineage.to_string(),
             rows: report.rows,
             upto: report.head.map_or(0, |head| head.index),
             chain: report.head.map(|head| head.chain.to_string()),
-            faults: report.faults.iter().map(ToString::to_string).chain(more).collect(),
+            faults: listed(&report.faults, report.more_faults),
             gaps: gaps.collect(),
             details: serde_json::to_value(&report)?,
             ..Verified::default()
@@ -196,7 +199,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
     let mut more_faults = read.faults;
     if let Some(report) = &report {
         one.chain = Some(report.mark.chain.to_string());
-        one.faults.extend(report.damaged.iter().map(ToString::to_string));
+        one.faults = listed(&report.damaged, report.more_faults);
         one.faults.extend(report.holes.as_slice().iter().map(missing_rows));
         // Reading finds some of the same faults again.
         let names_damaged_file = |fault: &str| report.damaged.iter().any(|known| fault.contains(&known.name));

@@ -2,14 +2,14 @@
 
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_api::wire::{AnchorEntry, Data, path};
-use consigner_storage::audit::Anchor;
+use consigner_rules::command::AuditAnchor;
 use std::collections::BTreeMap;
 
 /// The merged answers of all endpoints.
 #[derive(Debug, Clone, Default)]
 pub struct Anchors {
     /// The newest anchor for each node and key.
-    pub anchors: Vec<Anchor>,
+    pub anchors: Vec<AuditAnchor>,
     /// Nodes that did not answer, with the reason.
     pub silent: Vec<String>,
 }
@@ -18,7 +18,7 @@ pub struct Anchors {
 /// Fails if no endpoint answers, or if two report different hashes for one line.
 pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut found = Anchors::default();
-    let mut newest: BTreeMap<(u64, [u8; 32]), Anchor> = BTreeMap::new();
+    let mut newest: BTreeMap<(u64, [u8; 32]), AuditAnchor> = BTreeMap::new();
     let mut failure = CallError::NoEndpoint;
     let mut answered = false;
     for endpoint in client.endpoints() {
@@ -32,7 +32,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
         };
         answered = true;
         for anchor in anchors {
-            let held = newest.entry((anchor.node, anchor.public_key)).or_insert(anchor);
+            let held = newest.entry((anchor.node, anchor.public_key)).or_insert(anchor.clone());
             if held.sequence == anchor.sequence && held.hash != anchor.hash {
                 let reason = format!("it remembers another line {} of node {}", anchor.sequence, anchor.node);
                 return Err(CallError::Answer { url: endpoint.clone(), reason });
@@ -46,16 +46,16 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     if answered { Ok(found) } else { Err(failure) }
 }
 
-async fn ask(client: &ClusterClient) -> Result<Vec<Anchor>, CallError> {
+async fn ask(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
     let answer = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
     let list: Data<AnchorEntry> = answer.json()?;
-    let understood = |line: AnchorEntry| {
-        let public_key = bytes(&line.public_key)?;
-        let hash = bytes(&line.hash)?;
-        Some(Anchor { node: line.node, public_key, sequence: line.sequence, hash })
+    let parse = |entry: AnchorEntry| {
+        let public_key = bytes(&entry.public_key)?;
+        let hash = bytes(&entry.hash)?;
+        Some(AuditAnchor { node: entry.node, public_key, sequence: entry.sequence, hash })
     };
     let wrong = || CallError::Answer { url: answer.url.clone(), reason: "an anchor is not one".to_owned() };
-    list.data.into_iter().map(|line| understood(line).ok_or_else(wrong)).collect()
+    list.data.into_iter().map(|entry| parse(entry).ok_or_else(wrong)).collect()
 }
 
 fn bytes(hex: &str) -> Option<[u8; 32]> {

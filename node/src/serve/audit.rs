@@ -12,7 +12,7 @@ use consigner_rules::command::{AuditAnchor, Rejection};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Outcome};
 use consigner_storage::audit::Lookup;
-use consigner_storage::{AuditEntry, AuditError, AuditHead, AuditOptions};
+use consigner_storage::{AuditEntry, AuditError, AuditOptions};
 use futures::future::{self, BoxFuture};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use opening::LazyLog;
@@ -141,11 +141,11 @@ impl NodeAudit {
 
     async fn anchor_end(&self, cluster: &Cluster, deadline: Duration) -> bool {
         let Ok(log) = self.log.log() else { return false };
-        let AuditHead { sequence, hash, public_key } = log.head();
+        let anchor = log.head();
+        let sequence = anchor.sequence;
         if sequence <= self.anchored.load(Ordering::Relaxed) {
             return true;
         }
-        let anchor = AuditAnchor { node: self.node, public_key, sequence, hash };
         let proposed = cluster.propose(vec![Command::AnchorAudit(anchor)], deadline).await;
         match proposed.map(|outcomes| outcomes.into_iter().next()) {
             Ok(Some(Outcome::AuditAnchored)) => {

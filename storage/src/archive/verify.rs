@@ -66,11 +66,10 @@ pub async fn verify(
     while let Some(row) = rows.next(&reader, i64::MAX).await? {
         walk.add_row(None, row);
     }
-    let explained = gaps(&transaction, lineage.id).await?;
-    let mut report = walk.finish(explained);
-    baselines(&reader, &mut report).await?;
-    strays(&reader, &mut report).await?;
-    Ok(report)
+    walk.end_chain(gaps(&transaction, lineage.id).await?);
+    baselines(&reader, &mut walk).await?;
+    strays(&reader, &mut walk).await?;
+    Ok(walk.into_report())
 }
 
 fn batch(row: &Row) -> Result<Batch, ArchiveError> {
@@ -164,7 +163,7 @@ impl Rows {
 
 /// Reports each unknown cluster number once: its rows are in no chain, but show in every view. Other known clusters are
 /// verified separately.
-async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), ArchiveError> {
+async fn strays(reader: &Reader<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
     let lineages = all(reader.transaction).await?;
     let tables = Table::ALL.map(Table::name).into_iter().chain(["batches", "gaps", "baselines"]);
     for table in tables {
@@ -176,9 +175,9 @@ async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), Ar
             if !lineages.iter().any(|lineage| lineage.id == number) {
                 let what =
                     format!("rows lie there under the cluster number {number}, which the table clusters does not have");
-                report.add(RowLocation { table: Some(table), ..RowLocation::default() }, what);
+                walk.fault(RowLocation { table: Some(table), ..RowLocation::default() }, what);
             }
-            if report.more_faults > 0 {
+            if walk.verifier.more_findings > 0 {
                 return Ok(());
             }
             from = number.checked_add(1);
@@ -188,15 +187,15 @@ async fn strays(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), Ar
 }
 
 /// Baselines are not in the chain, so they are checked against their own content and the gaps.
-async fn baselines(reader: &Reader<'_>, report: &mut VerifyReport) -> Result<(), ArchiveError> {
+async fn baselines(reader: &Reader<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
     let mut cursor = reader.cursor("consigner_baselines", BASELINES, "t.last_index, t.validator").await?;
-    let known: BTreeMap<u64, u64> = report.gaps.iter().map(|gap: &Gap| (gap.upto, gap.after)).collect();
+    let known: BTreeMap<u64, u64> = walk.report.gaps.iter().map(|gap: &Gap| (gap.upto, gap.after)).collect();
     while let Some((upto, validator, fault)) = cursor.next(reader, baseline).await? {
         let after = u64::try_from(upto).ok().and_then(|upto| Some((*known.get(&upto)?, upto)));
         let fault = if after.is_none() { Some("there is no such gap".to_owned()) } else { fault };
         if let Some(why) = fault {
             let at = RowLocation { table: Some("baselines"), index: Some(upto), ordinal: None, batch: after };
-            report.add(at, format!("the baseline of validator number {validator} was altered: {why}"));
+            walk.fault(at, format!("the baseline of validator number {validator} was altered: {why}"));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use consigner_rules::primitives::ClusterId;
 use serde::{Serialize, Serializer};
 
 use super::read::Gap;
-use crate::records::{FINDINGS_MAX, Finding};
+use crate::records::Finding;
 
 /// The result; serialized as the `details` of `archive verify --json`.
 #[derive(Debug, Clone, Serialize)]
@@ -24,7 +24,7 @@ pub struct VerifyReport {
     pub tables: Vec<(&'static str, u64)>,
     /// Losses that the archive itself records; they are not faults.
     pub gaps: Vec<Gap>,
-    /// The first [`FINDINGS_MAX`] faults, in log order.
+    /// The first [`crate::records::FINDINGS_MAX`] faults, in log order.
     #[serde(serialize_with = "with_kind")]
     pub faults: Vec<Finding<RowLocation>>,
     /// How many more there are.
@@ -39,14 +39,6 @@ impl VerifyReport {
     /// Whether nothing is missing, altered or doubled, apart from recorded gaps.
     pub fn is_complete(&self) -> bool {
         self.faults.is_empty()
-    }
-
-    pub(super) fn add(&mut self, location: RowLocation, what: impl fmt::Display) {
-        if self.faults.len() < FINDINGS_MAX {
-            self.faults.push(Finding { location, what: what.to_string() });
-        } else {
-            self.more_faults = self.more_faults.saturating_add(1);
-        }
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use consigner_base::time;
 use serde::Serialize;
 
-use super::error::{AuditError, failed};
 use super::key::AuditKey;
 use super::line::{Body, CHECKPOINT_PURPOSE, CheckpointCause, FORMAT, HASH_FIELD, SEQ_MAX, hash_of};
 use crate::records::ChainHead;
@@ -45,9 +44,9 @@ impl RecordBuilder {
         Self { signer: Arc::clone(signer), head, text: String::new(), lines: 0, is_signed: false }
     }
 
-    pub(super) fn add(&mut self, body: &Body) -> Result<(), AuditError> {
+    pub(super) fn add(&mut self, body: &Body) -> io::Result<()> {
         if self.head.seq >= SEQ_MAX {
-            return Err(failed("numbering a line")(io::ErrorKind::QuotaExceeded.into()));
+            return Err(io::Error::other("the line numbers are used up"));
         }
         let time_ms = if let Body::Event(entry) = body { entry.time_ms } else { time::now_ms() };
         let envelope = Envelope {
@@ -58,7 +57,7 @@ impl RecordBuilder {
             node: self.signer.node,
             body,
         };
-        let mut line = serde_json::to_string(&envelope).map_err(|error| failed("composing a line")(error.into()))?;
+        let mut line = serde_json::to_string(&envelope)?;
         line.pop(); // the closing brace
         self.is_signed = matches!(body, Body::Checkpoint { .. });
         if self.is_signed {

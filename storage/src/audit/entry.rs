@@ -50,17 +50,6 @@ fn cut(text: &mut String) {
     }
 }
 
-/// The newest line that is on the disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AuditHead {
-    /// Its number.
-    pub sequence: u64,
-    /// Its hash.
-    pub hash: [u8; 32],
-    /// The key that signs this node's checkpoints.
-    pub public_key: [u8; 32],
-}
-
 /// Counters since open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AuditStats {

@@ -1,20 +1,15 @@
 //! Errors of the audit log.
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
+
+use crate::records::FileError;
 
 /// An error of the audit log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AuditError {
     /// The file system failed.
-    #[error("audit log: {action} failed: {source}")]
-    Io {
-        /// The operation that failed, and its file.
-        action: String,
-        /// The operating system's error.
-        source: Arc<io::Error>,
-    },
+    #[error("audit log: {0}")]
+    Io(#[from] FileError),
     /// Another process writes there.
     #[error("audit log: {} is in use by another process; two nodes must never share an audit directory", .0.display())]
     InUse(PathBuf),
@@ -36,14 +31,4 @@ pub enum AuditError {
     /// The directory holds no audit log.
     #[error("audit log: {} holds no audit log", .0.display())]
     Nothing(PathBuf),
-}
-
-/// For `map_err`: names the operation.
-pub(super) fn failed(action: &str) -> impl FnOnce(io::Error) -> AuditError {
-    move |source| AuditError::Io { action: action.to_owned(), source: Arc::new(source) }
-}
-
-/// For `map_err`: names the operation and its file.
-pub(super) fn failed_on(action: &str, path: &Path) -> impl FnOnce(io::Error) -> AuditError {
-    move |source| failed(&format!("{action} {}", path.display()))(source)
 }

@@ -1,11 +1,11 @@
 //! The numbered files of an audit directory, read line by line in bounded memory.
 
 use std::io::{self, BufRead as _, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::error::{AuditError, failed_on};
 use super::line::{LINE_BYTES_MAX, RawLine};
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::disk::{DiskFile, OpenMode};
+use crate::records::{Directory, FileError, failed};
 
 const READ_BUFFER_BYTES: usize = 256 * 1024;
 
@@ -14,20 +14,15 @@ pub(super) fn name(number: u64) -> String {
 }
 
 /// Numbers of the files of lines, ascending.
-pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, AuditError> {
-    let names = disk.list(dir).map_err(failed_on("listing", dir))?;
-    let mut numbers: Vec<u64> = names.iter().filter_map(|name| number(name)).collect();
-    numbers.sort_unstable();
-    Ok(numbers)
+pub(super) fn list(dir: Directory<'_>) -> Result<Vec<u64>, FileError> {
+    dir.list(|file| {
+        let number = file.strip_prefix("audit-")?.strip_suffix(".jsonl")?.parse().ok()?;
+        (name(number) == file).then_some(number)
+    })
 }
 
-fn number(file: &str) -> Option<u64> {
-    let number = file.strip_prefix("audit-")?.strip_suffix(".jsonl")?.parse().ok()?;
-    (name(number) == file).then_some(number)
-}
-
-pub(super) fn first_line(disk: &dyn Disk, dir: &Path, number: u64) -> Result<Option<RawLine>, AuditError> {
-    LineReader::open(disk, dir, number)?.next().transpose()
+pub(super) fn first_line(dir: Directory<'_>, number: u64) -> Result<Option<RawLine>, FileError> {
+    LineReader::open(dir, number)?.next().transpose()
 }
 
 /// The lines of one file, up to the length that it had when it was opened.
@@ -40,12 +35,10 @@ pub(super) struct LineReader {
 }
 
 impl LineReader {
-    pub(super) fn open(disk: &dyn Disk, dir: &Path, number: u64) -> Result<Self, AuditError> {
-        let path = dir.join(name(number));
-        let file = disk.open(&path, OpenMode::Read).map_err(failed_on("opening", &path))?;
-        let len = file.len().map_err(failed_on("opening", &path))?;
+    pub(super) fn open(dir: Directory<'_>, number: u64) -> Result<Self, FileError> {
+        let (file, len) = dir.open(&name(number), OpenMode::Read)?;
         let reader = BufReader::with_capacity(READ_BUFFER_BYTES, FileReader { file, offset: 0, len });
-        Ok(Self { path, reader, len, offset: 0, lines: 0 })
+        Ok(Self { path: dir.path.join(name(number)), reader, len, offset: 0, lines: 0 })
     }
 
     fn read_line(&mut self) -> io::Result<RawLine> {
@@ -62,10 +55,10 @@ impl LineReader {
 }
 
 impl Iterator for LineReader {
-    type Item = Result<RawLine, AuditError>;
+    type Item = Result<RawLine, FileError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        (self.offset < self.len).then(|| self.read_line().map_err(failed_on("reading", &self.path)))
+        (self.offset < self.len).then(|| self.read_line().map_err(failed("reading", &self.path)))
     }
 }
 

@@ -2,17 +2,12 @@
 //!
 //! It is replaced after the checkpoint is durable: it may be older than the newest checkpoint, never newer.
 
-use std::io;
-use std::path::Path;
-
 use serde::{Deserialize, Serialize};
 
 use super::builder::RecordSigner;
-use super::error::{AuditError, failed};
 use super::key::{GROUP_READABLE, SIGNATURE_FIELD, is_signed, unhex};
 use super::line::{FORMAT, Hash, SEQ_MAX};
-use crate::disk::Disk;
-use crate::records::{ChainHead, files};
+use crate::records::{ChainHead, Directory, FileError, Witness};
 
 pub(super) const HEAD: &str = "head";
 const PURPOSE: &str = "consigner audit head 1";
@@ -27,6 +22,12 @@ pub(super) struct HeadFile {
     pub(super) public_key: [u8; 32],
 }
 
+impl HeadFile {
+    pub(super) fn witness(self) -> Witness {
+        Witness { name: "the head file", head: ChainHead { seq: self.seq, hash: self.hash } }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct HeadJson {
     format: u32,
@@ -37,25 +38,25 @@ struct HeadJson {
     public_key: String,
 }
 
-pub(super) fn write(disk: &dyn Disk, dir: &Path, signer: &RecordSigner, head: ChainHead) -> io::Result<()> {
-    let mut text = serde_json::to_string(&HeadJson {
+pub(super) fn write(dir: Directory<'_>, signer: &RecordSigner, head: ChainHead) -> Result<(), FileError> {
+    let fields = HeadJson {
         format: FORMAT,
         cluster: hex::encode(signer.cluster),
         node: signer.node,
         seq: head.seq,
         hash: hex::encode(head.hash),
         public_key: hex::encode(signer.key.public),
-    })?;
+    };
+    let mut text = dir.run("composing", HEAD, |_| Ok(serde_json::to_string(&fields)?))?;
     text.pop(); // the closing brace
     signer.key.sign(PURPOSE, &mut text);
     text.push_str("}\n");
-    files::replace(disk, dir, HEAD, text.as_bytes(), GROUP_READABLE)
+    dir.replace(HEAD, text.as_bytes(), GROUP_READABLE)
 }
 
 /// Reads the head file, if there is one. The inner error says how it is damaged.
-pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Result<Option<HeadFile>, &'static str>, AuditError> {
-    let bytes = files::read_optional(disk, &dir.join(HEAD)).map_err(failed("reading the head file"))?;
-    Ok(bytes.as_deref().map(parse).transpose())
+pub(super) fn read(dir: Directory<'_>) -> Result<Result<Option<HeadFile>, &'static str>, FileError> {
+    Ok(dir.read_optional(HEAD)?.as_deref().map(parse).transpose())
 }
 
 fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {

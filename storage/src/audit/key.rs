@@ -1,22 +1,20 @@
 //! The Ed25519 key that signs a node's checkpoints. It is durable before the first line, and the seed never leaves.
 
 use std::io;
-use std::path::Path;
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use zeroize::Zeroizing;
 
-use super::error::{AuditError, failed};
-use crate::disk::{self, Disk};
-use crate::records::files;
+use crate::disk::OpenMode;
+use crate::records::{Directory, FileError};
 
 pub(super) const KEY: &str = "key";
 pub(super) const PUBLIC_KEY: &str = "key.pub";
 pub(super) const SIGNATURE_FIELD: &str = r#","signature":""#;
 
 /// Mode of every file but the key: a group may ship lines elsewhere.
-pub(super) const GROUP_READABLE: u32 = 0o640;
-const OWNER_ONLY: u32 = 0o600;
+pub(super) const GROUP_READABLE: OpenMode = OpenMode::ReplaceWith(0o640);
+const OWNER_ONLY: OpenMode = OpenMode::ReplaceWith(0o600);
 
 /// Limit on damaged key files; beyond it an operator must check the directory.
 const DAMAGED_MAX: u32 = 1000;
@@ -29,44 +27,45 @@ pub(super) struct AuditKey {
 impl AuditKey {
     /// Reads the key, or generates one and returns the reason. A damaged file is set aside: a bad byte must not stop a
     /// node.
-    pub(super) fn open(disk: &dyn Disk, dir: &Path) -> Result<(Self, Option<String>), AuditError> {
-        let generate = |why: String| Self::generate(disk, dir).map(|key| (key, Some(why)));
-        let opened = match Self::read(disk, dir) {
-            Ok(Some(key)) => Ok((key, None)),
+    pub(super) fn open(dir: Directory<'_>) -> Result<(Self, Option<String>), FileError> {
+        let (key, why_new) = match Self::read(dir) {
+            Ok(Some(key)) => (key, None),
             Ok(None) => {
-                let kept = set_aside(disk, dir).map_err(failed("setting the damaged key file aside"))?;
+                let kept = dir.free_name((1..=DAMAGED_MAX).map(|number| format!("{KEY}.damaged-{number}")))?;
+                dir.rename(KEY, &kept)?;
                 let why = "64 lower-case hexadecimal digits expected";
                 tracing::error!(why, kept, "the audit key file is damaged; setting it aside and making a new key");
-                generate(format!("the key file was damaged ({why}) and is kept as {kept}; a new key was made"))
+                let why = format!("the key file was damaged ({why}) and is kept as {kept}; a new key was made");
+                (Self::generate(dir)?, Some(why))
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                generate("the key file was gone; a new key was made".to_owned())
+            Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
+                (Self::generate(dir)?, Some("the key file was gone; a new key was made".to_owned()))
             }
-            Err(error) => return Err(failed("reading the key file")(error)),
+            Err(error) => return Err(error),
         };
-        let (key, why_new) = opened.map_err(failed("writing the key file"))?;
         let public = public_text(&key.public);
-        let found = files::read_optional(disk, &dir.join(PUBLIC_KEY)).map_err(failed("reading key.pub"))?;
-        if found.as_ref() != Some(&public) {
-            files::replace(disk, dir, PUBLIC_KEY, &public, GROUP_READABLE).map_err(failed("writing key.pub"))?;
+        if dir.read_optional(PUBLIC_KEY)?.as_ref() != Some(&public) {
+            dir.replace(PUBLIC_KEY, &public, GROUP_READABLE)?;
         }
         Ok((key, why_new))
     }
 
     /// Reads the key file; `None` if it is damaged.
-    pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
-        let text = Zeroizing::new(disk::read_file(disk, &dir.join(KEY))?);
+    pub(super) fn read(dir: Directory<'_>) -> Result<Option<Self>, FileError> {
+        let text = Zeroizing::new(dir.read(KEY)?);
         let seed = std::str::from_utf8(&text).ok().and_then(|text| unhex::<32>(text.strip_suffix('\n')?));
         Ok(seed.map(Zeroizing::new).and_then(|seed| Self::from_seed(&seed)))
     }
 
-    fn generate(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
-        let mut seed = Zeroizing::new([0; 32]);
-        aws_lc_rs::rand::fill(&mut *seed).map_err(|_| io::Error::other("no randomness"))?;
-        let key = Self::from_seed(&seed).ok_or_else(|| io::Error::other("not an Ed25519 seed"))?;
+    fn generate(dir: Directory<'_>) -> Result<Self, FileError> {
         let mut text = Zeroizing::new([b'\n'; 65]);
-        hex::encode_to_slice(seed.as_slice(), &mut text[..64]).map_err(io::Error::other)?;
-        files::replace(disk, dir, KEY, &*text, OWNER_ONLY)?;
+        let key = dir.run("generating", KEY, |_| {
+            let mut seed = Zeroizing::new([0; 32]);
+            aws_lc_rs::rand::fill(&mut *seed).map_err(|_| io::Error::other("no randomness"))?;
+            hex::encode_to_slice(seed.as_slice(), &mut text[..64]).map_err(io::Error::other)?;
+            Self::from_seed(&seed).ok_or_else(|| io::Error::other("not an Ed25519 seed"))
+        })?;
+        dir.replace(KEY, &*text, OWNER_ONLY)?;
         Ok(key)
     }
 
@@ -102,16 +101,6 @@ pub(super) fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     hex::decode_to_slice(text, &mut bytes).ok()?;
     (!text.bytes().any(|byte| byte.is_ascii_uppercase())).then_some(bytes)
-}
-
-fn set_aside(disk: &dyn Disk, dir: &Path) -> io::Result<String> {
-    for number in 1..=DAMAGED_MAX {
-        let kept = format!("{KEY}.damaged-{number}");
-        if !disk.exists(&dir.join(&kept))? {
-            return files::rename(disk, dir, KEY, &kept).map(|()| kept);
-        }
-    }
-    Err(io::ErrorKind::AlreadyExists.into())
 }
 
 #[cfg(test)]

@@ -143,10 +143,10 @@ pub(super) struct Record<'a> {
 #[derive(Deserialize)]
 pub(super) struct Fields {
     pub(super) seq: u64,
-    pub(super) prev: String,
+    prev: String,
     pub(super) time_ms: u64,
     pub(super) node: u64,
-    pub(super) kind: String,
+    kind: String,
     pub(super) why: Option<CheckpointCause>,
     #[serde(default)]
     pub(super) reason: String,
@@ -155,11 +155,11 @@ pub(super) struct Fields {
     pub(super) cluster: Option<String>,
     public_key: Option<String>,
     signature: Option<String>,
-    pub(super) file: Option<String>,
+    file: Option<String>,
     pub(super) upto: Option<u64>,
-    pub(super) count: Option<u64>,
-    pub(super) bytes: Option<u64>,
-    pub(super) kept: Option<String>,
+    count: Option<u64>,
+    bytes: Option<u64>,
+    kept: Option<String>,
 }
 
 impl Record<'_> {
@@ -171,15 +171,30 @@ impl Record<'_> {
         self.fields.kind == "checkpoint"
     }
 
-    /// The chain, if it ends with this line.
-    pub(super) fn head(&self) -> ChainHead {
-        ChainHead { seq: self.fields.seq, hash: self.hash }
+    pub(super) fn link(&self) -> Link {
+        let seq = self.fields.seq;
+        Link { first: seq, prev: unhex(&self.fields.prev), end: ChainHead { seq, hash: self.hash } }
     }
 
-    /// How this line relates to the chain that ends at `head`.
-    pub(super) fn link(&self, head: ChainHead) -> Link {
-        let Some(after) = self.fields.seq.checked_sub(1) else { return Link::Overlaps };
-        ChainHead { seq: head.seq, hash: Some(head.hash) }.link(after, &unhex(&self.fields.prev))
+    /// The operator's notice for a line that the log wrote about itself.
+    pub(super) fn notice(&self) -> Option<String> {
+        let fields = &self.fields;
+        let reason = &fields.reason;
+        Some(match (fields.kind.as_str(), fields.why) {
+            ("left-out", _) => format!("{} lines were left out: {reason}", fields.count.unwrap_or_default()),
+            ("torn", _) => format!(
+                "a crash tore the end of the file; {} bytes were cut and are kept in {}",
+                fields.bytes.unwrap_or_default(),
+                fields.kept.as_deref().unwrap_or_default()
+            ),
+            ("deleted", _) => format!("{} was deleted (files-max)", fields.file.as_deref().unwrap_or_default()),
+            ("checkpoint", Some(CheckpointCause::Gap)) => {
+                format!("the disk failed after line {}: {reason}", fields.after.unwrap_or_default())
+            }
+            ("checkpoint", Some(CheckpointCause::Start)) if !reason.is_empty() => reason.clone(),
+            ("checkpoint", Some(CheckpointCause::Break)) => format!("a new segment begins: {reason}"),
+            _ => return None,
+        })
     }
 
     /// The key that a checkpoint names, if its signature is valid.

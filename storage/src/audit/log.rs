@@ -1,22 +1,24 @@
 //! The handle to an open audit log.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use super::entry::{AuditEntry, AuditHead, AuditStats};
-use super::error::{AuditError, failed};
+use consigner_rules::command::AuditAnchor;
+
+use super::entry::{AuditEntry, AuditStats};
+use super::error::AuditError;
 use super::open;
 use super::options::AuditOptions;
 use super::queue::{Queue, Request, Written};
 use super::read::{self, Lookup};
 use super::writer::Writer;
-use crate::disk::{self, Disk, DiskLock};
+use crate::disk::{Disk, DiskLock};
+use crate::records::{Directory, failed};
 
 /// An open audit log. Dropping it writes what is queued and a last checkpoint.
 pub struct AuditLog {
     disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    options: AuditOptions,
     public_key: [u8; 32],
     queue: Arc<Queue>,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -27,17 +29,17 @@ impl AuditLog {
     /// Opens or creates the log, and reads its newest file. A broken chain is no error: a new segment records it.
     pub fn open(disk: Arc<dyn Disk>, options: AuditOptions) -> Result<Self, AuditError> {
         options.check()?;
-        let dir = options.dir.clone();
-        disk::create_dir_durably(&*disk, &dir).map_err(failed("creating the directory"))?;
-        let lock = disk.lock(&dir.join("lock")).map_err(failed("locking the directory"))?;
-        let lock = lock.ok_or_else(|| AuditError::InUse(dir.clone()))?;
-        let recovered = open::recover(&*disk, &options)?;
+        let dir = Directory::new(&*disk, &options.dir);
+        dir.create()?;
+        let lock = dir.run("locking", "lock", |path| disk.lock(path))?;
+        let lock = lock.ok_or_else(|| AuditError::InUse(options.dir.clone()))?;
+        let recovered = open::recover(dir, &options)?;
         let public_key = recovered.key.public;
         let queue = Arc::new(Queue::default());
-        let writer = Writer::start(disk.clone(), options, queue.clone(), recovered)?;
+        let writer = Writer::start(disk.clone(), options.clone(), queue.clone(), recovered)?;
         let thread = thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run());
-        let writer = Mutex::new(Some(thread.map_err(failed("starting the writer thread"))?));
-        Ok(Self { disk, dir, public_key, queue, writer, _lock: lock })
+        let writer = Mutex::new(Some(thread.map_err(failed("starting the writer of", &options.dir))?));
+        Ok(Self { disk, options, public_key, queue, writer, _lock: lock })
     }
 
     /// Writes a line soon. Never waits: if the queue is full the line is counted, and the count becomes a line.
@@ -56,9 +58,9 @@ impl AuditLog {
     }
 
     /// The newest durable line.
-    pub fn head(&self) -> AuditHead {
+    pub fn head(&self) -> AuditAnchor {
         let head = self.queue.lock().head;
-        AuditHead { sequence: head.seq, hash: head.hash, public_key: self.public_key }
+        AuditAnchor { node: self.options.node_id, sequence: head.seq, hash: head.hash, public_key: self.public_key }
     }
 
     /// Counters since the log was opened.
@@ -68,7 +70,7 @@ impl AuditLog {
 
     /// Looks for a line on the disk.
     pub fn find(&self, sequence: u64) -> Result<Lookup, AuditError> {
-        read::find(&*self.disk, &self.dir, sequence)
+        read::find(Directory::new(&*self.disk, &self.options.dir), sequence)
     }
 
     /// Writes what is queued and a last checkpoint. Later lines are counted as left out.

@@ -8,6 +8,7 @@
 //! anchors, which the cluster keeps.
 
 mod builder;
+mod chain;
 mod entry;
 mod error;
 mod files;
@@ -19,18 +20,19 @@ mod open;
 mod options;
 mod queue;
 mod read;
-mod scan;
+mod report;
 mod verify;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
-pub use entry::{AuditEntry, AuditHead, AuditStats};
+pub use entry::{AuditEntry, AuditStats};
 pub use error::AuditError;
 pub use log::AuditLog;
 pub use open::check_owner;
 pub use options::AuditOptions;
 pub use queue::Written;
 pub use read::{Lookup, read_lines};
-pub use verify::{Anchor, Expect, LineLocation, VerifyError, VerifyReport, verify};
+pub use report::{Expect, LineLocation, VerifyError, VerifyReport};
+pub use verify::verify;

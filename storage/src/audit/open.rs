@@ -4,18 +4,16 @@
 //! the cluster's anchor can distinguish them from tampering. Any other damage starts a new segment whose first line
 //! gives the reason. A broken chain never stops a node, or an attacker could stop it with one byte.
 
-use std::io;
-use std::path::Path;
-
-use super::error::{AuditError, failed, failed_on};
-use super::files::{list, name};
+use super::chain::LineChain;
+use super::error::AuditError;
+use super::files::{LineReader, list, name};
 use super::head::{self, HeadFile};
 use super::key::{AuditKey, GROUP_READABLE};
-use super::line::{Body, hash_of};
+use super::line::{Body, RawLine, hash_of};
 use super::options::{AuditOptions, BATCH_BYTES};
-use super::scan::Scan;
-use crate::disk::{self, Disk, OpenMode};
-use crate::records::{ChainHead, files};
+use super::report::{LineLocation, VerifyError};
+use crate::disk::Disk;
+use crate::records::{ChainHead, Directory, FileError, FileWriter, numbered};
 
 /// The writer's initial state.
 pub(super) struct Recovered {
@@ -29,18 +27,68 @@ pub(super) enum Start {
     /// Nothing was ever written.
     First,
     /// The chain continues in the newest file, first with a note for each torn tail.
-    Continue { offset: u64, head: ChainHead, unsigned: u64, torn: Vec<Body> },
+    Continue { file: FileWriter, head: ChainHead, unsigned: u64, torn: Vec<Body> },
     /// The chain is broken; a new segment starts after line `after`.
     Segment { after: u64, reason: String },
 }
 
+/// The intact start of a file.
+#[derive(Default)]
+struct Scan {
+    number: u64,
+    /// Its last line; `None` if even the first is damaged.
+    head: Option<ChainHead>,
+    bytes: u64,
+    /// The key that signed its newest checkpoint, and the lines after that.
+    signer: Option<[u8; 32]>,
+    unsigned: u64,
+    contradicts_head_file: bool,
+    /// The lines in the rest of the file, and the fault that it starts with.
+    lost: u64,
+    damage: Option<VerifyError>,
+}
+
+impl Scan {
+    fn of(dir: Directory<'_>, number: u64, head_file: Option<HeadFile>) -> Result<Self, FileError> {
+        let mut chain = LineChain::new(head_file);
+        let mut scan = Self { number, ..Self::default() };
+        for raw in LineReader::open(dir, number)? {
+            let raw = raw?;
+            scan.lost += 1;
+            if scan.damage.is_none() {
+                scan.damage = scan.add(&mut chain, &raw).err();
+            }
+        }
+        scan.damage = scan.damage.or(chain.check_deletion_signed().err());
+        Ok(scan)
+    }
+
+    fn add(&mut self, chain: &mut LineChain, raw: &RawLine) -> Result<(), VerifyError> {
+        let at = LineLocation { file: name(self.number).into(), line: raw.number, seq: None };
+        let record = chain.parse(raw, &at)?;
+        let seq = record.fields.seq;
+        chain.add(&record, LineLocation { seq: Some(seq), ..at }, None)?;
+        // The head file may name the last line of the file before this one.
+        let before = chain.verifier.compare(seq.saturating_sub(1)..seq, record.link().prev.unwrap_or_default());
+        self.contradicts_head_file |= before.or(chain.verifier.compare(seq..=seq, record.hash)).is_some();
+        // A deletion is intact only together with its checkpoint.
+        if !record.is_deletion() {
+            self.head = chain.verifier.head;
+            self.bytes = raw.end;
+            self.signer = chain.signer;
+            self.unsigned = chain.unsigned;
+            self.lost = 0;
+        }
+        Ok(())
+    }
+}
+
 /// Reads the directory, and cuts torn tails.
-pub(super) fn recover(disk: &dyn Disk, options: &AuditOptions) -> Result<Recovered, AuditError> {
-    let dir = &options.dir;
-    files::remove_temporary(disk, dir).map_err(failed("removing temporary files"))?;
-    let (key, why_new_key) = AuditKey::open(disk, dir)?;
-    let mut numbers = list(disk, dir)?;
-    let read = head::read(disk, dir)?;
+pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Recovered, AuditError> {
+    dir.remove_temporary()?;
+    let (key, why_new_key) = AuditKey::open(dir)?;
+    let mut numbers = list(dir)?;
+    let read = head::read(dir)?;
     let head_file = read.unwrap_or_default();
     check_head_owner(options, &key, head_file)?;
 
@@ -48,7 +96,7 @@ pub(super) fn recover(disk: &dyn Disk, options: &AuditOptions) -> Result<Recover
     let mut newest = Scan::default();
     let mut empty = Vec::new();
     for number in numbers.iter().rev() {
-        let scan = Scan::of(disk, dir, *number, head_file.map(|head| head.seq))?;
+        let scan = Scan::of(dir, *number, head_file)?;
         if scan.head.is_some() {
             newest = scan;
             break;
@@ -66,21 +114,27 @@ pub(super) fn recover(disk: &dyn Disk, options: &AuditOptions) -> Result<Recover
         return Ok(Recovered { key, numbers, start: Start::Segment { after, reason } });
     }
 
-    let path = |scan: &Scan| dir.join(name(scan.number));
     let mut torn = Vec::new();
     for scan in &empty {
-        torn.push(set_aside(disk, dir, scan.number, last + 1).map_err(failed_on("setting aside", &path(scan)))?);
+        // A crash left even the first line of this file incomplete.
+        let (kept, note) = torn_note(dir, scan.number, last + 1, &dir.read(&name(scan.number))?)?;
+        dir.rename(&name(scan.number), &kept)?;
+        torn.push(note);
         numbers.pop();
     }
     let Some(head) = newest.head else { return Ok(Recovered { key, numbers, start: Start::First }) };
-    torn.extend(cut_tail(disk, dir, &newest, last + 1).map_err(failed_on("repairing the end of", &path(&newest)))?);
-    let start = Start::Continue { offset: newest.intact_bytes, head, unsigned: newest.unsigned, torn };
-    Ok(Recovered { key, numbers, start })
+    let file = FileWriter::resume(dir, &name(newest.number), newest.bytes, 2 * BATCH_BYTES as u64, |tail| {
+        let (kept, note) = torn_note(dir, newest.number, last + 1, tail)?;
+        torn.push(note);
+        dir.replace(&kept, tail, GROUP_READABLE)
+    })?;
+    Ok(Recovered { key, numbers, start: Start::Continue { file, head, unsigned: newest.unsigned, torn } })
 }
 
 /// Fails if the directory is known to belong to another node. Takes no lock and changes nothing.
 pub fn check_owner(disk: &dyn Disk, options: &AuditOptions) -> Result<(), AuditError> {
-    match (AuditKey::read(disk, &options.dir), head::read(disk, &options.dir)) {
+    let dir = Directory::new(disk, &options.dir);
+    match (AuditKey::read(dir), head::read(dir)) {
         (Ok(Some(key)), Ok(Ok(head))) => check_head_owner(options, &key, head),
         _ => Ok(()),
     }
@@ -107,55 +161,22 @@ fn why_broken(key: &AuditKey, why_new_key: Option<String>, head: Option<HeadFile
     if signers.into_iter().flatten().any(|signer| signer != key.public) {
         return Some("the key file holds another key than the one that signed before".to_owned());
     }
-    let Some(HeadFile { seq, hash, .. }) = head else {
+    let Some(HeadFile { seq, .. }) = head else {
         return (last > Some(1)).then(|| "the head file is gone".to_owned());
     };
     let Some(last) = last else { return Some(format!("the lines are gone: the last checkpoint was line {seq}")) };
     if seq > last {
-        let damage = newest.damage.as_ref().map(|why| format!(" ({} {why})", name(newest.number))).unwrap_or_default();
+        let damage = newest.damage.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
         return Some(format!("the lines end at {last}, but the last checkpoint was line {seq}{damage}"));
     }
-    let differs = seq + 1 >= newest.first_seq && newest.wanted_hash != Some(hash);
-    differs.then(|| format!("line {seq} is not the one that the head file names"))
+    newest.contradicts_head_file.then(|| format!("line {seq} is not the one that the head file names"))
 }
 
-/// Cuts a torn tail, and makes the rest durable before anything is chained to it.
-fn cut_tail(disk: &dyn Disk, dir: &Path, scan: &Scan, next_seq: u64) -> io::Result<Option<Body>> {
-    let file = disk.open(&dir.join(name(scan.number)), OpenMode::ReadWrite)?;
-    let read = |from: u64, to: u64| {
-        let mut bytes = vec![0; usize::try_from(to - from).map_err(io::Error::other)?];
-        file.read_exact_at(&mut bytes, from).map(|()| bytes)
-    };
-    let mut note = None;
-    if scan.intact_bytes < scan.file_bytes {
-        let bytes = read(scan.intact_bytes, scan.file_bytes)?;
-        let kept = torn_name(disk, dir, scan.number, next_seq)?;
-        files::replace(disk, dir, &kept, &bytes, GROUP_READABLE)?;
-        file.set_len(scan.intact_bytes)?;
-        note = Some(torn_note(scan.number, next_seq, &bytes, kept));
-    }
-    // After a failed fsync the kernel marks pages clean that never reached the disk. Rewriting the last batches makes
-    // this fsync cover them.
-    let from = scan.intact_bytes.saturating_sub(2 * BATCH_BYTES as u64);
-    file.write_all_at(&read(from, scan.intact_bytes)?, from)?;
-    file.sync_data()?;
-    Ok(note)
-}
-
-/// Renames a file whose first line a crash left incomplete.
-fn set_aside(disk: &dyn Disk, dir: &Path, number: u64, next_seq: u64) -> io::Result<Body> {
-    let bytes = disk::read_file(disk, &dir.join(name(number)))?;
-    let kept = torn_name(disk, dir, number, next_seq)?;
-    files::rename(disk, dir, &name(number), &kept)?;
-    Ok(torn_note(number, next_seq, &bytes, kept))
-}
-
-fn torn_name(disk: &dyn Disk, dir: &Path, number: u64, next_seq: u64) -> io::Result<String> {
-    files::free_name(disk, dir, &format!("{}.torn-{next_seq}", name(number)), "")
-}
-
-fn torn_note(number: u64, before: u64, bytes: &[u8], kept: String) -> Body {
+/// The name under which torn bytes are kept, and the line that says so.
+fn torn_note(dir: Directory<'_>, number: u64, before: u64, torn: &[u8]) -> Result<(String, Body), FileError> {
     let file = name(number);
-    tracing::warn!(file, before, bytes = bytes.len(), kept, "cut a torn tail from the audit log");
-    Body::Torn { file, before, bytes: bytes.len() as u64, kept, sha256: hex::encode(hash_of(bytes)) }
+    let kept = dir.free_name(numbered(&format!("{file}.torn-{before}"), ""))?;
+    let bytes = torn.len() as u64;
+    tracing::warn!(file, before, bytes, kept, "cutting a torn tail from the audit log");
+    Ok((kept.clone(), Body::Torn { file, before, bytes, kept, sha256: hex::encode(hash_of(torn)) }))
 }

@@ -7,7 +7,8 @@ use serde::de::DeserializeOwned;
 use super::error::AuditError;
 use super::files::{self, LineReader};
 use super::line::{CheckpointCause, Hash};
-use crate::disk::{Disk, RealDisk};
+use crate::disk::RealDisk;
+use crate::records::Directory;
 
 /// Times are not monotonic: an entry carries the time of its event, and clocks get adjusted.
 const CLOCK_SLACK_MS: u64 = 60_000;
@@ -31,13 +32,14 @@ pub fn read_lines<T: DeserializeOwned>(
     since_ms: Option<u64>,
     mut take: impl FnMut(T, &str),
 ) -> Result<u64, AuditError> {
-    let numbers = if dir.is_dir() { files::list(&RealDisk, dir)? } else { Vec::new() };
+    let dir = Directory::new(&RealDisk, dir);
+    let numbers = if dir.path.is_dir() { files::list(dir)? } else { Vec::new() };
     if numbers.is_empty() {
-        return Err(AuditError::Nothing(dir.to_owned()));
+        return Err(AuditError::Nothing(dir.path.to_owned()));
     }
     let mut numbers = numbers.as_slice();
     while let (Some(since), [_, second, ..]) = (since_ms, numbers) {
-        let first = files::first_line(&RealDisk, dir, *second)?;
+        let first = files::first_line(dir, *second)?;
         let starts = first.and_then(|raw| Some(raw.parse().ok()?.fields.time_ms));
         if starts.is_none_or(|starts| starts.saturating_add(CLOCK_SLACK_MS) > since) {
             break;
@@ -46,7 +48,7 @@ pub fn read_lines<T: DeserializeOwned>(
     }
     let mut withheld = 0;
     for number in numbers {
-        for raw in LineReader::open(&RealDisk, dir, *number)? {
+        for raw in LineReader::open(dir, *number)? {
             match raw?.parse().map(|record| (serde_json::from_str(record.text), record.text)) {
                 Ok((Ok(line), text)) => take(line, text),
                 Ok((Err(_), _)) | Err(_) => withheld += 1,
@@ -57,11 +59,11 @@ pub fn read_lines<T: DeserializeOwned>(
 }
 
 /// Looks for the line `sequence`, from the newest file backwards.
-pub(super) fn find(disk: &dyn Disk, dir: &Path, sequence: u64) -> Result<Lookup, AuditError> {
-    let numbers = files::list(disk, dir)?;
+pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditError> {
+    let numbers = files::list(dir)?;
     let mut is_deleted = numbers.first().is_some_and(|oldest| *oldest > 1);
     for number in numbers.into_iter().rev() {
-        for raw in LineReader::open(disk, dir, number)? {
+        for raw in LineReader::open(dir, number)? {
             let raw = raw?;
             if raw.claimed_seq() == Some(sequence) {
                 return Ok(raw.parse().map_or(Lookup::Missing, |record| Lookup::Here(record.hash)));

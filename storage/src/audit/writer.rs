@@ -3,7 +3,6 @@
 //! After a failed write or fsync the end of the file is unknown, so it is never written or synced again. After a pause
 //! a fresh file starts; its first line says which numbers are unused, the next how many lines were lost.
 
-use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use consigner_base::backoff::Backoff;
 
 use super::builder::{RecordBuilder, RecordSigner};
 use super::entry::AuditEntry;
-use super::error::{AuditError, failed, failed_on};
+use super::error::AuditError;
 use super::files::{first_line, name};
 use super::head;
 use super::key::GROUP_READABLE;
@@ -20,8 +19,8 @@ use super::line::{Body, CheckpointCause};
 use super::open::{Recovered, Start};
 use super::options::AuditOptions;
 use super::queue::{Queue, Work, Written};
-use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::records::ChainHead;
+use crate::disk::Disk;
+use crate::records::{ChainHead, Directory, FileError, FileWriter, failed};
 
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -36,8 +35,7 @@ pub(super) struct Writer {
     /// The files of lines, ascending.
     numbers: Vec<u64>,
     /// The last of them; `None` after a failure.
-    file: Option<Box<dyn DiskFile>>,
-    offset: u64,
+    file: Option<FileWriter>,
     /// The newest durable line.
     head: ChainHead,
     /// Numbers after `head` that were given to lines of a failed write.
@@ -48,7 +46,7 @@ pub(super) struct Writer {
     retry_at: Option<Instant>,
     backoff: Backoff,
     /// The last failure to replace the head file.
-    head_error: Option<io::Error>,
+    head_error: Option<FileError>,
 }
 
 impl Drop for Writer {
@@ -72,7 +70,6 @@ impl Writer {
             signer: Arc::new(RecordSigner { key, node: options.node_id, cluster: options.cluster_id }),
             numbers,
             file: None,
-            offset: 0,
             head: ChainHead::default(),
             skipped: 0,
             unsigned: 0,
@@ -83,12 +80,10 @@ impl Writer {
             options,
         };
         match start {
-            Start::First => writer.start_file(writer.head, &writer.checkpoint(CheckpointCause::First))?,
+            Start::First => writer.start_file(writer.head, writer.checkpoint(CheckpointCause::First))?,
             Start::Segment { after, reason } => writer.start_segment(after, reason)?,
-            Start::Continue { offset, head, unsigned, mut torn } => {
-                let path = writer.options.dir.join(name(writer.number()));
-                writer.file = Some(writer.disk.open(&path, OpenMode::ReadWrite).map_err(failed_on("opening", &path))?);
-                writer.offset = offset;
+            Start::Continue { file, head, unsigned, mut torn } => {
+                writer.file = Some(file);
                 writer.head = head;
                 writer.queue.lock().stats.torn = torn.len() as u64;
                 torn.push(writer.signer.checkpoint(CheckpointCause::Start, adoption_note(head.seq, unsigned), None));
@@ -96,7 +91,7 @@ impl Writer {
             }
         }
         // Later this failure is tolerated, but a start needs a head file.
-        writer.head_error.take().map_or(Ok(writer), |error| Err(failed("writing the head file")(error)))
+        writer.head_error.take().map_or(Ok(writer), |error| Err(error.into()))
     }
 
     /// Works until the log is closed and its queue is empty.
@@ -119,6 +114,10 @@ impl Writer {
                 Work::Close => return self.sign(CheckpointCause::Stop),
             }
         }
+    }
+
+    fn dir(&self) -> Directory<'_> {
+        Directory::new(&*self.disk, &self.options.dir)
     }
 
     fn checkpoint_due(&self) -> Option<Instant> {
@@ -162,7 +161,7 @@ impl Writer {
                 done(Ok(seq));
             }
         }
-        if self.offset >= self.options.rotate_bytes
+        if self.file.as_ref().is_some_and(|file| file.len >= self.options.rotate_bytes)
             && let Err(error) = self.rotate()
         {
             self.fail(&error, ROTATION_WRITE_LINES, 0);
@@ -180,7 +179,7 @@ impl Writer {
 
     fn rotate(&mut self) -> Result<(), AuditError> {
         self.append(&[self.checkpoint(CheckpointCause::Full)])?;
-        self.start_file(self.head, &self.checkpoint(CheckpointCause::File))?;
+        self.start_file(self.head, self.checkpoint(CheckpointCause::File))?;
         while (1..self.numbers.len()).contains(&self.options.files_max) {
             self.delete_oldest()?;
         }
@@ -190,12 +189,11 @@ impl Writer {
     /// The deletion is durable and signed before the file is removed, so a file missing without one means tampering.
     fn delete_oldest(&mut self) -> Result<(), AuditError> {
         let [oldest, second, ..] = *self.numbers.as_slice() else { return Ok(()) };
-        let next = first_line(&*self.disk, &self.options.dir, second)?.and_then(|raw| raw.claimed_seq());
+        let next = first_line(self.dir(), second)?.and_then(|raw| raw.claimed_seq());
         let deletion = Body::Deleted { file: name(oldest), upto: next.unwrap_or_default().saturating_sub(1) };
         self.append(&[deletion, self.checkpoint(CheckpointCause::Deleted)])?;
-        let path = self.options.dir.join(name(oldest));
-        let removed = self.disk.remove(&path).and_then(|()| self.disk.sync_dir(&self.options.dir));
-        removed.map_err(failed_on("deleting", &path))?;
+        self.dir().remove(&name(oldest))?;
+        self.dir().sync()?;
         self.numbers.remove(0);
         Ok(())
     }
@@ -204,7 +202,7 @@ impl Writer {
         tracing::error!(after, reason, "the chain of the audit log is broken; starting a new segment");
         self.queue.lock().stats.breaks += 1;
         let before = ChainHead { seq: after.max(self.head.seq + self.skipped), ..ChainHead::default() };
-        self.start_file(before, &self.signer.checkpoint(CheckpointCause::Break, reason, None))
+        self.start_file(before, self.signer.checkpoint(CheckpointCause::Break, reason, None))
     }
 
     /// Tries a fresh file after a failure.
@@ -212,8 +210,7 @@ impl Writer {
         let reason = self.queue.lock().failure.clone().unwrap_or_default();
         let after = self.head.seq;
         let before = ChainHead { seq: after + self.skipped, ..self.head };
-        if let Err(error) = self.start_file(before, &self.signer.checkpoint(CheckpointCause::Gap, reason, Some(after)))
-        {
+        if let Err(error) = self.start_file(before, self.signer.checkpoint(CheckpointCause::Gap, reason, Some(after))) {
             return self.fail(&error, 0, 0);
         }
         tracing::warn!(file = name(self.number()), after, "the audit log continues in a fresh file");
@@ -233,39 +230,34 @@ impl Writer {
     }
 
     /// Starts the next file with a checkpoint that follows `before`.
-    fn start_file(&mut self, before: ChainHead, checkpoint: &Body) -> Result<(), AuditError> {
-        let mut builder = RecordBuilder::new(&self.signer, before);
-        builder.add(checkpoint)?;
+    fn start_file(&mut self, before: ChainHead, checkpoint: Body) -> Result<(), AuditError> {
+        let builder = self.compose(before, &[checkpoint])?;
         let number = self.number().saturating_add(1);
-        let path = self.options.dir.join(name(number));
-        let created = self.disk.open(&path, OpenMode::ReplaceWith(GROUP_READABLE)).and_then(|file| {
-            file.write_all_at(builder.text.as_bytes(), 0)?;
-            file.sync_data()?;
-            self.disk.sync_dir(&self.options.dir)?;
-            Ok(file)
-        });
-        self.file = Some(created.map_err(failed_on("creating", &path))?);
-        self.offset = 0;
+        let mut file = FileWriter::create(self.dir(), &name(number), GROUP_READABLE)?;
+        file.append_durably(builder.text.as_bytes())?;
+        self.dir().sync()?;
+        self.file = Some(file);
         self.numbers.push(number);
         self.commit(&builder);
         Ok(())
     }
 
-    /// One write, one fdatasync.
     fn append(&mut self, lines: &[Body]) -> Result<(), AuditError> {
-        let mut builder = RecordBuilder::new(&self.signer, self.head);
-        lines.iter().try_for_each(|line| builder.add(line))?;
-        let file = self.file.as_ref().ok_or_else(|| AuditError::Failing("no file is open".to_owned()))?;
-        let name = name(self.number());
-        file.write_all_at(builder.text.as_bytes(), self.offset).map_err(failed_on("writing", name.as_ref()))?;
-        file.sync_data().map_err(failed_on("syncing", name.as_ref()))?;
+        let builder = self.compose(self.head, lines)?;
+        let file = self.file.as_mut().ok_or_else(|| AuditError::Failing("no file is open".to_owned()))?;
+        file.append_durably(builder.text.as_bytes())?;
         self.commit(&builder);
         Ok(())
     }
 
+    fn compose(&self, before: ChainHead, lines: &[Body]) -> Result<RecordBuilder, FileError> {
+        let mut builder = RecordBuilder::new(&self.signer, before);
+        let added = lines.iter().try_for_each(|line| builder.add(line));
+        added.map(|()| builder).map_err(failed("composing a line for", &self.options.dir))
+    }
+
     /// Accounts for lines that are durable now.
     fn commit(&mut self, builder: &RecordBuilder) {
-        self.offset += builder.text.len() as u64;
         self.head = builder.head;
         if self.unsigned == 0 {
             self.unsigned_since = Instant::now();
@@ -277,7 +269,7 @@ impl Writer {
         state.head = self.head;
         drop(state);
         if builder.is_signed
-            && let Err(error) = head::write(&*self.disk, &self.options.dir, &self.signer, self.head)
+            && let Err(error) = head::write(self.dir(), &self.signer, self.head)
         {
             // The lines are durable; only the proof that none was cut from the end is out of date.
             self.queue.lock().stats.write_errors += 1;

@@ -22,7 +22,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
-use crate::disk::{self, Disk, RealDisk, TEMPORARY_EXTENSION};
+use crate::disk::{Disk, RealDisk};
+use crate::records::Directory;
 use crate::segments::{Catalog, Page, Ranges, Row, SegmentError, SegmentFault, decode_row};
 use crate::state::{FoundRow, StateError, StateStore};
 
@@ -80,16 +81,10 @@ impl Outbox {
         dir: &Path,
         cluster_id: ClusterId,
     ) -> Result<Self, OutboxError> {
-        let io = |action| move |source| SegmentError::Io { action, path: dir.to_path_buf(), source };
-        disk::create_dir_durably(&*disk, dir).map_err(io("creating"))?;
-        for name in disk.list(dir).map_err(io("listing"))? {
-            if Path::new(&name).extension().is_some_and(|extension| extension == TEMPORARY_EXTENSION) {
-                disk.remove(&dir.join(&name)).map_err(io("tidying"))?;
-            }
-        }
+        let files = Directory::new(&*disk, dir);
         // A killed process may have left a segment's name unsynced, and rows leave the store because that segment
         // exists.
-        disk.sync_dir(dir).map_err(io("syncing"))?;
+        files.create().and_then(|()| files.remove_temporary()).and_then(|()| files.sync()).map_err(SegmentError::Io)?;
         let catalog = RwLock::new(Catalog::read(&*disk, dir, &cluster_id)?);
         let damaged = Mutex::default();
         let conflicts = Mutex::default();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use consigner_rules::archive::ArchiveCursor;
 
 use super::{Outbox, OutboxError, lock};
+use crate::records;
 use crate::segments::{Segment, SegmentError, decode_row, write_base};
 
 /// The retention of rows without an external archive; `None` means no limit.
@@ -174,11 +175,7 @@ impl Outbox {
                 && source.kind() != ErrorKind::NotFound
             {
                 self.adopt(Arc::clone(segment));
-                failed.get_or_insert(SegmentError::Io {
-                    action: "removing",
-                    path: segment.path().to_path_buf(),
-                    source,
-                });
+                failed.get_or_insert(SegmentError::Io(records::failed("removing", segment.path())(source)));
             }
         }
         // A file that reappears after a crash is harmless: it is removed again.
@@ -187,5 +184,5 @@ impl Outbox {
 }
 
 fn is_full(error: &SegmentError) -> bool {
-    matches!(error, SegmentError::Io { source, .. } if source.kind() == ErrorKind::StorageFull)
+    matches!(error, SegmentError::Io(error) if error.source.kind() == ErrorKind::StorageFull)
 }

@@ -1,6 +1,12 @@
-//! The check that every verifier makes between two neighbours: audit lines, segments, or batches in the database.
+//! A hash chain and its verifier, whether the records are audit lines, segments, or batches in a database.
 
 use std::cmp::Ordering;
+use std::ops::RangeBounds;
+
+use consigner_rules::Root;
+use consigner_rules::archive::ArchiveCursor;
+
+use super::finding::FINDINGS_MAX;
 
 /// The end of a hash chain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -10,10 +16,32 @@ pub(crate) struct ChainHead<H = [u8; 32]> {
     pub(crate) hash: H,
 }
 
-/// How a record relates to the chain before it.
+/// An archive's hash includes its count of rows.
+impl From<ArchiveCursor> for ChainHead<(u64, Root)> {
+    fn from(cursor: ArchiveCursor) -> Self {
+        Self { seq: cursor.index, hash: (cursor.rows, cursor.chain) }
+    }
+}
+
+/// What a record says about its position in the chain.
+pub(crate) struct Link<H = [u8; 32]> {
+    /// The first line number or log index that it covers.
+    pub(crate) first: u64,
+    /// The hash that it continues; `None` if that is unreadable.
+    pub(crate) prev: Option<H>,
+    pub(crate) end: ChainHead<H>,
+}
+
+impl Link<(u64, Root)> {
+    /// The link of a segment or a batch.
+    pub(crate) fn between(before: ArchiveCursor, end: ArchiveCursor) -> Self {
+        Self { first: before.index.saturating_add(1), prev: Some((before.rows, before.chain)), end: end.into() }
+    }
+}
+
+/// How a record fails to continue the chain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Link {
-    Follows,
+pub(crate) enum Break {
     /// Records in between are missing.
     Skips,
     /// It starts before the end of the chain.
@@ -22,14 +50,51 @@ pub(crate) enum Link {
     Forks,
 }
 
-impl<H: PartialEq> ChainHead<H> {
-    /// Classifies a record that claims to follow position `seq`, where the chain was `hash`.
-    pub(crate) fn link(&self, seq: u64, hash: &H) -> Link {
-        match seq.cmp(&self.seq) {
-            Ordering::Greater => Link::Skips,
-            Ordering::Less => Link::Overlaps,
-            Ordering::Equal if *hash == self.hash => Link::Follows,
-            Ordering::Equal => Link::Forks,
+/// A point of the chain that is known from outside its records.
+#[derive(Clone, Copy)]
+pub(crate) struct Witness<H = [u8; 32]> {
+    /// Who knows it, for messages.
+    pub(crate) name: &'static str,
+    pub(crate) head: ChainHead<H>,
+}
+
+/// Walks a chain link by link, compares it with witnesses, and collects findings of type `F`.
+pub(crate) struct Verifier<F, H = [u8; 32]> {
+    /// The end of the last link; while it is `None`, any link may start the chain.
+    pub(crate) head: Option<ChainHead<H>>,
+    /// Those that were not compared yet.
+    pub(crate) witnesses: Vec<Witness<H>>,
+    /// The first [`FINDINGS_MAX`] findings, and how many more there are.
+    pub(crate) findings: Vec<F>,
+    pub(crate) more_findings: u64,
+}
+
+impl<F, H: Copy + PartialEq> Verifier<F, H> {
+    pub(crate) fn new(head: Option<ChainHead<H>>, witnesses: impl IntoIterator<Item = Witness<H>>) -> Self {
+        Self { head, witnesses: witnesses.into_iter().collect(), findings: Vec::new(), more_findings: 0 }
+    }
+
+    /// Moves to the end of `link` even if it breaks the chain, so that one bad record does not hide the next.
+    pub(crate) fn follow(&mut self, link: &Link<H>) -> Option<Break> {
+        let head = self.head.replace(link.end)?;
+        match link.first.cmp(&head.seq.saturating_add(1)) {
+            Ordering::Greater => Some(Break::Skips),
+            Ordering::Less => Some(Break::Overlaps),
+            Ordering::Equal => (link.prev != Some(head.hash)).then_some(Break::Forks),
+        }
+    }
+
+    /// Compares the witnesses of `positions` with `hash`, and returns the first that disagrees.
+    pub(crate) fn compare(&mut self, positions: impl RangeBounds<u64>, hash: H) -> Option<Witness<H>> {
+        let mut due = self.witnesses.extract_if(.., |witness| positions.contains(&witness.head.seq));
+        due.find(|witness| witness.head.hash != hash)
+    }
+
+    pub(crate) fn report(&mut self, finding: F) {
+        if self.findings.len() < FINDINGS_MAX {
+            self.findings.push(finding);
+        } else {
+            self.more_findings = self.more_findings.saturating_add(1);
         }
     }
 }

@@ -1,11 +1,13 @@
-//! Code shared by the audit log and the archive: chain links, findings, and durable file operations.
+//! The record log behind the audit log and the archive: a hash chain, its verifier, and the files that hold it.
 //!
-//! The encodings are separate. An audit line hashes its own bytes and is appended; an archive row is hashed as a value,
-//! so that it has the same chain in a segment and in the database.
+//! Audit lines, segments and the batches of a database are encodings of it. Each says how its records are hashed, and
+//! what a break of the chain means there.
 
 mod chain;
-pub(crate) mod files;
+mod directory;
 mod finding;
 
-pub(crate) use chain::{ChainHead, Link};
+pub(crate) use chain::{Break, ChainHead, Link, Verifier, Witness};
+pub use directory::FileError;
+pub(crate) use directory::{Directory, FileWriter, failed, numbered};
 pub use finding::{FINDINGS_MAX, Finding, Progress};

@@ -10,10 +10,10 @@ use std::path::Path;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
-use super::error::{SegmentError, SegmentFault, io_error};
+use super::error::{SegmentError, SegmentFault};
 use super::format::{array_at, check_seal, mark_at, seal};
-use crate::disk::{self, Disk};
-use crate::records::files;
+use crate::disk::{Disk, OpenMode};
+use crate::records::Directory;
 
 const NAME: &str = "base";
 const MAGIC: &[u8; 8] = b"CNSGNarb";
@@ -28,18 +28,15 @@ pub(crate) fn write_base(
 ) -> Result<(), SegmentError> {
     let body: [&[u8]; 5] =
         [&[0; 4], cluster_id.as_bytes(), &mark.index.to_le_bytes(), &mark.rows.to_le_bytes(), mark.chain.as_bytes()];
-    let path = dir.join(NAME);
-    disk::write_file_durably(disk, &path, &seal(MAGIC, &body.concat(), LEN)).map_err(io_error("writing", &path))
+    Ok(Directory::new(disk, dir).replace(NAME, &seal(MAGIC, &body.concat(), LEN), OpenMode::Replace)?)
 }
 
-pub(super) fn read_base(
-    disk: &dyn Disk,
-    dir: &Path,
-    cluster_id: &ClusterId,
-) -> Result<Option<ArchiveCursor>, SegmentFault> {
+pub(super) fn read_base(dir: Directory<'_>, cluster_id: &ClusterId) -> Result<Option<ArchiveCursor>, SegmentFault> {
     let fault = |why| SegmentFault { name: NAME.to_owned(), after: 0, upto: 0, why };
-    let read = files::read_optional(disk, &dir.join(NAME));
-    let Some(bytes) = read.map_err(|error| fault(format!("it cannot be read: {error}")))? else { return Ok(None) };
+    let read = dir.read_optional(NAME);
+    let Some(bytes) = read.map_err(|error| fault(format!("it cannot be read: {}", error.source)))? else {
+        return Ok(None);
+    };
     check_seal(&bytes, LEN, MAGIC, "content").map_err(fault)?;
     let found = ClusterId(array_at(&bytes, 16));
     if found != *cluster_id {

@@ -8,11 +8,12 @@ use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use super::base::read_base;
-use super::error::{SegmentError, SegmentFault, io_error};
+use super::error::{SegmentError, SegmentFault};
 use super::info::SUFFIX;
 use super::ranges::Ranges;
 use super::segment::{Segment, whole_file_fault};
 use crate::disk::Disk;
+use crate::records::Directory;
 
 #[derive(Default, Debug)]
 pub(crate) struct Catalog {
@@ -29,7 +30,7 @@ pub(crate) struct Catalog {
 impl Catalog {
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
         let mut catalog = Self::default();
-        for name in disk.list(dir).map_err(io_error("listing", dir))?.iter().filter(|name| name.ends_with(SUFFIX)) {
+        for name in &Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))? {
             match Segment::open(disk, dir, name, cluster_id) {
                 Ok(Ok(segment)) => catalog.segments.push(Arc::new(segment)),
                 Ok(Err(fault)) => catalog.faults.push(fault),
@@ -37,7 +38,7 @@ impl Catalog {
                 Err(error) => catalog.faults.push(whole_file_fault(name, one_line(&error))),
             }
         }
-        match read_base(disk, dir, cluster_id) {
+        match read_base(Directory::new(disk, dir), cluster_id) {
             Ok(base) => catalog.base = base,
             Err(fault) => catalog.faults.push(fault),
         }

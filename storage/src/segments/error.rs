@@ -2,25 +2,18 @@
 
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
 
 use consigner_rules::codec;
 use thiserror::Error;
+
+use crate::records::FileError;
 
 /// Why rows could not be written to or read from segments.
 #[derive(Debug, Error)]
 pub enum SegmentError {
     /// The file system failed.
-    #[error("archive: {action} {} failed", .path.display())]
-    Io {
-        /// The operation that failed.
-        action: &'static str,
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's error.
-        #[source]
-        source: io::Error,
-    },
+    #[error("archive: {0}")]
+    Io(#[from] FileError),
     /// A segment is damaged.
     #[error("archive: {0}")]
     Fault(SegmentFault),
@@ -54,7 +47,7 @@ pub enum SegmentError {
 impl SegmentError {
     /// Whether the file is gone: a running node removes old segments while others read.
     pub(super) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+        matches!(self, Self::Io(error) if error.source.kind() == io::ErrorKind::NotFound)
     }
 }
 
@@ -80,8 +73,4 @@ impl fmt::Display for SegmentFault {
         }
         Ok(())
     }
-}
-
-pub(crate) fn io_error(action: &'static str, path: &std::path::Path) -> impl FnOnce(io::Error) -> SegmentError {
-    move |source| SegmentError::Io { action, path: path.to_path_buf(), source }
 }

@@ -8,11 +8,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use consigner_rules::primitives::ClusterId;
 
-use super::error::{SegmentError, SegmentFault, io_error};
+use super::error::{SegmentError, SegmentFault};
 use super::format::{BLOCK_HEADER, BlockHeader, DIRECTORY_ENTRY, DirectoryEntry, FOOTER, Footer, HEADER, Header, Row};
 use super::info::{SegmentInfo, name_stem, range_of};
 use super::ranges::Ranges;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::records::{Directory, failed};
 
 /// A segment with a good header.
 #[derive(Debug)]
@@ -35,8 +36,7 @@ impl Segment {
         cluster_id: &ClusterId,
     ) -> Result<Result<Self, SegmentFault>, SegmentError> {
         let path = dir.join(name);
-        let file = disk.open(&path, OpenMode::Read).map_err(io_error("opening", &path))?;
-        let bytes = file.len().map_err(io_error("measuring", &path))?;
+        let (file, bytes) = Directory::new(disk, dir).open(name, OpenMode::Read)?;
         let header = match read(&*file, 0, HEADER).and_then(|bytes| Ok(Header::decode(&bytes)?)) {
             Ok(header) => header,
             Err(error) => return Ok(Err(whole_file_fault(name, error.into_damage(&path)?))),
@@ -126,7 +126,7 @@ impl Segment {
 
     /// Opens the file for [`Self::read_block`].
     pub(crate) fn file(&self, disk: &dyn Disk) -> Result<Box<dyn DiskFile>, SegmentError> {
-        disk.open(&self.path, OpenMode::Read).map_err(io_error("opening", &self.path))
+        Ok(disk.open(&self.path, OpenMode::Read).map_err(failed("opening", &self.path))?)
     }
 
     /// The rows of a block; `None` if it is damaged, which is recorded as a fault.
@@ -175,7 +175,7 @@ impl ReadError {
     pub(super) fn into_damage(self, path: &Path) -> Result<String, SegmentError> {
         match self {
             Self::Damaged(why) => Ok(why),
-            Self::Io(source) => Err(io_error("reading", path)(source)),
+            Self::Io(source) => Err(failed("reading", path)(source).into()),
         }
     }
 }

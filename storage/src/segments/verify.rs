@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use consigner_rules::Root;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::primitives::ClusterId;
 use serde::Serialize;
@@ -16,7 +17,7 @@ use super::page::Page;
 use super::ranges::Ranges;
 use super::segment::{Segment, read};
 use crate::disk::{Disk, DiskFile, RealDisk};
-use crate::records::{ChainHead, Link, Progress};
+use crate::records::{Break, Link, Progress, Verifier};
 
 const HASHED_BYTES: usize = 1024 * 1024;
 const COMPARED_ROWS: usize = 4096;
@@ -56,6 +57,9 @@ pub struct SegmentsReport {
     /// Damaged files and blocks.
     #[serde(skip)]
     pub damaged: Vec<SegmentFault>,
+    /// Faults beyond those that are listed.
+    #[serde(skip)]
+    pub more_faults: u64,
 }
 
 impl SegmentsReport {
@@ -98,8 +102,9 @@ pub(crate) fn verify_on(
         holes: Ranges::default(),
         mark: base.or(first).unwrap_or_else(|| ArchiveCursor::begin(cluster_id)),
         damaged: Vec::new(),
+        more_faults: 0,
     };
-    let mut walk = Walk { disk, progress, hashed: 0, report };
+    let mut walk = Walk { disk, progress, hashed: 0, verifier: Verifier::new(None, []), report };
     let mut previous = None;
     for segment in &catalog.segments {
         match walk.check_segment(segment, previous.replace(segment)) {
@@ -108,7 +113,8 @@ pub(crate) fn verify_on(
         }
     }
     let mut report = walk.report;
-    report.damaged.splice(..0, catalog.all_faults());
+    report.damaged = [catalog.all_faults(), walk.verifier.findings].concat();
+    report.more_faults = walk.verifier.more_findings;
     let end = infos().map(|info| info.upto).chain(report.damaged.iter().map(|fault| fault.upto)).max();
     report.holes = catalog.coverage().gaps(report.floor, end.unwrap_or(0));
     Ok(report)
@@ -118,23 +124,25 @@ struct Walk<'a> {
     disk: &'a dyn Disk,
     progress: Progress<'a>,
     hashed: u64,
+    verifier: Verifier<SegmentFault, (u64, Root)>,
     report: SegmentsReport,
 }
 
 impl Walk<'_> {
     fn check_segment(&mut self, segment: &Arc<Segment>, previous: Option<&Arc<Segment>>) -> Result<(), SegmentError> {
         let info = &segment.info;
+        let link = self.verifier.follow(&Link::between(info.before, info.end));
         let file = segment.file(self.disk)?;
         let found = self.hash(&*file, segment)?;
         if segment.sha256.is_some_and(|sha256| sha256 != found) {
             self.fault(segment, "its SHA-256 is not that of its footer");
         }
+        // Holes and overlaps are judged by coverage. A gap before this segment may have been filled since, by a file that
+        // ends with another chain.
+        if link == Some(Break::Forks) && segment.header.gap_from == info.after {
+            self.fault(segment, "it does not continue the chain of the one before");
+        }
         if let Some(previous) = previous {
-            let head = ChainHead { seq: previous.info.end.index, hash: previous.info.end };
-            // A gap before this segment may have been filled since, by a file that ends with another chain.
-            if head.link(info.after, &info.before) == Link::Forks && segment.header.gap_from == info.after {
-                self.fault(segment, "it does not continue the chain of the one before");
-            }
             self.compare_overlap(previous, segment)?;
         }
         self.report.mark.skip(info.after);
@@ -220,9 +228,9 @@ impl Walk<'_> {
 
     fn fault(&mut self, segment: &Segment, why: &str) {
         let info = &segment.info;
-        let faults = &mut self.report.damaged;
-        if faults.iter().filter(|known| known.name == info.name).count() < FAULTS_PER_FILE {
-            faults.push(SegmentFault { name: info.name.clone(), after: info.after, upto: info.upto, why: why.into() });
+        if self.verifier.findings.iter().filter(|known| known.name == info.name).count() < FAULTS_PER_FILE {
+            let fault = SegmentFault { name: info.name.clone(), after: info.after, upto: info.upto, why: why.into() };
+            self.verifier.report(fault);
         }
     }
 }

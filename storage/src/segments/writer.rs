@@ -1,27 +1,26 @@
 //! Writes one segment: temporary file, fdatasync, rename, fsync of the directory. Only then may its rows leave the store.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
-use super::error::{SegmentError, io_error};
+use super::error::SegmentError;
 use super::format::{
     BLOCK_PLAIN, BlockHeader, DirectoryEntry, Extent, FOOTER, Footer, Header, ROW_BYTES_MAX, append_row, to_u32,
 };
 use super::info::{SUFFIX, SegmentInfo, name_stem};
-use crate::disk::{Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
-use crate::records::files;
+use crate::disk::{Disk, OpenMode, TEMPORARY_EXTENSION};
+use crate::records::{Directory, FileWriter, failed, numbered};
 
 /// zstd's default: three more levels cost twice the time and save a twentieth.
 const COMPRESSION_LEVEL: i32 = 3;
 
 pub(crate) struct SegmentWriter<'a> {
-    disk: &'a dyn Disk,
-    dir: &'a Path,
-    temporary: PathBuf,
-    file: Box<dyn DiskFile>,
+    dir: Directory<'a>,
+    temporary: String,
+    file: FileWriter,
     header: Header,
     /// The summary of the rows added so far.
     info: SegmentInfo,
@@ -43,11 +42,11 @@ impl<'a> SegmentWriter<'a> {
     ) -> Result<Self, SegmentError> {
         let mut header = Header { cluster_id, before: mark, gap_from: mark.index };
         header.before.skip(after);
-        let temporary = dir.join(format!("{after:020}.{TEMPORARY_EXTENSION}"));
+        let temporary = format!("{after:020}.{TEMPORARY_EXTENSION}");
+        let dir = Directory::new(disk, dir);
         let mut writer = Self {
-            disk,
             dir,
-            file: disk.open(&temporary, OpenMode::Replace).map_err(io_error("creating", &temporary))?,
+            file: FileWriter::create(dir, &temporary, OpenMode::Replace)?,
             temporary,
             header,
             info: SegmentInfo::empty("", header.before),
@@ -85,21 +84,17 @@ impl<'a> SegmentWriter<'a> {
 
     /// Removes the temporary file; if that fails, the next start does it.
     pub(crate) fn give_up(self) {
-        let _removed = self.disk.remove(&self.temporary);
+        let _removed = self.dir.remove(&self.temporary);
     }
 
     fn write_footer(&mut self, upto: u64) -> Result<(), SegmentError> {
         self.end_block()?;
         self.info.end.pass(upto);
-        let directory_offset = self.info.bytes;
+        let directory_offset = self.file.len;
         let directory: Vec<u8> = self.directory.iter().flat_map(DirectoryEntry::encode).collect();
         self.write(&directory)?;
         let footer = Footer {
-            info: SegmentInfo {
-                upto: self.info.end.index,
-                bytes: self.info.bytes + FOOTER as u64,
-                ..self.info.clone()
-            },
+            info: SegmentInfo { upto: self.info.end.index, bytes: self.file.len + FOOTER as u64, ..self.info.clone() },
             blocks: to_u32(self.directory.len()),
             directory_offset,
             directory_crc: crc32fast::hash(&directory),
@@ -107,19 +102,15 @@ impl<'a> SegmentWriter<'a> {
         };
         let first = self.directory.first().map_or(0, |entry| entry.extent.first);
         let last = self.directory.last().map_or(0, |entry| entry.extent.last);
-        self.write(&footer.encode(first, last))?;
-        self.file.sync_data().map_err(io_error("syncing", &self.temporary))
+        Ok(self.file.append_durably(&footer.encode(first, last))?)
     }
 
     fn publish(&self, upto: u64) -> Result<String, SegmentError> {
-        let name = files::free_name(self.disk, self.dir, &name_stem(self.info.after, upto), SUFFIX);
-        let name = name.map_err(io_error("looking into", self.dir))?;
-        let path = self.dir.join(&name);
-        self.disk.rename(&self.temporary, &path).map_err(io_error("naming", &path))?;
-        if let Err(error) = self.disk.sync_dir(self.dir) {
+        let name = self.dir.free_name(numbered(&name_stem(self.info.after, upto), SUFFIX))?;
+        if let Err(error) = self.dir.rename(&self.temporary, &name) {
             // The name may not survive a power cut, so nothing may rely on it.
-            let _removed = self.disk.remove(&path);
-            return Err(io_error("syncing", self.dir)(error));
+            let _removed = self.dir.remove(&name);
+            return Err(error.into());
         }
         Ok(name)
     }
@@ -131,17 +122,15 @@ impl<'a> SegmentWriter<'a> {
         }
         let extent = std::mem::take(&mut self.extent);
         let content = zstd::bulk::compress(&plain, COMPRESSION_LEVEL);
-        let content = content.map_err(io_error("compressing for", &self.temporary))?;
+        let content = content.map_err(failed("compressing for", &self.file.path))?;
         let block = BlockHeader { compressed: content.len(), plain: plain.len(), extent, number: self.directory.len() };
-        self.directory.push(DirectoryEntry { offset: self.info.bytes, extent });
+        self.directory.push(DirectoryEntry { offset: self.file.len, extent });
         self.write(&block.encode(&self.header, &content))?;
         self.write(&content)
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), SegmentError> {
-        self.file.write_all_at(bytes, self.info.bytes).map_err(io_error("writing", &self.temporary))?;
         self.hash.update(bytes);
-        self.info.bytes += bytes.len() as u64;
-        Ok(())
+        Ok(self.file.append(bytes)?)
     }
 }

@@ -4,7 +4,8 @@ use super::listeners::allows_anybody;
 use crate::doctor::report::Verdict;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config};
-use consigner_storage::audit::{Anchor, Expect, VerifyError, VerifyReport, verify};
+use consigner_rules::command::AuditAnchor;
+use consigner_storage::audit::{Expect, VerifyError, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Checks which clients may sign and administer while no policy is applied.
@@ -120,7 +121,7 @@ pub fn audit(config: &Config) -> Verdict {
 }
 
 /// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if it was asked.
-pub async fn audit_log(config: &Config, anchors: Option<Vec<Anchor>>) -> Verdict {
+pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Verdict {
     let Some(audit) = config.audit.clone() else { return Verdict::skip("no audit log is kept") };
     let has_anchors = anchors.is_some();
     let expect = Expect {

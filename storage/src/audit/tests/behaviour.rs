@@ -152,9 +152,9 @@ fn a_hundred_thousand_lines_verify() {
     }
     log.append_durably(entry(100_000), Box::new(move |result| answer.send(result).unwrap()));
     answered.recv_timeout(DEADLINE).unwrap().unwrap();
-    let (stats, anchor) = (log.stats(), anchor(&log));
+    let (stats, anchor) = (log.stats(), log.head());
     drop(log);
-    let report = check(&disk, &Expect { anchors: Some(vec![anchor]), ..Expect::default() }).unwrap();
+    let report = check(&disk, &Expect { anchors: Some(vec![anchor.clone()]), ..Expect::default() }).unwrap();
     assert_eq!(stats.left_out, 0);
     assert!(report.lines > 100_100 && report.files > 3, "{report:?}");
     assert_eq!(report.anchor, Some(anchor.sequence));

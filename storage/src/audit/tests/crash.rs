@@ -10,7 +10,7 @@ const RUNS: u64 = 60;
 const LINES: u64 = 40;
 
 /// Sends lines until the machine is off; returns those acknowledged, and the anchor that the cluster had last.
-fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<Anchor>) {
+fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<AuditAnchor>) {
     let Ok(log) = open(disk) else { return (Vec::new(), None) };
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let mut known = None;
@@ -31,7 +31,7 @@ fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<Anc
             );
         } else if let Ok(seq) = durably(&log, event) {
             acknowledged.lock().unwrap().push((seq, reason));
-            known = Some(anchor(&log));
+            known = Some(log.head());
         }
     }
     drop(log);
@@ -60,7 +60,7 @@ fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
             drop(log);
             disk.power_cut();
         }
-        let expect = Expect { anchors: Some(known.into_iter().collect()), ..Expect::default() };
+        let expect = Expect { anchors: Some(known.iter().cloned().collect()), ..Expect::default() };
         let report = check(&disk, &expect).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(report.anchor, known.map(|anchor| anchor.sequence), "seed {seed}");
         let kept: Vec<String> = numbers(&disk).into_iter().flat_map(|number| lines(&disk, number)).collect();

@@ -11,7 +11,7 @@ fn after_a_failed_write_or_fsync_a_fresh_file_says_what_is_missing() {
         let last = durably(&log, entry(1)).unwrap();
         disk.inject(fault, 0);
         let error = durably(&log, entry(2)).unwrap_err();
-        assert!(matches!(error, AuditError::Io { .. }), "{error}");
+        assert!(matches!(error, AuditError::Io(_)), "{error}");
         eventually("a fresh file", || !log.stats().failing);
         let next = durably(&log, entry(3)).unwrap();
         assert!(next > last + 2, "{next} after {last}: the number of the lost line is not used again");

@@ -10,11 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use consigner_rules::command::AuditAnchor;
+
 use super::files::{self, name};
-use super::verify::{Anchor, Expect, LineLocation, VerifyError, VerifyReport, verify, verify_on};
+use super::report::{Expect, LineLocation, VerifyError, VerifyReport};
+use super::verify::{verify, verify_on};
 use super::{AuditEntry, AuditError, AuditLog, AuditOptions, Lookup};
 use crate::disk::{Disk, SimDisk, read_file};
-use crate::records::Finding;
+use crate::records::{Directory, Finding};
 
 /// Timeout for expected events.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -27,6 +30,10 @@ const CLUSTER: [u8; 16] = [7; 16];
 
 fn dir() -> &'static Path {
     Path::new("/audit")
+}
+
+fn dir_on(disk: &SimDisk) -> Directory<'_> {
+    Directory::new(disk, dir())
 }
 
 /// Small files and frequent checkpoints, so that a short test has many of both.
@@ -81,7 +88,7 @@ fn written(disk: &SimDisk, lines: u64) {
 }
 
 fn check(disk: &SimDisk, expect: &Expect) -> Result<VerifyReport, VerifyError> {
-    verify_on(disk, dir(), expect, &mut |_, _| {})
+    verify_on(dir_on(disk), expect, &mut |_, _| {})
 }
 
 fn verified(disk: &SimDisk) -> VerifyReport {
@@ -105,7 +112,7 @@ fn path(number: u64) -> PathBuf {
 }
 
 fn numbers(disk: &SimDisk) -> Vec<u64> {
-    files::list(disk, dir()).unwrap()
+    files::list(dir_on(disk)).unwrap()
 }
 
 /// The lines of a file, each with its newline.
@@ -128,12 +135,6 @@ fn field(line: &str, field: &str) -> serde_json::Value {
 
 fn seq(line: &str) -> u64 {
     field(line, "seq").as_u64().unwrap()
-}
-
-/// An anchor for the log's current end.
-fn anchor(log: &AuditLog) -> Anchor {
-    let head = log.head();
-    Anchor { node: NODE, public_key: head.public_key, sequence: head.sequence, hash: head.hash }
 }
 
 /// Waits until something holds.

@@ -29,7 +29,7 @@ fn head_at(line: &str) -> ChainHead {
 
 /// Signs with the key on the disk.
 fn own_signer(disk: &SimDisk, node: u64) -> RecordSigner {
-    RecordSigner { key: AuditKey::read(disk, dir()).unwrap().unwrap(), node, cluster: CLUSTER }
+    RecordSigner { key: AuditKey::read(dir_on(disk)).unwrap().unwrap(), node, cluster: CLUSTER }
 }
 
 fn compose(signer: RecordSigner, after: ChainHead, body: &Body) -> String {
@@ -166,7 +166,7 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
 fn foreign_key() -> AuditKey {
     let disk = SimDisk::new(0);
     disk.create_dir(Path::new("/other")).unwrap();
-    AuditKey::open(&disk, Path::new("/other")).unwrap().0
+    AuditKey::open(Directory::new(&disk, Path::new("/other"))).unwrap().0
 }
 
 /// All lines from `from` (an index) on, signed and chained by somebody else.
@@ -244,9 +244,10 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     let disk = SimDisk::new(30);
     let log = open(&disk).unwrap();
     fill(&log, 20);
-    let anchor = anchor(&log);
+    let anchor = log.head();
     drop(log);
-    let expect = Expect { anchors: Some(vec![Anchor { node: 99, ..anchor }, anchor]), ..Expect::default() };
+    let expect =
+        Expect { anchors: Some(vec![AuditAnchor { node: 99, ..anchor }, anchor.clone()]), ..Expect::default() };
     assert_eq!(check(&disk, &expect).unwrap().anchor, Some(anchor.sequence));
 
     let signer = own_signer(&disk, NODE);
@@ -256,7 +257,7 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
         forge(lines, &signer.key, 5);
     });
     let last = lines(&rewritten, 1).last().unwrap().clone();
-    crate::audit::head::write(&rewritten, dir(), &signer, head_at(&last)).unwrap();
+    crate::audit::head::write(dir_on(&rewritten), &signer, head_at(&last)).unwrap();
     verified(&rewritten);
     let failure = broken_with(&rewritten, &expect);
     assert_eq!(failure.location.seq, Some(anchor.sequence));
@@ -271,7 +272,7 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     let cut = disk.fork();
     rewrite(&cut, 1, |lines| lines.truncate(11));
     let at = lines(&cut, 1).last().unwrap().clone();
-    crate::audit::head::write(&cut, dir(), &signer, head_at(&at)).unwrap();
+    crate::audit::head::write(dir_on(&cut), &signer, head_at(&at)).unwrap();
     verified(&cut);
     let failure = broken_with(&cut, &expect);
     assert_eq!(failure.what, cut_off(12, anchor.sequence, "the cluster"));
@@ -295,7 +296,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
     let disk = SimDisk::new(34);
     let log = open(&disk).unwrap();
     fill(&log, 20);
-    let anchor = anchor(&log);
+    let anchor = log.head();
     drop(log);
     let options = AuditOptions { node_id: 99, ..small() };
     let forged = SimDisk::new(35);
@@ -323,9 +324,9 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
     let disk = SimDisk::new(36);
     let log = open(&disk).unwrap();
     fill(&log, 5);
-    let anchor = anchor(&log);
+    let anchor = log.head();
     drop(log);
-    let expect = Expect { anchors: Some(vec![anchor]), node: Some(NODE), ..Expect::default() };
+    let expect = Expect { anchors: Some(vec![anchor.clone()]), node: Some(NODE), ..Expect::default() };
     disk.remove(&path(1)).unwrap();
     let at_head = Expect { anchors: None, ..expect.clone() };
     assert_eq!(broken_with(&disk, &at_head).what, cut_off(1, anchor.sequence + 1, "the head file"));

@@ -3,29 +3,17 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use consigner_rules::command::AuditAnchor;
 use serde::Serialize;
 
-use crate::audit::error::AuditError;
-use crate::records::Finding;
-
-/// A line's hash as stored in the cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Anchor {
-    /// The node that wrote it.
-    pub node: u64,
-    /// The key of that node's checkpoints.
-    pub public_key: [u8; 32],
-    /// Its number.
-    pub sequence: u64,
-    /// Its hash.
-    pub hash: [u8; 32],
-}
+use super::error::AuditError;
+use crate::records::{FileError, Finding};
 
 /// Expectations from outside the log; `None` where there is none.
 #[derive(Clone, Debug, Default)]
 pub struct Expect {
     /// The cluster's anchors, of all nodes.
-    pub anchors: Option<Vec<Anchor>>,
+    pub anchors: Option<Vec<AuditAnchor>>,
     /// The key that must have signed.
     pub public_key: Option<[u8; 32]>,
     /// The node that must have written the lines.
@@ -80,6 +68,12 @@ pub enum VerifyError {
     /// It could not be read.
     #[error(transparent)]
     Audit(#[from] AuditError),
+}
+
+impl From<FileError> for VerifyError {
+    fn from(error: FileError) -> Self {
+        Self::Audit(error.into())
+    }
 }
 
 /// A position in an audit directory.

@@ -1,0 +1,126 @@
+//! The rules by which lines form a chain, whoever signed them. Verification and recovery at startup both apply them.
+
+use std::collections::BTreeSet;
+
+use super::head::HeadFile;
+use super::line::{CheckpointCause, Fields, RawLine, Record};
+use super::report::{LineLocation, VerifyError};
+use crate::records::{Break, Finding, Verifier};
+
+const NO_CHECKPOINT: &str = "a file begins with a checkpoint; its first line is missing";
+
+/// Anybody could write an unsigned deletion to hide the removal of a file.
+const UNSIGNED_DELETION: &str =
+    "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
+
+/// The lines so far. The first fault ends the chain, so the verifier's findings are notices.
+pub(super) struct LineChain {
+    pub(super) verifier: Verifier<Finding<LineLocation>>,
+    /// The last line; it has no `seq` while there is none.
+    pub(super) last: LineLocation,
+    /// The number of the last checkpoint, the key that signed it, and the lines after it.
+    checkpoint: Option<u64>,
+    pub(super) signer: Option<[u8; 32]>,
+    pub(super) unsigned: u64,
+    /// A deletion whose checkpoint has not been seen yet, and the last line of the deleted file.
+    pub(super) deletion: Option<(LineLocation, Option<u64>)>,
+    /// The last lines of files with a signed deletion.
+    pub(super) deleted: BTreeSet<u64>,
+}
+
+impl LineChain {
+    /// A chain that may start at any checkpoint.
+    pub(super) fn new(head_file: Option<HeadFile>) -> Self {
+        Self {
+            verifier: Verifier::new(None, head_file.map(HeadFile::witness)),
+            last: LineLocation::default(),
+            checkpoint: None,
+            signer: None,
+            unsigned: 0,
+            deletion: None,
+            deleted: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn next_seq(&self) -> Option<u64> {
+        self.last.seq.map(|seq| seq + 1)
+    }
+
+    /// Checks the next line by itself.
+    pub(super) fn parse<'a>(&self, raw: &'a RawLine, at: &LineLocation) -> Result<Record<'a>, VerifyError> {
+        let parsed = if raw.is_cut { Err("cut off: this line has no end".to_owned()) } else { raw.parse() };
+        parsed.or_else(|what| at.with_seq(self.next_seq().or(raw.claimed_seq())).fault(what))
+    }
+
+    /// Adds a line. `following` is the number that the line after it claims.
+    pub(super) fn add(
+        &mut self,
+        record: &Record<'_>,
+        at: LineLocation,
+        following: Option<u64>,
+    ) -> Result<(), VerifyError> {
+        let starts_file = at.line == 1 || self.last.seq.is_none();
+        self.follow(record, &at, following)?;
+        if record.is_checkpoint() {
+            let Some(signer) = record.signer() else {
+                let since = self.checkpoint.map_or("the beginning".to_owned(), |seq| format!("line {seq}"));
+                return at.fault(format!(
+                    "forged: the signature of this checkpoint does not fit; it, or a line since {since}, was rewritten"
+                ));
+            };
+            self.signer = Some(signer);
+            self.checkpoint = at.seq;
+            self.unsigned = 0;
+        } else if starts_file {
+            return at.fault(NO_CHECKPOINT);
+        } else {
+            self.unsigned += 1;
+        }
+        if record.is_checkpoint() && self.next_seq() == at.seq {
+            self.deleted.extend(self.deletion.take().and_then(|(_, upto)| upto));
+        }
+        self.check_deletion_signed()?;
+        self.deletion = record.is_deletion().then(|| (at.clone(), record.fields.upto));
+        self.last = at;
+        Ok(())
+    }
+
+    /// A deletion counts only if the very next line is a checkpoint.
+    pub(super) fn check_deletion_signed(&self) -> Result<(), VerifyError> {
+        self.deletion.as_ref().map_or(Ok(()), |(at, _)| at.fault(UNSIGNED_DELETION))
+    }
+
+    fn follow(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), VerifyError> {
+        let Fields { seq, why, after, ref reason, .. } = record.fields;
+        let expected = self.verifier.head.map_or(seq, |head| head.seq + 1);
+        let skips_to_file = at.line == 1 && seq > expected;
+        if why == Some(CheckpointCause::Break) && self.verifier.head.is_some() && (seq == expected || skips_to_file) {
+            return at.fault(format!(
+                "the node found its chain broken when it wrote this line: {reason}; line {expected} was expected here"
+            ));
+        }
+        let mut link = record.link();
+        if why == Some(CheckpointCause::Gap) && skips_to_file && after == Some(expected - 1) {
+            // The failed write used the numbers in between.
+            link.first = expected;
+        }
+        let has_lines = self.last.seq.is_some();
+        match self.verifier.follow(&link) {
+            None => Ok(()),
+            Some(Break::Skips) if following == Some(expected) => {
+                at.fault(format!("moved: line {expected} belongs here, and stands behind it"))
+            }
+            Some(Break::Skips) => {
+                at.fault(format!("removed: lines {expected} to {} are missing before this line", seq - 1))
+            }
+            Some(Break::Overlaps) => at.fault(format!("repeated or moved: line {expected} belongs here")),
+            Some(Break::Forks) if at.line == 1 && has_lines => {
+                at.with_seq(Some(expected)).fault("this line does not follow the last line of the file before it")
+            }
+            Some(Break::Forks) => {
+                let before = if has_lines { &self.last } else { &at.with_seq(Some(0)) };
+                before.fault("replaced: the next line follows another line than this one")
+            }
+        }
+    }
+}

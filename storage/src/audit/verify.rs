@@ -1,0 +1,384 @@
+//! Verifies that no line was removed, altered, moved or added; also while the log is being written.
+//!
+//! Without the cluster's anchors it cannot detect a rewrite by someone who holds the node's key. Nothing proves lines
+//! after both the last checkpoint and the last anchor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use consigner_rules::command::AuditAnchor;
+
+use super::chain::LineChain;
+use super::error::AuditError;
+use super::files::{self, LineReader, first_line, name};
+use super::head::{self, HEAD, HeadFile};
+use super::key::{AuditKey, KEY, PUBLIC_KEY, public_text};
+use super::line::{CheckpointCause, FORMAT, RawLine, Record};
+use super::report::{Expect, LineLocation, VerifyError, VerifyReport};
+use crate::disk::RealDisk;
+use crate::records::{ChainHead, Directory, FileError, Progress, Witness};
+
+const CLUSTER: &str = "the cluster";
+const FILE_GONE: &str = "this file is missing, and no line says that it was deleted; if you removed it, put it back or \
+    verify --from a later line, and let audit.files-max delete old files";
+const BEING_WRITTEN: &str = "being written while it was read";
+
+/// Writing a batch takes milliseconds; a line that was cut never grows.
+const GROWTH_PAUSE: Duration = Duration::from_millis(20);
+const GROWTH_CHECKS: u32 = 10;
+
+/// Verifies the log in `dir`, up to its first fault. Progress is in bytes.
+pub fn verify(dir: &Path, expect: &Expect, progress: Progress<'_>) -> Result<VerifyReport, VerifyError> {
+    if dir.is_dir() { verify_on(Directory::new(&RealDisk, dir), expect, progress) } else { no_lines(dir, expect, None) }
+}
+
+pub(super) fn verify_on(
+    dir: Directory<'_>,
+    expect: &Expect,
+    progress: Progress<'_>,
+) -> Result<VerifyReport, VerifyError> {
+    // The head file is read first, because the lines may grow meanwhile.
+    let damaged = |why| LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {why}"));
+    let head_file = head::read(dir)?.or_else(damaged)?;
+    let numbers = files::list(dir)?;
+    let Some(&oldest) = numbers.first() else { return no_lines(dir.path, expect, head_file) };
+    let mut log = AuditFiles {
+        dir,
+        numbers: &numbers,
+        expect,
+        chain: LineChain::new(head_file),
+        first: LineLocation::default(),
+        anchors: BTreeMap::new(),
+        report: VerifyReport::default(),
+    };
+    if oldest == 1 && expect.from.is_none() {
+        log.chain.verifier.head = Some(ChainHead::default());
+    }
+    log.read(oldest, progress)?;
+    if log.report.lines == 0 {
+        let Some(from) = expect.from else { return no_lines(dir.path, expect, head_file) };
+        return Err(AuditError::Options(format!("there is no checkpoint at or after line {from}")).into());
+    }
+    log.finish_lines(oldest)?;
+    log.check_head_file(head_file)?;
+    log.check_key_files()?;
+    log.check_anchors()?;
+    Ok(log.report)
+}
+
+/// A log without lines is a fault only if an anchor or the head file names some.
+fn no_lines(dir: &Path, expect: &Expect, head: Option<HeadFile>) -> Result<VerifyReport, VerifyError> {
+    let node = expect.node.or(head.map(|head| head.node));
+    let anchors = expect.anchors.iter().flatten().filter(|anchor| Some(anchor.node) == node);
+    let newest = anchors.max_by_key(|anchor| anchor.sequence).map(witness).or(head.map(HeadFile::witness));
+    let newest = newest.ok_or_else(|| AuditError::Nothing(dir.to_owned()))?;
+    LineLocation::of_file(dir.to_owned(), Some(1)).fault(cut_off(1, newest))
+}
+
+/// A log that is being verified: its chain, and who is expected to have written it.
+struct AuditFiles<'a> {
+    dir: Directory<'a>,
+    /// The files, ascending.
+    numbers: &'a [u64],
+    expect: &'a Expect,
+    chain: LineChain,
+    /// The first line, which is a checkpoint.
+    first: LineLocation,
+    /// The anchors of the node that wrote it, by line.
+    anchors: BTreeMap<u64, &'a AuditAnchor>,
+    report: VerifyReport,
+}
+
+impl AuditFiles<'_> {
+    fn read(&mut self, oldest: u64, progress: Progress<'_>) -> Result<(), VerifyError> {
+        let total: u64 = self.numbers.iter().map(|number| self.len(*number)).sum::<Result<_, _>>()?;
+        let mut done = 0;
+        for (&number, expected) in self.numbers.iter().zip(oldest..) {
+            if number != expected {
+                return self.file(&name(expected), self.chain.next_seq()).fault(FILE_GONE);
+            }
+            self.read_file(number, &mut |bytes| progress(done + bytes, total))?;
+            done += self.len(number)?;
+        }
+        Ok(())
+    }
+
+    /// Allows for a failed write, and for a file that is being written.
+    fn read_file(&mut self, number: u64, progress: &mut dyn FnMut(u64)) -> Result<(), VerifyError> {
+        let last_confirmed = self.last_confirmed(number)?;
+        let is_last = self.numbers.last() == Some(&number);
+        let reader = LineReader::open(self.dir, number)?;
+        let len = reader.len;
+        let mut at = self.file(&name(number), None);
+        self.report.files += 1;
+        if len == 0 {
+            if !is_last || self.report.lines == 0 {
+                return at.fault("this file is empty, and files follow it");
+            }
+            self.notice(&at, "empty: the node stopped, or is, just beginning it");
+            return Ok(());
+        }
+        let mut lines = reader.peekable();
+        while let Some(raw) = lines.next().transpose()? {
+            at.line = raw.number;
+            if last_confirmed.is_some() && self.chain.last.seq == last_confirmed {
+                let count = lines.try_fold(1_u64, |count, line| line.map(|_| count + 1))?;
+                let what = format!("{count} lines were never confirmed: the disk failed while they were written");
+                self.notice(&at, what);
+                return Ok(());
+            }
+            if self.report.lines == 0 && self.expect.from.is_some_and(|from| !is_checkpoint_from(&raw, from)) {
+                continue;
+            }
+            if raw.is_cut && is_last && self.grows(number, len)? {
+                self.notice(&at, BEING_WRITTEN);
+                return Ok(());
+            }
+            let record = self.chain.parse(&raw, &at)?;
+            let following = lines.peek().and_then(|line| line.as_ref().ok()?.claimed_seq());
+            self.add(&record, &at.with_seq(Some(record.fields.seq)), following)?;
+            progress(raw.end);
+        }
+        if is_last && self.chain.deletion.is_some() && self.grows(number, len)? {
+            self.chain.deletion = None;
+            self.notice(&at, BEING_WRITTEN);
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), VerifyError> {
+        let seq = record.fields.seq;
+        if self.report.lines == 0 {
+            self.start(record, at);
+        }
+        self.check_writer(record).or_else(|what| at.fault(what))?;
+        let key = self.expect.public_key.or(self.chain.signer);
+        self.chain.add(record, at.clone(), following)?;
+        if record.is_checkpoint() {
+            self.check_checkpoint(record, key).or_else(|what| at.fault(what))?;
+        }
+        if record.is_deletion() && self.expect.files_max == Some(0) {
+            return at.fault(
+                "forged: this line says that a file was deleted, and audit.files-max is 0: this node deletes none",
+            );
+        }
+        if let Some(witness) = self.chain.verifier.compare(seq..=seq, record.hash) {
+            return at.fault(rewritten(witness));
+        }
+        if let Some(what) = record.notice() {
+            self.notice(at, what);
+        }
+        self.report.last_seq = seq;
+        self.report.last_time_ms = record.fields.time_ms;
+        self.report.lines += 1;
+        Ok(())
+    }
+
+    /// The first line says whose log this is, and so which anchors apply.
+    fn start(&mut self, record: &Record<'_>, at: &LineLocation) {
+        self.report.node = record.fields.node;
+        self.report.first_seq = record.fields.seq;
+        self.report.first_time_ms = record.fields.time_ms;
+        self.first = at.clone();
+        let anchors = self.expect.anchors.iter().flatten().filter(|anchor| anchor.node == record.fields.node);
+        self.anchors = anchors.map(|anchor| (anchor.sequence, anchor)).collect();
+        self.chain.verifier.witnesses.extend(self.anchors.values().copied().map(witness));
+        if self.expect.from.is_some() {
+            self.notice(at, format!("verified from here on, as asked: from line {}", record.fields.seq));
+        }
+    }
+
+    fn check_writer(&self, record: &Record<'_>) -> Result<(), String> {
+        check_same("node", &record.fields.node, self.expect.node.as_ref(), &self.report.node)?;
+        match record.fields.format.filter(|format| record.is_checkpoint() && *format != FORMAT) {
+            Some(format) => Err(format!("format {format} is not known to this program")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks whose the last checkpoint is. `key` is the one that must have signed it, if that is known.
+    fn check_checkpoint(&mut self, record: &Record<'_>, key: Option<[u8; 32]>) -> Result<(), String> {
+        let signer = self.chain.signer.unwrap_or_default();
+        let anchored = self.anchors.values().map(|anchor| anchor.public_key).collect();
+        for allowed in [BTreeSet::from_iter(key), anchored] {
+            if !allowed.is_empty() && !allowed.contains(&signer) {
+                let expected = allowed.iter().map(hex::encode).collect::<Vec<_>>().join(" or ");
+                return Err(format!("forged: signed with the key {}, expected {expected}", hex::encode(signer)));
+            }
+        }
+        let cluster = record.fields.cluster.clone().unwrap_or_default();
+        if self.report.cluster.is_empty() {
+            self.report.cluster.clone_from(&cluster);
+        }
+        self.report.checkpoints += 1;
+        check_same("cluster", &cluster, self.expect.cluster.map(hex::encode).as_ref(), &self.report.cluster)
+    }
+
+    /// The checks that remain after the last line.
+    fn finish_lines(&mut self, oldest: u64) -> Result<(), VerifyError> {
+        self.chain.check_deletion_signed()?;
+        if oldest != 1 && self.expect.from.is_none() {
+            let upto = self.report.first_seq.saturating_sub(1);
+            if !self.chain.deleted.contains(&upto) {
+                return self.file(&name(oldest.saturating_sub(1)), Some(upto)).fault(FILE_GONE);
+            }
+            let what = format!("the chain begins here: earlier files were deleted (files-max), up to line {upto}");
+            self.chain.verifier.report(self.first.finding(what));
+        }
+        self.report.notices = std::mem::take(&mut self.chain.verifier.findings);
+        self.report.unsigned = self.chain.unsigned;
+        self.report.last_hash = hex::encode(self.chain.verifier.head.unwrap_or_default().hash);
+        self.report.public_key = hex::encode(self.chain.signer.unwrap_or_default());
+        Ok(())
+    }
+
+    fn check_head_file(&self, head: Option<HeadFile>) -> Result<(), VerifyError> {
+        let Some(head) = head else { return self.file(HEAD, Some(self.report.last_seq)).fault("this file is missing") };
+        let at = self.file(HEAD, Some(head.seq));
+        if Some(head.public_key) != self.chain.signer {
+            return at.fault(self.key_replaced(&hex::encode(head.public_key)));
+        }
+        let found = head::owner(head.node, &hex::encode(head.cluster));
+        let expected = head::owner(self.report.node, &self.report.cluster);
+        if found != expected {
+            return at.fault(format!("foreign: this is the log of {found}, not of {expected}"));
+        }
+        self.check_reaches(head.witness())
+    }
+
+    /// The key files must hold the key that signed. A copy of the lines may come without them.
+    fn check_key_files(&mut self) -> Result<(), VerifyError> {
+        let seq = self.first.seq;
+        let signer = self.chain.signer.unwrap_or_default();
+        match AuditKey::read(self.dir) {
+            Ok(Some(key)) if key.public == signer => {}
+            Ok(Some(key)) => return self.file(KEY, seq).fault(self.key_replaced(&hex::encode(key.public))),
+            Ok(None) => return self.file(KEY, seq).fault("damaged: it holds no key"),
+            Err(error) if matches!(error.source.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+                let what = format!("the key file was not compared: {}", error.source);
+                self.report.notices.push(self.first.finding(what));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        match self.dir.read_optional(PUBLIC_KEY)? {
+            Some(found) if found == public_text(&signer) => {}
+            Some(found) => {
+                let found: String = String::from_utf8_lossy(&found).trim().chars().take(64).collect();
+                return self.file(PUBLIC_KEY, seq).fault(self.key_replaced(&found));
+            }
+            None => self.report.notices.push(self.first.finding("key.pub was not compared: it is not here")),
+        }
+        Ok(())
+    }
+
+    /// Checks the anchors that no line was compared with.
+    fn check_anchors(&mut self) -> Result<(), VerifyError> {
+        let Some(all) = &self.expect.anchors else { return Ok(()) };
+        let VerifyReport { node, first_seq, .. } = self.report;
+        let nodes: BTreeSet<u64> = all.iter().map(|anchor| anchor.node).collect();
+        let whole_log = LineLocation::of_file(self.dir.path.to_owned(), None);
+        if nodes.is_empty() {
+            self.report.notices.push(whole_log.finding(format!("the cluster holds no anchor of node {node} yet")));
+        } else if !nodes.contains(&node) {
+            let known = nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ");
+            return self.first.with_seq(None).fault(format!(
+                "foreign: the cluster remembers logs of {known}, and none of node {node} (a node that began just now \
+                 is remembered after its audit.anchor-interval)"
+            ));
+        }
+        for &anchor in self.chain.verifier.witnesses.iter().filter(|witness| witness.name == CLUSTER) {
+            self.check_reaches(anchor)?;
+            let seq = anchor.head.seq;
+            if seq >= first_seq {
+                // No line has this number: it falls between a failed write and the fresh file.
+                return self.chain.last.with_seq(Some(seq)).fault(rewritten(anchor));
+            }
+            let what = format!("the cluster knows line {seq}, which is before the first line that is here");
+            self.report.notices.push(whole_log.finding(what));
+        }
+        self.report.anchor = self.anchors.keys().next_back().copied().filter(|seq| *seq >= first_seq);
+        Ok(())
+    }
+
+    fn check_reaches(&self, witness: Witness) -> Result<(), VerifyError> {
+        let next = self.report.last_seq + 1;
+        if witness.head.seq < next {
+            return Ok(());
+        }
+        let last = &self.chain.last;
+        LineLocation { line: last.line + 1, ..last.with_seq(Some(next)) }.fault(cut_off(next, witness))
+    }
+
+    fn key_replaced(&self, found: &str) -> String {
+        format!("replaced: it holds the key {found}; the checkpoints are signed with {}", self.report.public_key)
+    }
+
+    fn file(&self, name: &str, seq: Option<u64>) -> LineLocation {
+        LineLocation::of_file(self.dir.path.join(name), seq)
+    }
+
+    fn notice(&mut self, at: &LineLocation, what: impl Into<String>) {
+        self.chain.verifier.report(at.finding(what));
+    }
+
+    fn len(&self, number: u64) -> Result<u64, FileError> {
+        Ok(LineReader::open(self.dir, number)?.len)
+    }
+
+    /// If a write to this file failed: its last durable line, according to the signed start of the next file.
+    fn last_confirmed(&self, number: u64) -> Result<Option<u64>, FileError> {
+        let Some(next) = number.checked_add(1).filter(|next| self.numbers.binary_search(next).is_ok()) else {
+            return Ok(None);
+        };
+        let first = first_line(self.dir, next)?;
+        let record = first.as_ref().and_then(|raw| raw.parse().ok());
+        let gap = record.filter(|record| record.fields.why == Some(CheckpointCause::Gap) && record.signer().is_some());
+        Ok(gap.and_then(|record| record.fields.after))
+    }
+
+    /// Whether the file is being written: a reader may see part of a write.
+    fn grows(&self, number: u64, len: u64) -> Result<bool, FileError> {
+        let (_never_sends, pause) = mpsc::channel::<()>();
+        for _ in 0..GROWTH_CHECKS {
+            let _timeout = pause.recv_timeout(GROWTH_PAUSE);
+            if self.len(number)? > len {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// A line must name the node or cluster that is expected, and the one that the first line names.
+fn check_same<T>(what: &str, found: &T, expected: Option<&T>, first: &T) -> Result<(), String>
+where
+    T: PartialEq + std::fmt::Display,
+{
+    if let Some(expected) = expected.filter(|expected| *expected != found) {
+        return Err(format!("foreign: this is the log of {what} {found}, not of {what} {expected}"));
+    }
+    if found != first {
+        return Err(format!("foreign: this line is of {what} {found}, the lines before it are of {what} {first}"));
+    }
+    Ok(())
+}
+
+fn is_checkpoint_from(raw: &RawLine, from: u64) -> bool {
+    raw.claimed_seq() >= Some(from)
+        && raw.parse().is_ok_and(|record| record.is_checkpoint() && record.fields.seq >= from)
+}
+
+fn witness(anchor: &AuditAnchor) -> Witness {
+    Witness { name: CLUSTER, head: ChainHead { seq: anchor.sequence, hash: anchor.hash } }
+}
+
+fn rewritten(Witness { name, head }: Witness) -> String {
+    format!("rewritten: {name} knows this line with the hash {}", hex::encode(head.hash))
+}
+
+fn cut_off(from: u64, Witness { name, head }: Witness) -> String {
+    format!("cut off: lines {from} to {0} are missing at the end; {name} names line {0}", head.seq)
+}
